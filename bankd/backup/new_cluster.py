@@ -17,6 +17,7 @@ second another name. The logs of both begin at the same index.
 """
 
 import secrets
+import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing, suppress
 from functools import partial
@@ -28,10 +29,12 @@ import attrs
 from bankd.base.config import Config
 from bankd.core.raft.messages import Configuration
 from bankd.errors import ConfigInvalid, FileUnusable
+from bankd.storage.archive import objects
 from bankd.storage.archive.fetching import in_mebibytes
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.disk import Disk, OsDisk
-from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX, INDEX_SEGMENT
+from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX, INDEX_SEGMENT, RESTORE_TIME
+from bankd.storage.files.framed_file import replace_file
 from bankd.storage.files.identity import Identity
 from bankd.storage.install_data_dir import create_data_dir
 from bankd.storage.log.wal import Wal, WalOptions
@@ -68,10 +71,17 @@ def restore_file(
     before_usable: Callable[[LogIndex], None] = lambda base_index: None,
 ) -> NewNode:
     """Restore the backup in a file. Raises as `restore` does, and FileUnusable."""
+
+    def write_notes(base_index: LogIndex) -> None:
+        restored = objects.Point(base_index, backup.header.digest, backup.header.time_ns, seen_ns=began_ns)
+        replace_file(OsDisk(), Path(config.node.data_dir, RESTORE_TIME), objects.encode(restored))
+        before_usable(base_index)
+
+    began_ns = time.time_ns()  # The bank gives up no write that its archive gets after this.
     try:
         with closing(open_snapshot(file)) as backup:
             watch = partial(in_mebibytes(report, "MiB checked"), total_bytes=backup.header.history_bytes)
-            return restore(backup, config, OsDisk(), lambda: secrets.randbits(64), watch, before_usable)
+            return restore(backup, config, OsDisk(), lambda: secrets.randbits(64), watch, write_notes)
     except SnapshotDamaged as damage:
         raise SnapshotDamaged(f"{damage} (nothing was made; restore from another backup)") from damage
 

@@ -47,6 +47,7 @@ from bankd.storage.files.file_names import (
     PEERS,
     REFILL,
     REPLACED,
+    RESTORE_TIME,
     SERVER,
     SHIPPER,
     SNAPSHOTS,
@@ -281,8 +282,8 @@ def _others(data_dir: Path, checked: Collection[Path]) -> list[FileLine]:
 
 def _why_not(path: Path, data_dir: Path) -> str:
     below = path.relative_to(data_dir).parts[0]
-    is_lock = path.name in (LOCK, SERVER) or path.name.startswith(SHIPPER)
-    if is_lock or path.suffix == TEMPORARY_SUFFIX or below == NEXT:
+    is_note = path.name in (LOCK, SERVER, RESTORE_TIME) or path.name.startswith(SHIPPER)
+    if is_note or path.suffix == TEMPORARY_SUFFIX or below == NEXT:
         return NOT_READ_BACK
     if INDEX_SEGMENT.fullmatch(path.name) and below == HISTORY:
         return NOT_READ_BACK  # a start makes it again, if it is not sound

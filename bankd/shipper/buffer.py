@@ -51,9 +51,12 @@ def last_write_after(before: Point, page: LogPage) -> bytes:
     return before.last_write
 
 
-def newest_point(page: LogPage, asked_ns: int, last_write: bytes) -> Point:
+def newest_point(page: LogPage, asked_ns: int, last_write: bytes, before: Point) -> Point:
     """Return the bank's state when it answered. The read is linearizable, so that has all writes from before."""
-    return Point(page.applied_index, page.digest, page.time_ns, asked_ns, page.rows, last_write)
+    is_idle = last_write == before.last_write
+    stamp = before.stamp if is_idle and before.stamp and before.stamp.is_last else page.stamp or before.earlier_stamp
+    write_seen_ns = before.write_seen_ns if is_idle and before.write_seen_ns else asked_ns
+    return Point(page.applied_index, page.digest, page.time_ns, asked_ns, page.rows, last_write, stamp, write_seen_ns)
 
 
 class Buffer:
@@ -85,7 +88,7 @@ class Buffer:
 
     def _end_of(self, page: LogPage, asked_ns: int) -> Point:
         before, last_write = self.end, last_write_after(self.end, page)
-        newest = newest_point(page, asked_ns, last_write)
+        newest = newest_point(page, asked_ns, last_write, before)
         index = before.index + len(page.bodies)
         if index == newest.index:
             self._ahead = None
@@ -96,7 +99,8 @@ class Buffer:
             passed, self._ahead = self._ahead or before, newest
         writes = [body for kind, body in zip(page.types, page.bodies, strict=True) if kind == EntryType.COMMANDS]
         time_ns = time_of_batch(writes[-1]) if writes else before.time_ns
-        return Point(index, page.digests[-1], time_ns, passed.seen_ns, passed.rows, last_write)
+        stamp = newest.stamp if page.write_index <= index else before.earlier_stamp
+        return Point(index, page.digests[-1], time_ns, passed.seen_ns, passed.rows, last_write, stamp, asked_ns)
 
     def next_object(self) -> Part:
         """Return the oldest entries, as many as belong into one log object. They stay in the buffer."""

@@ -5,12 +5,11 @@ client (`Point.last_write`). There are three sources of evidence, the strongest 
 
 1. The bank's log. A digest is a hash of all writes before it. So a bank that had the digest at a timeline's end has all
    writes of that timeline.
-2. The notes, which say where the bank last shipped. They decide when the nodes have forgotten their old digests.
-3. The order of the timelines, if there are no notes either.
+2. The bank's ledger. The nodes forget their old digests, but never a write. So a bank has all writes of a timeline if
+   it has the `Stamp` of the last one, and otherwise it lacks one.
+3. The notes, which say where the bank last shipped or when it was restored.
 
-A false refusal stops the real bank. So where the evidence leaves a doubt, the bank counts as having the writes.
-
-evidence.py reads all this. tests/shipper/test_tables.py has a story for each row of the two tables below.
+evidence.py reads all this. tests/shipper/test_tables.py has a story for each `Row`, and each row of the table below.
 """
 
 from collections.abc import Iterable
@@ -22,7 +21,7 @@ import attrs
 
 from bankd.core.ledger.queries import LogPage
 from bankd.shipper.notes import Position, RestoreNote
-from bankd.shipper.verdict import Verdict, may_open, verdict_of
+from bankd.shipper.verdict import Row, Verdict, may_open, verdict_of
 from bankd.storage.archive.objects import UNKNOWN_DIGEST, Fork, Point
 from bankd.storage.archive.timelines import Marks, Timeline, generation_of, heads
 
@@ -37,6 +36,7 @@ class Relation(Enum):
 
 
 HAD_STATE: Final = Relation.CONTINUES, Relation.COMPACTED
+LACKS_WRITE: Final = Row.LACKS_STAMP, Row.OTHER_HISTORY, Row.SINCE_RESTORE
 
 
 def relation_of(point: Point, page: LogPage) -> Relation:
@@ -56,15 +56,16 @@ class ArchiveComparison:
 
     timelines: list[Timeline]  # those that were read, ascending; the last one is the archive's newest
     relations: dict[int, Relation]  # of the bank to the end of each of them
+    recorded: dict[int, bool | None]  # whether it has the last write of each, by its stamp; None: that does not tell
+    stamped: list[Point]  # the state right after each such write that the bank has
     marks: Marks
     left_at: Position | None  # where the bank's last shipper stopped, from the notes; None: it has never shipped here
     checkpoint: Point | None  # the state at `left_at`, or at the restore; None if the log or the archive is older
     restore: RestoreNote | None
+    restored: Point | None  # see `Notes`
     now: Point  # the bank's newest state, after the archive was read
     archive: str
     folder: str  # of the bank; empty for a server
-    stored_by_copy: Point | None  # the newest of the bank's own writes that a copy of its folder has shipped
-    restored_elsewhere: Point | None  # see `Notes`
 
     # The verdict, and its facts
 
@@ -94,42 +95,65 @@ class ArchiveComparison:
         return self.restore is not None and self.own_or_former is None and self.restore.could_not_give(timeline)
 
     def has_all(self, head: Timeline) -> bool:
-        """Return whether the bank has all writes of a head. The first row that applies decides.
+        return self.row_of(head) not in LACKS_WRITE
 
-        | row | situation                                           | answer                                       |
-        |-----|-----------------------------------------------------|----------------------------------------------|
-        | 1   | the head is the bank's own timeline                 | yes                                          |
-        | 2   | damage hides the head's last write                  | yes, because doubt counts for the bank       |
-        | 3   | the head's last write is the bank's last write      | yes                                          |
-        | 4   | it is the bank's last write in the archive          | yes: the head is an idle copy or restore     |
-        | 5   | the bank's own timeline is newer, and has no ORIGIN | yes, unless the bank's log differs           |
-        | 6   | the bank has shipped to this archive                | no                                           |
-        | 7   | the bank was restored from this archive             | if it gave the head up, and no `keep` since  |
-        | 8   | the bank came from an archive that ended earlier    | if the head has no further write             |
-        | 9   | the bank was restored in another way, or is new     | if the head is from before that restore      |
-        """
+    def row_of(self, head: Timeline) -> Row:
+        """Decide whether the bank has all writes of a head."""
+        recorded, is_damaged = self.recorded.get(head.number), head.end.last_write == UNKNOWN_DIGEST
+        if is_damaged and recorded:
+            return Row.HAS_STAMP
+        if recorded is not False and (row := self._row_by_history(head)) is not None:
+            return row
+        if self.own_or_former is not None or not self.generation:
+            row = Row.LACKS_STAMP if recorded is False else Row.OTHER_HISTORY
+        elif self.restore is not None:
+            is_accounted_for = self.restore.accounts_for(head, self.next_number, lacks_write=recorded is False)
+            row = Row.RESTORED if is_accounted_for and not self.has_keep_since_restore else Row.SINCE_RESTORE
+        else:
+            row = self._row_by_time(head)
+        return Row.NO_STAMP if is_damaged and recorded is None and row in LACKS_WRITE else row
+
+    def _row_by_history(self, head: Timeline) -> Row | None:
+        """Return the row if the head is a part of the bank's own history. It is no more certain than `own`."""
         own, archived = self.own, self._newest_archived
-        if head is own:  # 1
-            return True
-        if head.end.last_write in (UNKNOWN_DIGEST, self.now.last_write):  # 2 and 3
-            return True
-        if archived is not None and head.end.last_write == archived.last_write:  # 4
-            return True
-        if own is not None and own.origin is None and head.number < own.number:  # 5
-            return self.relations[head.number] is not Relation.DIFFERS
-        if self.own_or_former is not None:  # 6
-            return False
-        if self.restore is not None:  # 7
-            return self.restore.accounts_for(head, self.next_number) and not self.has_keep_since_restore
-        if (source := self.restored_elsewhere) is not None and source.time_ns < head.end.time_ns:  # 8
-            return head.end.last_write == source.last_write
-        return head.generation < self.generation  # 9
+        if head.end.last_write == self.now.last_write:
+            return Row.SAME_WRITES
+        is_before_lost_origin = own is not None and own.origin is None and head.number < own.number
+        is_continued = is_before_lost_origin and self.relations[head.number] is not Relation.DIFFERS
+        is_idle_copy = archived is not None and head.end.last_write == archived.last_write
+        if not (head is own or is_continued or is_idle_copy):
+            return None
+        shipped_index = 0 if self.checkpoint is None else self.checkpoint.index
+        is_certain = own is None or own.end.index <= shipped_index or self.is_proven(own)
+        return Row.OWN_HISTORY if is_certain else Row.NO_STAMP
+
+    def _row_by_time(self, head: Timeline) -> Row:
+        """Return the row for a bank that has never seen this archive, as after a restore from a file."""
+        restored, end = self.restored, head.end
+        if head.generation >= self.generation or (restored and self.marks.choice.time_ns > restored.seen_ns):
+            return Row.SINCE_RESTORE  # That restore or `keep` may have given up a write that this bank has.
+        if self.is_proven(head):
+            return Row.HAS_STAMP
+        if restored is None or (end.write_seen_ns or end.time_ns) <= restored.seen_ns:
+            return Row.BACK_TO_FILE
+        has_exact_digest = bool(restored.write_digest)  # Only a restore from another archive knows it.
+        return Row.SINCE_RESTORE if end.write_seen_ns or has_exact_digest else Row.NO_STAMP
+
+    def forks_from(self, head: Timeline) -> bool:
+        """Return whether a new timeline makes a fork with this head. A cluster has no notes, so doubt counts for it."""
+        return not self.has_all(head) or (bool(self.folder) and self.row_of(head) is Row.NO_STAMP)
+
+    @property
+    def decision(self) -> str:
+        """The verdict, and the row that has decided for each head."""
+        rows = [f"row {self.row_of(head).name} for timeline {head.number}" for head in self.heads]
+        return ", ".join([f"verdict {self.verdict.name}", *rows])
 
     @property
     def _has_unshipped_write(self) -> bool:
         """A person's rewind counts as one: it changes the history, and the archive must learn of it."""
-        archived = self._newest_archived
-        return archived is None or archived.last_write != self.now.last_write or self._is_unshipped_rewind
+        archived = [self._newest_archived, *(self.stamped if self.restored else ())]  # A file has only a digest.
+        return self.now.last_write not in [point.last_write for point in archived if point] or self._is_unshipped_rewind
 
     @property
     def _is_unshipped_rewind(self) -> bool:
@@ -177,7 +201,8 @@ class ArchiveComparison:
         for later in fitting:
             if self._continues(later, own):
                 own = later
-        return own
+        # If a copy has shipped this bank's next write to another timeline, to continue this one would make a fork.
+        return None if any(write.index > own.end.index for write in self.stamped) else own
 
     @property
     def own_or_former(self) -> Timeline | None:
@@ -236,7 +261,7 @@ class ArchiveComparison:
 
     def is_proven(self, timeline: Timeline) -> bool:
         """Return whether the bank certainly has all writes of a timeline."""
-        known = [point.last_write for point in (self.now, self.checkpoint, self.stored_by_copy) if point is not None]
+        known = [point.last_write for point in (self.now, self.checkpoint, self.restored, *self.stamped) if point]
         return self._had_end_of(timeline) or timeline.end.last_write in known
 
     @cached_property
@@ -246,9 +271,11 @@ class ArchiveComparison:
 
     @cached_property
     def _newest_archived(self) -> Point | None:
-        """The bank's newest state that has reached the archive."""
+        """The bank's newest state that has reached the archive, or else the one that it was restored to."""
         ends = [timeline.end for timeline in self.timelines if timeline is self.own or self._had_end_of(timeline)]
-        return furthest([*ends, self.checkpoint, self.stored_by_copy])
+        # A folder can be copied with unshipped writes. The copy ships them, and then its own starts and expiries.
+        own_writes = [write for write in self.stamped if generation_of(write.index) == self.generation]
+        return furthest([*ends, self.checkpoint, *own_writes, self.restored])
 
     # What the shipper does next
 
@@ -304,9 +331,21 @@ class ArchiveComparison:
             return False
         if self.verdict is Verdict.OUTDATED:
             return True
-        # A current bank needs no timeline while a sound one can restore all its writes.
+        return self.own is not None and self._is_restorable  # A current bank then needs no timeline.
+
+    @property
+    def _is_restorable(self) -> bool:
+        """Whether a sound timeline ends with exactly the bank's writes."""
         sound = [one for one in self.timelines if one.start and not one.damages and not one.is_replaced]
-        return self.own is not None and any(timeline.end.last_write == self.now.last_write for timeline in sound)
+        return any(timeline.end.last_write == self.now.last_write for timeline in sound)
+
+    @property
+    def can_restore(self) -> bool:
+        """Whether a new restore may take the place of this refused folder (`BankReplaced.can_restore`)."""
+        is_kept_out = self.verdict is Verdict.REPLACED or (self.has_keep_since_restore and self.left_at is None)
+        is_as_restored = self.restore is not None and self.restore.last_write == self.now.last_write
+        is_archived = not self._has_unshipped_write and (self._is_restorable or is_as_restored)
+        return is_archived and not is_kept_out and not self.may_open  # Otherwise the archive is older than the refusal.
 
     def with_forks(self, pairs: frozenset[Fork]) -> "ArchiveComparison":
         marks = attrs.evolve(self.marks, forks=pairs)

@@ -303,10 +303,7 @@ class Shipper:
             summary = yield from self._catalog.summary(shipment.timeline, first)
         except ArchiveDamaged:
             return None
-        own = shipment.buffer.digest_at(summary.end.index)
-        if own not in (None, summary.end.digest):
-            self.joiner.differing.add(shipment.timeline)
-        return summary if own == summary.end.digest else None
+        return summary if shipment.buffer.digest_at(summary.end.index) == summary.end.digest else None
 
     def _renew(self, shipment: Shipment) -> Work[None]:
         current = Current(

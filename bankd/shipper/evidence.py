@@ -14,58 +14,42 @@ from bankd.shipper.comparison import HAD_STATE, ArchiveComparison, Relation, fur
 from bankd.shipper.notes import Notes, Position, RestoreNote
 from bankd.shipper.source import NO_ENTRIES, LogSource
 from bankd.storage.archive.catalog import Catalog
-from bankd.storage.archive.objects import Point
+from bankd.storage.archive.objects import UNKNOWN_DIGEST, Point
 from bankd.storage.archive.timelines import Marks, Timeline, generation_of, origin_times
 from bankd.storage.archive.together import together
 from bankd.storage.replica.jobs import Work, io_step
 
 
-def compare(
-    source: LogSource, catalog: Catalog, notes: Notes, differing: set[int], last_seen: Point | None
-) -> Work[ArchiveComparison]:
-    """Read the archive, and then ask the bank about the end of each timeline.
-
-    `differing` has the timelines that were once found to have another history. This adds to it. `last_seen` is a recent
-    state of the bank.
-    """
+def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point | None) -> Work[ArchiveComparison]:
+    """Read the archive, and then ask the bank about the end of each timeline. `last_seen` is a recent state of it."""
     left_at = notes.position()
-    page = yield from io_step(partial(source.read_log, NO_ENTRIES if left_at is None else left_at.end.index))
+    page = yield from io_step(partial(source.read_log, NO_ENTRIES))
     timelines, marks = yield from _read_timelines(catalog, left_at, notes.restore, generation_of(page.applied_index))
     yield from io_step(partial(notes.find_restore, origin_times(timelines)))
     if left_at is None:
         checkpoint = None if notes.restore is None else notes.restore.start
     else:
-        checkpoint = None if relation_of(left_at.end, page) is Relation.DIFFERS else left_at.end
-    relations = yield from _read_relations(source, timelines, differing)
+        relation, _ = yield from _relate(source, left_at.end)
+        checkpoint = None if relation is Relation.DIFFERS else left_at.end
+    relations, recorded = {}, {}
+    for timeline in timelines:
+        relations[timeline.number], recorded[timeline.number] = yield from _relate(source, timeline.end)
     own_digests = page.digest, page.last_write
     had = [one.end for one in timelines if relations[one.number] in HAD_STATE or one.end.digest in own_digests]
-    covered = yield from _last_covered(source, notes)
-    now, _ = yield from newest_since(source, furthest([*had, checkpoint, last_seen, covered]))
-    others = [one.end for one in timelines if relations[one.number] is Relation.DIFFERS]
-    by_copy = yield from _find_stored_by_copy(source, furthest([*had, checkpoint]), now, others)
+    ends = [(one.end, one.end.stamp) for one in timelines if recorded[one.number] and one.end.stamp and one.end.digest]
+    stamped = [attrs.evolve(end, index=at.index, digest=at.digest, write_digest=end.last_write) for end, at in ends]
+    now, _ = yield from newest_since(source, furthest([*had, *stamped, checkpoint, last_seen]))
     if left_at is not None and all(timeline.number != left_at.timeline for timeline in timelines):
         checkpoint = None  # The notes say nothing about an older copy of the archive, which lacks their timeline.
-    archive, folder, restore = catalog.store.location, notes.site.folder, notes.restore
-    return ArchiveComparison(
-        timelines,
-        relations,
-        marks,
-        left_at,
-        checkpoint,
-        restore,
-        now,
-        archive,
-        folder,
-        by_copy,
-        notes.restored_elsewhere,
-    )
+    of_notes, places = (left_at, checkpoint, notes.restore, notes.restored), (catalog.store.location, notes.site.folder)
+    return ArchiveComparison(timelines, relations, recorded, stamped, marks, *of_notes, now, *places)
 
 
 def newest_since(source: LogSource, known: Point | None, asked_ns: int = 0) -> Work[tuple[Point, LogPage]]:
     """Return the bank's state now, given one that it had. Until a client writes, the history keeps its name."""
     page = yield from io_step(partial(source.read_log, NO_ENTRIES if known is None else known.index))
     last_write = known.last_write if known is not None and _is_idle_since(known, page) else page.last_write
-    return newest_point(page, asked_ns, last_write), page
+    return newest_point(page, asked_ns, last_write, known or Point(0, UNKNOWN_DIGEST)), page
 
 
 def _is_idle_since(known: Point, page: LogPage) -> bool:
@@ -73,42 +57,6 @@ def _is_idle_since(known: Point, page: LogPage) -> bool:
     if known.digest in (page.digest, page.last_write):
         return True
     return 0 < page.write_index <= known.index and relation_of(known, page) is not Relation.DIFFERS
-
-
-def _last_covered(source: LogSource, notes: Notes) -> Work[Point | None]:
-    """Return the state in the folder's last report of progress, if the bank has or had that state.
-
-    A dormant bank ships nothing, so its position falls behind. The report then has the newer name of its history.
-    """
-    covered = None if (progress := notes.progress()) is None else progress.covered
-    if covered is None or not covered.write_digest:
-        return None
-    page = yield from io_step(partial(source.read_log, covered.index))
-    return covered if covered.digest in (page.digest, page.digest_before) else None
-
-
-def _find_stored_by_copy(
-    source: LogSource, archived: Point | None, now: Point, ends: list[Point]
-) -> Work[Point | None]:
-    """Search the bank's log after `archived` for the last writes of other timelines, and return the newest match.
-
-    A folder can be copied with unshipped writes. The copy ships them, and then its own starts and expiries. So the end
-    of that timeline differs from this bank's log, although this bank has all its writes.
-    """
-    if archived is None or archived.last_write == now.last_write:
-        return None
-    ends = [end for end in ends if generation_of(end.index) == generation_of(now.index)]
-    last_writes = {end.last_write for end in ends}
-    index, last_index, match = archived.index, max((end.index for end in ends), default=0), None
-    while index < last_index:
-        page = yield from io_step(partial(source.read_log, index))
-        if not page.digests:
-            break
-        for digest in page.digests:
-            index += 1
-            if digest in last_writes:
-                match = Point(index, digest)
-    return match
 
 
 def _read_timelines(
@@ -127,17 +75,20 @@ def _read_timelines(
     return [attrs.evolve(one, marks=marks) for one in sorted(found, key=lambda one: one.number)], marks
 
 
-def _read_relations(source: LogSource, timelines: list[Timeline], differing: set[int]) -> Work[dict[int, Relation]]:
-    relations = {}
-    for timeline in timelines:
-        page = yield from io_step(partial(source.read_log, timeline.end.index))
-        relation = relation_of(timeline.end, page)
-        if relation is Relation.DIFFERS:
-            differing.add(timeline.number)
-        elif relation is not Relation.UNKNOWN:
-            differing.discard(timeline.number)
-        relations[timeline.number] = Relation.DIFFERS if timeline.number in differing else relation
-    return relations
+def _relate(source: LogSource, point: Point) -> Work[tuple[Relation, bool | None]]:
+    """Return what the bank shows about a state, and `ArchiveComparison.recorded` for it."""
+    relation = relation_of(point, (yield from io_step(partial(source.read_log, point.index))))
+    if (stamp := point.stamp) is None or relation in HAD_STATE:
+        return relation, None
+    # The digest after that write counts first, because it also covers the amounts, and all earlier writes.
+    page = yield from io_step(partial(source.read_log, stamp.index))
+    at_write = relation_of(Point(stamp.index, stamp.digest), page)
+    has_stamp = at_write in HAD_STATE
+    if at_write is Relation.UNKNOWN:
+        if (own_hash := (yield from io_step(partial(source.stamp_hash_at, stamp.index)))) is None:
+            return relation, None
+        has_stamp = own_hash == stamp.hash
+    return (relation, stamp.is_last or None) if has_stamp else (Relation.DIFFERS, False)
 
 
 def _further_numbers(found: list[Timeline], generation: int) -> set[int]:

@@ -11,22 +11,21 @@ import socket
 from contextlib import suppress
 from hashlib import blake2b
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import BinaryIO
 
 import attrs
 
 from bankd.base.system.mounts import mount_above
 from bankd.base.system.os_files import pwrite, sync_file
+from bankd.core.ledger.digest import EMPTY_DIGEST
 from bankd.errors import ArchiveDamaged, FileUnusable
 from bankd.shipper.notes import Notes, Position, Progress, RestoreNote
 from bankd.storage.archive import objects
-from bankd.storage.archive.objects import Framed, Site
-from bankd.storage.files.file_names import SHIPPER
+from bankd.storage.archive.objects import Framed, Point, Site
+from bankd.storage.files import shipper_files as files
+from bankd.storage.files.file_names import RESTORE_TIME, SHIPPER
 from bankd.storage.files.framed_file import framed_bytes
 from bankd.storage.files.replaced_note import Replacement, read_replacement, write_replacement
-from bankd.storage.files.shipper_files import is_locked, open_shipper_file, replace_shipper_file, shipper_files
-
-NOTE_BYTES_MAX: Final = 1 << 20  # The note of a restore has some 30 bytes for each timeline.
 
 
 @attrs.frozen
@@ -67,6 +66,8 @@ class FolderNotes(ProcessNotes):
         self._folder = folder
         self._stem = self._find_stem()
         self._hints: dict[str, BinaryIO] = {}  # They stay open, so that a folder that replaces this one gets none.
+        if os.path.lexists(folder / RESTORE_TIME):  # If that note is damaged, the bank gives up nothing.
+            self.restored = _read(Point, folder / RESTORE_TIME) or Point(0, EMPTY_DIGEST)
         self._note = self._read(ArchiveNote, ".archive")
         if self._note is None:
             self.has_shipped = os.path.exists(self.lock_path)
@@ -84,7 +85,7 @@ class FolderNotes(ProcessNotes):
     def _archive_notes(self) -> dict[Path, ArchiveNote]:
         notes = {
             path.with_suffix(""): _read(ArchiveNote, path)
-            for path in shipper_files(self._folder)
+            for path in files.shipper_files(self._folder)
             if path.suffix == ".archive"
         }
         return {stem: note for stem, note in notes.items() if note is not None}
@@ -119,11 +120,11 @@ class FolderNotes(ProcessNotes):
         for stem, note in self._archive_notes().items():
             if note.restore is not None and (stem.name == name_in_0_5 or set(origins) & set(note.restore.origins)):
                 self.restore = note.restore
-            elif note.restore is not None and note.restore.is_of_last_moment:
-                self.restored_elsewhere = note.restore.start
+            elif note.restore is not None and note.restore.is_of_last_moment and (start := note.restore.start):
+                self.restored = attrs.evolve(start, seen_ns=start.time_ns)  # It was meant to give up nothing.
 
     def is_running(self) -> bool:
-        return is_locked(self.run_path)
+        return files.is_locked(self.run_path)
 
     def replacement(self) -> Replacement | None:
         return read_replacement(self._folder)
@@ -135,7 +136,7 @@ class FolderNotes(ProcessNotes):
     def _save(self) -> None:
         note = ArchiveNote(_printable(self._location), self.has_shipped, self._mount, self.restore)
         if note != self._note:
-            replace_shipper_file(self._stem.with_suffix(".archive"), objects.encode(note))
+            files.replace_shipper_file(self._stem.with_suffix(".archive"), objects.encode(note))
             self._note = note
 
     def position(self) -> Position | None:
@@ -165,7 +166,7 @@ class FolderNotes(ProcessNotes):
     def _write_hint(self, suffix: str, hint: Position | Progress, *, must_sync: bool = False) -> None:
         with suppress(OSError):
             if suffix not in self._hints:
-                self._hints[suffix] = open_shipper_file(self._stem.with_suffix(suffix), os.O_RDWR)
+                self._hints[suffix] = files.open_shipper_file(self._stem.with_suffix(suffix), os.O_RDWR)
             pwrite(self._hints[suffix].fileno(), objects.encode(hint), 0)
             if must_sync:
                 sync_file(self._hints[suffix].fileno())
@@ -173,7 +174,7 @@ class FolderNotes(ProcessNotes):
 
 def _read(kind: type[Framed], path: Path) -> Framed | None:
     with suppress(OSError, ArchiveDamaged), open(path, "rb") as file:
-        data = file.read(min(os.fstat(file.fileno()).st_size, NOTE_BYTES_MAX))
+        data = file.read(min(os.fstat(file.fileno()).st_size, files.NOTE_BYTES_MAX))
         return objects.decode(kind, path.name, data[: framed_bytes(data)])
     return None
 

@@ -18,9 +18,9 @@ from bankd.errors import ArchiveDamaged, ArchiveForeign, ArchiveUnusable, BankRe
 from bankd.shipper.comparison import ArchiveComparison, Relation
 from bankd.shipper.evidence import compare, newest_since
 from bankd.shipper.notes import Notes, Position
-from bankd.shipper.refusal import conflict_of, error_of, is_lifted, refusal_at_opening, refusal_while_running
+from bankd.shipper.refusal import conflict_of, error_of, is_lifted, loss_of, refusal_at_opening, refusal_while_running
 from bankd.shipper.source import NO_ENTRIES, Clocks, LogSource
-from bankd.shipper.verdict import Verdict
+from bankd.shipper.verdict import Row, Verdict
 from bankd.storage.archive import objects
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.objects import Bank, Earlier, Fork, Forks, Origin, Point
@@ -35,7 +35,7 @@ PATIENCE_S: Final = 3.0  # how long another shipper gets to store the entries th
 _CAUSES: Final = {
     "gap": "the bank has dropped entries before they were shipped",
     "damage": "objects of the previous timeline are missing or damaged",
-    "fork": "the previous timeline has another history",
+    "fork": "the previous timeline has another history, or may have one",
 }
 
 
@@ -61,7 +61,6 @@ class Joiner:
     is_opening: bool = True  # The archive has not answered yet. Its first answer may stop a folder, however late.
     is_kept: bool = False  # A person has said that this is the bank, so nothing stops it.
     damaged: int = 0  # a timeline that must not be continued, although its ends are sound
-    differing: set[int] = attrs.field(factory=set)  # timelines with another history; the nodes soon forget the proof
     conflict: NodeError | None = None  # why a restore does not give this bank
     dormant_at: Point | None = None  # the bank's newest state, while it is dormant (`ArchiveComparison.is_dormant`)
     _joined: ArchiveComparison | None = None  # the archive as this shipper has last accepted it
@@ -92,8 +91,9 @@ class Joiner:
             return None
         comparison = yield from self._compare()
         if (replacement := (yield from self._judge(comparison))) is not None:
-            self.conflict = error_of(replacement, comparison)
-            raise error_of(replacement, comparison)
+            self.conflict, error = error_of(replacement, comparison), error_of(replacement, comparison)
+            error.can_restore = comparison.can_restore
+            raise error
         self.conflict, self.is_opening = conflict_of(comparison), False
         if not isinstance(self.conflict, BankReplaced):
             yield from self._probe_once()
@@ -146,7 +146,6 @@ class Joiner:
         self._is_probed = True
         if own is None:
             return
-        self.differing.clear()
         if not (yield from self._catalog.create(objects.BANK, objects.encode(Bank(objects.FORMAT, own)))):
             require_same_bank(location, (yield from self._catalog.bank()), own)
         elif self._notes.has_shipped:
@@ -161,7 +160,7 @@ class Joiner:
         return (yield from io_step(partial(self._source.read_log, NO_ENTRIES))).first_account
 
     def _compare(self) -> Work[ArchiveComparison]:
-        return compare(self._source, self._catalog, self._notes, self.differing, self.dormant_at)
+        return compare(self._source, self._catalog, self._notes, self.dormant_at)
 
     # Choosing a timeline
 
@@ -211,14 +210,12 @@ class Joiner:
             return None
         if reason in _CAUSES and not self._must_repair:
             where = f"timeline {number} of {self._catalog.store.location}"
-            self._warn(f"{where} begins with the reason {reason!r}: {_CAUSES[reason]} (see bankctl backup list)")
-        if reason == "gap" and comparison.folder and (own := comparison.own) and not comparison.is_proven(own):
-            self._warn(
-                f"{comparison.folder} may lack the last writes of timeline {own.number} (if this bank was ever moved "
-                f"or copied, stop it, and compare it with a restore of --timeline {own.number})"
-            )
+            cause = f"{_CAUSES[reason]}; {comparison.decision}"
+            self._warn(f"{where} begins with the reason {reason!r}: {cause} (see bankctl backup list)")
+        for head in comparison.heads:
+            if comparison.row_of(head) is Row.BACK_TO_FILE:
+                self._warn(loss_of(head, comparison))
         self._must_repair, self.damaged = False, 0
-        self.differing.discard(number)
         timeline = Timeline(
             number, origin, None, bases=(), start=None, end=start, last_object=0, marks=comparison.marks
         )
@@ -299,7 +296,7 @@ def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
             ends[timeline.number] = _before_writes_of(timeline, comparison)
             continue
         number, end, counts = timeline.number, timeline.end, timeline in comparison.heads
-        lacks = counts and not comparison.has_all(timeline)
+        lacks = counts and comparison.forks_from(timeline)
         is_guess = counts and timeline is comparison.own and not comparison.is_proven(timeline)
         differs = lacks or comparison.relations[number] is Relation.DIFFERS
         ends[number] = Earlier(
@@ -326,7 +323,7 @@ def _reason(comparison: ArchiveComparison, is_damaged: bool) -> str:
     last = comparison.own or newest_of(comparison.timelines)
     if last is None or not (last.has_had_base or last.number > 1 or is_damaged):
         return "first"
-    if comparison.own is None and not any(map(comparison.has_all, comparison.heads)):
+    if (comparison.own is None or comparison.heads) and all(map(comparison.forks_from, comparison.heads)):
         return "fork"
     if comparison.generation > last.generation:
         return "restore"

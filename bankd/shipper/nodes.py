@@ -11,8 +11,10 @@ from typing import Final, TypeVar
 from bankd.client import SyncBankClient
 from bankd.client.toolkit.options import ONE_TRY
 from bankd.client.toolkit.reads import NodeReader, known_endpoints, read_log
+from bankd.core.ledger.digest import stamp_hash
 from bankd.core.ledger.queries import LogPage
 from bankd.core.ledger.spilled import HistoryFile
+from bankd.core.replica.refusals import HISTORY_DAMAGED
 from bankd.errors import BankError, Code, Refusal, SnapshotNotFound
 from bankd.shipper.source import State
 from bankd.status import SnapshotTaken
@@ -21,6 +23,7 @@ from bankd.storage.history.format import content_hash, file_name
 from bankd.storage.replica.backup_folder import FIRST_PART, Fetch
 from bankd.storage.snapshots.format import SnapshotHeader, decode_header
 from bankd.storage.snapshots.reader import check_bytes
+from bankd.types import LINEARIZABLE, LegKind
 
 T = TypeVar("T")
 
@@ -92,6 +95,22 @@ class Nodes:
                 self._readers[endpoint] = NodeReader(self._bank, endpoint, ONE_TRY)
             yield self._readers[endpoint].read_log
             self._note_failure(endpoint)
+
+    def stamp_hash_at(self, index: int) -> bytes | None:
+        kinds = [kind for kind in LegKind if kind is not LegKind.EXPIRE]
+        read = partial(self._bank.list_changes, limit=1, kinds=kinds, read=LINEARIZABLE, timeout_s=READ_S)
+        try:
+            page = read(after=index - 1)
+            while page.more and not page.changes:  # It has passed only expiries so far.
+                page = read(after=page.position)
+        except BankError as error:
+            if error.reason == HISTORY_DAMAGED:  # A damaged old file must not stop the backup of new writes.
+                return None
+            raise
+        if (change := next(iter(page.changes), None)) is None:
+            return b""
+        name = change.account.account if change.account else change.transfer.tx_id if change.transfer else ""
+        return stamp_hash(change.index, change.time_ns, name)
 
     # Files
 

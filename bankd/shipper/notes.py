@@ -35,14 +35,15 @@ class RestoreNote:
             return False
         return any((then.timeline, then.last_write) == (timeline.number, timeline.end.last_write) for then in self.ends)
 
-    def accounts_for(self, head: Timeline, next_number: int) -> bool:
+    def accounts_for(self, head: Timeline, next_number: int, *, lacks_write: bool) -> bool:
         """Return whether the restore has given up this head, or the archive is an older copy, with nothing new."""
         is_older = head.end.last_write == self.last_write or any(
             then.timeline >= next_number or (then.timeline == head.number and head.end.index < then.index)
             for then in self.ends
         )
         known = self.given_up if self.start is not None else [then.last_write for then in self.ends]
-        return is_older or head.end.last_write in known or (self.start is None and head.end.digest in known)
+        is_given_up = head.end.last_write in known or (self.start is None and head.end.digest in known)
+        return is_given_up or (is_older and not (lacks_write and self.is_of_last_moment))
 
 
 @attrs.frozen
@@ -71,7 +72,7 @@ class Notes:
         self.site = site
         self.has_shipped = False
         self.restore: RestoreNote | None = None
-        self.restored_elsewhere: Point | None = None  # the last moment of another archive, if the bank came from there
+        self.restored: Point | None = None  # what the bank was restored to; it may give up writes up to its `seen_ns`
         self._position: Position | None = None
 
     def position(self) -> Position | None:

@@ -7,11 +7,12 @@ from typing import Final
 
 import attrs
 
+from bankd.base.text.shell import shell_word
 from bankd.base.text.times import rfc3339
 from bankd.errors import BankReplaced, NodeError
 from bankd.shipper.comparison import ArchiveComparison
 from bankd.shipper.verdict import Verdict
-from bankd.storage.archive.timelines import Timeline, fork_error, newest_time_ns
+from bankd.storage.archive.timelines import KEEP, Timeline, fork_error, newest_time_ns
 from bankd.storage.files.file_names import REPLACED
 from bankd.storage.files.replaced_note import Replacement
 
@@ -41,7 +42,7 @@ def conflict_of(comparison: ArchiveComparison) -> NodeError | None:
         return error_of(replacement, comparison)
     if comparison.verdict is Verdict.OUTDATED and comparison.is_dormant:
         return error_of(_gone_on_in(comparison.heads[-1], comparison), comparison)
-    return fork_error(comparison.heads_after) if comparison.is_forked else None
+    return fork_error(comparison.heads_after, f"{KEEP}; {comparison.decision}") if comparison.is_forked else None
 
 
 def error_of(replacement: Replacement, comparison: ArchiveComparison) -> BankReplaced:
@@ -52,6 +53,16 @@ def error_of(replacement: Replacement, comparison: ArchiveComparison) -> BankRep
     if comparison.may_open:  # Only the note is in the way.
         replacement = attrs.evolve(replacement, why=f"its file {REPLACED} says that {replacement.why}")
     return replacement.error_of_folder(comparison.folder)
+
+
+def loss_of(head: Timeline, comparison: ArchiveComparison) -> str:
+    """Say which writes of a head a bank gives up, because it was restored from an older file."""
+    since = "that state" if comparison.restored is None else rfc3339(comparison.restored.time_ns)
+    return (
+        f"this bank was restored to an older state, and gives up the writes of timeline {head.number} after {since}, "
+        f"up to {rfc3339(head.end.time_ns)} (to read them, run `bankd restore {shell_word(comparison.archive)} "
+        f"given-up --timeline {head.number}`; send real payments again with their ids)"
+    )
 
 
 def is_lifted(note: Replacement, comparison: ArchiveComparison) -> bool:
@@ -88,4 +99,6 @@ def _gone_on_in(other: Timeline, comparison: ArchiveComparison) -> Replacement:
 
 
 def _note(comparison: ArchiveComparison, timeline: int, why: str) -> Replacement:
-    return Replacement(why, comparison.archive, timeline, newest_time_ns(comparison.timelines))
+    return Replacement(
+        f"{why}; {comparison.decision}", comparison.archive, timeline, newest_time_ns(comparison.timelines)
+    )

@@ -22,6 +22,9 @@ class LogSource(Protocol):
     def read_log(self, after: int) -> LogPage:
         """Return the entries after an index. The page says "compacted" only if no node that answers has them."""
 
+    def stamp_hash_at(self, index: int) -> bytes | None:
+        """Return `Stamp.hash` of the first write from this index on, or b"". Return None if damage hides it."""
+
     def state(self, at_least: int) -> State:
         """Return a sound snapshot that covers this index. A node takes one only if its newest is older."""
 

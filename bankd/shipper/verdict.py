@@ -30,6 +30,20 @@ class Verdict(Enum):
     REPLACED = auto()
 
 
+class Row(Enum):
+    """The rows of the table that says whether a bank has all writes of a head. Refusals and forks name them."""
+
+    SAME_WRITES = auto()  # Yes: the head ends with the bank's last write.
+    OWN_HISTORY = auto()  # Yes: the head is the bank's timeline, or ends with its last write in the archive.
+    HAS_STAMP = auto()  # Yes: the bank has the head's last write, or the last one before a damaged object.
+    RESTORED = auto()  # Yes: the bank's restore from this archive had the head's writes, or gave them up.
+    BACK_TO_FILE = auto()  # Yes: a restore from a file gives up the writes that the archive had before it.
+    NO_STAMP = auto()  # Not known. A false refusal stops the real bank, so a folder opens, and makes a fork.
+    LACKS_STAMP = auto()  # No: the bank lacks the write that has the head's stamp.
+    OTHER_HISTORY = auto()  # No: the bank's digests or notes show another history.
+    SINCE_RESTORE = auto()  # No: the archive has got a write, a restore or a `keep` since the bank's restore.
+
+
 def verdict_of(*, is_replaced: bool, has_a_head: bool, has_unshipped_write: bool) -> Verdict:
     """Apply the first table."""
     if is_replaced:

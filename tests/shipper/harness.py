@@ -7,9 +7,11 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from datetime import date
 from typing import NamedTuple
 
-from bankd import open_bank
+from bankd import AccountRequest, Limit, TransactionRequest, TransferRequest, legs, open_bank
+from bankd.backup import Archive
 from bankd.errors import ArchiveUnusable, BankError
 from bankd.local import Process
 from bankd.storage.archive.location import open_catalog
@@ -17,6 +19,24 @@ from bankd.storage.replica.jobs import run_steps
 from tests.waiting import GIVE_UP_S, POLL_S, wait_until
 
 HOUR_S = 3600  # With this interval, only a wait or closing ships the last write.
+
+LEGS = [legs.transfer("ann", "bob", 2), legs.transfer("bob", "ann", 1)]
+REQUESTS = {
+    "account": lambda bank: bank.create_account("shop", tx_id="open-shop"),
+    "account with settings": lambda bank: bank.create_account("cards", floor=-5, tx_id="open-cards"),
+    "accounts": lambda bank: bank.create_accounts([AccountRequest(name, tx_id=name) for name in ("fees", "tax")]),
+    "currency": lambda bank: bank.add_currency("JPY", exponent=0, tx_id="yen"),
+    "limit": lambda bank: bank.update_account("shop", velocity=[Limit("out", "day", count=9)], tx_id="limit"),
+    "transfer": lambda bank: bank.transfer("ann", "bob", 5, tx_id="one"),
+    "declined transfer": lambda bank: bank.try_transfer("shop", "bob", 5, tx_id="declined"),
+    "batch": lambda bank: bank.transfer_many([TransferRequest("ann", "bob", 1, f"row-{n}") for n in range(3)]),
+    "transaction": lambda bank: bank.submit(LEGS, tx_id="legs"),
+    "transactions": lambda bank: bank.submit_many([TransactionRequest(LEGS, tx_id=f"legs-{n}") for n in range(2)]),
+    "reversal": lambda bank: bank.reverse("one", tx_id="back"),
+    "hold": lambda bank: bank.hold("ann", "bob", 5, tx_id="held"),
+    "capture": lambda bank: bank.capture("held", tx_id="captured"),
+    "closed period": lambda bank: bank.close_period(date(2020, 1, 31), tx_id="january"),
+}
 
 
 def open_accounts(bank):
@@ -37,6 +57,20 @@ def run(folder, archive):
     """Open the bank, pay, and close it, as a short program does. Return the payment's index."""
     with opened(folder, archive) as bank:
         return pay(bank)
+
+
+def pay_and_forget(folder):
+    """Pay without a backup until the log is longer than the archive's, and take a snapshot."""
+    with open_bank(folder) as bank:
+        for _ in range(11):
+            pay(bank)
+        bank.cluster.snapshot()
+
+
+def restored_ids(archive, place):
+    Archive(archive).restore(place / "restored")
+    with open_bank(place / "restored") as bank:
+        return [transfer.tx_id for transfer in bank.iter_transfers("bob")]
 
 
 class Payment(NamedTuple):

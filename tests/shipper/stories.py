@@ -19,11 +19,12 @@ from bankd.shipper.comparison import ArchiveComparison
 from bankd.shipper.evidence import compare
 from bankd.shipper.notes import Progress, RestoreNote
 from bankd.storage.archive import objects
-from bankd.storage.archive.objects import Choice, Point, Site
+from bankd.storage.archive.objects import Choice, Current, LogSummary, Origin, Point, Site
 from bankd.storage.archive.timelines import Target, choose, ends_of, heads, newest_time_ns, origin_times
+from bankd.storage.files.framed_file import framed_bytes
 from bankd.storage.replica.jobs import run_steps
 from tests.shipper.harness import HOUR_S
-from tests.shipper.world import REPEAT, Address, Folder, World
+from tests.shipper.world import REPEAT, Address, Folder, S, World
 
 POLL_S = 0.5
 
@@ -185,7 +186,7 @@ class Story:
 
     def serve(self, name):
         """Make it a cluster, whose shipper has no folder."""
-        self.folders[name].site = Site(name)
+        self.folders[name].site, self.folders[name].restored = Site(name), None
 
     def share(self, name):
         """Let another process ship the folder, too."""
@@ -223,7 +224,38 @@ class Story:
 
     def restore_file(self, name, history):
         self.restore(name, history)
-        self.folders[name].restore = None
+        folder = self.folders[name]
+        folder.restore, state = None, folder.bank.log[folder.bank.index]
+        folder.restored = Point(folder.bank.index, state.digest, state.time_ns, self.world.now_ns)
+
+    def by_old_release(self, name):
+        """Let version 0.8 have restored the folder, which noted no time."""
+        self.folders[name].restored = None
+
+    def skew(self, name, seconds):
+        """Let the clock have been ahead by so much when the folder was restored from its file."""
+        restored = self.folders[name].restored
+        self.folders[name].restored = attrs.evolve(restored, seen_ns=restored.seen_ns + int(seconds) * S)
+
+    def as_version_0_8(self):
+        """Take the stamps and the times of last writes out of the archive, and send no more stamps."""
+        self.no_stamps()
+        for name, data in self.world.store.objects.items():
+            kind = {"ORIGIN": Origin, "CURRENT": Current}.get(name.rpartition("/")[2], LogSummary)
+            if kind is not LogSummary or "/log/" in name:
+                value = objects.decode(kind, name, data[: framed_bytes(data)])
+                points = {key: one for key, one in attrs.asdict(value, recurse=False).items() if isinstance(one, Point)}
+                old = {key: attrs.evolve(point, stamp=None, write_seen_ns=0) for key, point in points.items()}
+                self.world.store.objects[name] = objects.encode(attrs.evolve(value, **old)) + data[framed_bytes(data) :]
+
+    def no_stamps(self):
+        self.world.has_stamps = False
+
+    def stamps(self):
+        self.world.has_stamps = True
+
+    def damage_history(self):
+        self.world.has_damaged_history = True
 
     def replace(self, name):
         """Put another bank into the folder."""
@@ -270,6 +302,9 @@ class Story:
     def rot(self, pattern):
         self.world.store.objects |= dict.fromkeys(self._names(pattern), b"rotten")
 
+    def rot_last(self, pattern):
+        self.rot(max(self._names(pattern)))
+
     def save_archive(self):
         self.saved = dict(self.world.store.objects)
 
@@ -287,19 +322,24 @@ class Story:
 
     def verdicts(self):
         folders, catalog = self.folders.values(), self.world.catalog
-        return " ".join(run_steps(compare(one.bank, catalog, one, set(), None)).verdict.name.lower() for one in folders)
+        return " ".join(run_steps(compare(one.bank, catalog, one, None)).verdict.name.lower() for one in folders)
 
-    def has_all(self, name, number):
-        return self._ask(name, number, ArchiveComparison.has_all)
+    def row(self, name, number):
+        return self._ask(name, number, ArchiveComparison.row_of).name
 
     def fits(self, name, number):
-        return self._ask(name, number, ArchiveComparison._fits)
+        return "yes" if self._ask(name, number, ArchiveComparison._fits) else "no"
+
+    def can_restore(self, name):
+        """Open a folder that must be refused, and return what the error says about a new restore."""
+        assert self.open(name).startswith("BankReplaced")
+        return "yes" if self.world.errors[self.folders[name].shipper.ship].can_restore else "no"
 
     def _ask(self, name, number, question):
         folder = self.folders[name]
-        comparison = run_steps(compare(folder.bank, self.world.catalog, folder, set(), None))
+        comparison = run_steps(compare(folder.bank, self.world.catalog, folder, None))
         (timeline,) = [one for one in comparison.timelines if one.number == int(number)]
-        return "yes" if question(comparison, timeline) else "no"
+        return question(comparison, timeline)
 
     def reported(self):
         """Return the timelines that FORKS names."""

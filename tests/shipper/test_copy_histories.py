@@ -11,6 +11,7 @@ import sys
 from collections import Counter
 from contextlib import suppress
 from copy import copy
+from functools import partial
 
 import attrs
 import pytest
@@ -19,29 +20,32 @@ from bankd.backup.changes import keep_timeline
 from bankd.errors import ArchiveForked, BankReplaced, MomentNotFound
 from bankd.shipper.notes import RestoreNote
 from bankd.storage.archive import fetching
-from bankd.storage.archive.objects import Site
+from bankd.storage.archive.objects import Point, Site
 from bankd.storage.archive.timelines import Target, choose, ends_of, forks
 from bankd.storage.replica.jobs import run_steps
+from bankd.types import INDEX_STEP
 from tests.markers import marked
 from tests.shipper.copy_model import CopyModel, begins_with
 from tests.shipper.world import HANG_S_MAX, REPEAT, Folder, World, new_notes, run_seeds, shrink_limits
 
 POLL_S = 1.0
-ALONE = {"open": 4, "pay": 3, "pay_and_wait": 5, "wait": 2, "expire_hold": 2, "close": 2, "crash": 2, "lose_power": 1}
+ALONE = {"open": 4, "pay": 3, "pay_and_wait": 5, "wait": 2, "expire_hold": 2, "close": 2, "kill": 2, "lose_power": 1}
 ALONE |= {"pause": 1, "idle": 0.3, "open_in_outage": 1, "open_without_backup": 1, "move": 1, "keep": 0.5}
 ALONE |= {"replace_by_restore": 1, "repeat": 2}
 WITH_COPIES = ALONE | {"copy": 2, "restore": 2, "pay_together": 1, "open_together": 1}
-OF_CLUSTERS = {"pay": 3, "pay_and_wait": 4, "wait": 3, "expire_hold": 2, "close": 1, "crash": 1, "pause": 1, "open": 2}
+OF_CLUSTERS = {"pay": 3, "pay_and_wait": 4, "wait": 3, "expire_hold": 2, "close": 1, "kill": 1, "pause": 1, "open": 2}
 OF_CLUSTERS |= {"idle": 0.3, "restore": 1.5, "pay_together": 1, "repeat": 2}
+FORGETFUL = WITH_COPIES | {"copy": 4, "close": 4, "forget": 5, "pay_without_backup": 3, "crash": 3, "file": 2}
 
 
 class History:
-    def __init__(self, seed, *, is_of_clusters=False):
+    def __init__(self, seed, *, is_of_clusters=False, has_right_clock=False):
         self.world = world = World(seed)
         world.expected_errors, world.store.lists_ranges = (BankReplaced,), seed % 4 < 2
         self.random, self.seen, self.model = world.random, Counter(), CopyModel()
         self.fault_rate, self.is_of_clusters = self.random.choice([0, 0.05]), is_of_clusters
         self.folders, self.steps = [Folder(world.bank)], []
+        self.has_right_clock, self.has_chosen = has_right_clock, False  # The choice is a restore or a `keep`.
         self.payments_at = {world.bank.log[world.bank.index].digest: ()}  # the history that each digest stands for
 
     def payments(self, folder):
@@ -100,7 +104,8 @@ class History:
         """A cluster runs on while its shipper restarts, and that shipper remembers nothing."""
         if not self.is_of_clusters:
             folder.bank.restart()
-        if folder.restore is not None and folder.position() is None:
+        if (folder.restore or folder.restored) and folder.position() is None:
+            self.has_chosen = True
             for other in self.folders:
                 other.may_yield |= other is not folder
         folder.shipper = self.world.start_shipper(folder.bank, notes=new_notes() if self.is_of_clusters else folder)
@@ -133,7 +138,7 @@ class History:
         self.observe()
         assert folder.may_yield or not self.model.is_current(self.payments(folder)), "a current folder was refused"
         self.seen["refused"] += 1
-        self.crash(folder)
+        self.kill(folder)
 
     def open_in_outage(self, folder):
         """The bank opens and pays while the store is down. The first answer may then stop it."""
@@ -142,7 +147,6 @@ class History:
             self.append(folder, is_payment=True)
 
     def open_without_backup(self, folder):
-        """An outdated folder that writes and then forgets its digests is undetectable, so that is left out."""
         if folder.shipper is not None:
             return
         bank, left_at, is_alone = folder.bank, folder.position(), len(self.folders) == 1
@@ -151,6 +155,20 @@ class History:
             self.append(folder, is_payment=True)
         if is_alone or (left_at is not None and left_at.end.digest == bank.log[bank.index].digest):
             bank.take_snapshot()
+
+    def pay_without_backup(self, folder):
+        if folder.shipper is None and folder.note is None:
+            folder.bank.restart()
+            self.append(folder, is_payment=True)
+
+    def forget(self, folder):
+        """Repeat until the log is longer than any other, and take a snapshot. No digest is then left to compare."""
+        if folder.shipper is None and folder.note is None:
+            entries_max = max(bank.index % INDEX_STEP for bank in self.world.banks)
+            while folder.bank.index % INDEX_STEP <= entries_max:
+                self.append(folder, is_payment=False, otherwise=REPEAT)
+            folder.bank.take_snapshot()
+            folder.bank.restart()
 
     def pay(self, folder):
         self.open(folder)
@@ -206,20 +224,29 @@ class History:
         if (shipper := folder.shipper) is not None:
             shipper.finish()
             self.run_until(lambda: shipper.is_finished or folder.note)
-            self.crash(folder)
+            self.kill(folder)
 
     def idle(self, _):
         self.world.run(35, POLL_S)
 
     # What happens to machines
 
-    def crash(self, folder):
+    def kill(self, folder):
         if folder.shipper is not None:
             self.world.kill(folder.shipper)
         folder.shipper, folder.paused_jobs = None, []
 
+    def crash(self, folder):
+        """Confirm a payment, and lose the note of that. The note of a new timeline is synced."""
+        self.open(folder)
+        before = folder.position()
+        self.pay_and_wait(folder)
+        self.kill(folder)
+        if before is not None and before.timeline == folder.position().timeline:
+            folder.note_position(before)
+
     def lose_power(self, folder):
-        self.crash(folder)
+        self.kill(folder)
         folder.lose_power()
 
     def pause(self, folder):
@@ -239,7 +266,7 @@ class History:
         self.folders.append(other)
 
     def move(self, folder):
-        self.crash(folder)
+        self.kill(folder)
         self.copy(folder)
         self.folders.remove(folder)
 
@@ -264,8 +291,21 @@ class History:
             self.wait(folder)
         return True
 
+    def file(self, folder):
+        """Save a current folder in a file, and restore that file. The new folder knows nothing of the archive."""
+        for other in self.folders:
+            self.resume(other)
+        self.settle()
+        if self.model.is_forked or not self.model.is_current(self.payments(folder)):
+            return
+        new = Folder(folder.bank.restored(folder.bank.index, step=0))
+        new.restored = Point(new.bank.index, new.bank.log[new.bank.index].digest, seen_ns=self.world.now_ns)
+        new.may_yield = self.has_chosen
+        self.folders.append(new)
+        self.seen["file"] += 1
+
     def replace_by_restore(self, folder):
-        self.crash(folder)
+        self.kill(folder)
         self.settle()
         if self.restore(folder):
             self.folders.remove(folder)
@@ -273,14 +313,15 @@ class History:
     def keep(self, folder):
         """Do as the refusal says: stop the other banks, and keep this folder."""
         for other in self.folders:
-            self.crash(other)
+            self.kill(other)
         self.settle()
         shipper = self.start(folder)
         shipper.joiner.is_kept = True
         shipper.finish()
         assert self.run_until(lambda: shipper.is_finished)
-        self.crash(folder)
-        keep_timeline(self.world.catalog, shipper.answer.timeline, now_ns=1, is_by_folder=True)  # The clock is wrong.
+        self.kill(folder)
+        now_ns, self.has_chosen = self.world.now_ns if self.has_right_clock else 1, True
+        keep_timeline(self.world.catalog, shipper.answer.timeline, now_ns, is_by_folder=True)
         self.observe()
         self.model.keep(self.payments(folder))
         for other in self.folders:
@@ -289,9 +330,10 @@ class History:
         assert self.pay_and_wait(folder) == "ok", "a kept folder does not work"
 
 
-def run_history(seed):
-    events = (ALONE, WITH_COPIES, WITH_COPIES, WITH_COPIES, OF_CLUSTERS)[seed % 5]
-    history = History(seed, is_of_clusters=events is OF_CLUSTERS)
+def run_history(seed, events=None):
+    events = events or (ALONE, WITH_COPIES, WITH_COPIES, WITH_COPIES, OF_CLUSTERS)[seed % 5]
+    # Only a restore from a file depends on clocks.
+    history = History(seed, is_of_clusters=events is OF_CLUSTERS, has_right_clock="file" in events)
     try:
         for event in ["pay_and_wait", *history.random.choices([*events], [*events.values()], k=25)]:
             history.happen(event)
@@ -314,7 +356,7 @@ def test_openings_waits_forks_and_restores_agree_with_the_model(seeds, monkeypat
     assert run_seeds(run_history, seeds).keys() >= {"ok", "refused", "ArchiveForked", *rare}
 
 
-WITH_PAUSES = {"open": 4, "pay": 3, "pay_and_wait": 5, "expire_hold": 2, "repeat": 2, "close": 4, "crash": 2, "move": 1}
+WITH_PAUSES = {"open": 4, "pay": 3, "pay_and_wait": 5, "expire_hold": 2, "repeat": 2, "close": 4, "kill": 2, "move": 1}
 WITH_PAUSES |= {"open_in_outage": 2, "open_without_backup": 1, "open_together": 1, "copy": 2, "keep": 0.2}
 WITH_PAUSES |= {"restore": 2, "replace_by_restore": 4}
 
@@ -343,6 +385,13 @@ def test_a_pause_has_exactly_the_payments_that_the_bank_made_before_it(seeds, mo
     assert run_seeds(check_random_pauses, seeds)["pause"]
 
 
+@pytest.mark.parametrize("seeds", [range(8), *marked(pytest.mark.seeds, [range(8, 200)])], ids=str)
+def test_they_also_agree_if_banks_forget_their_digests_and_notes_or_come_from_files(seeds, monkeypatch):
+    prepare(monkeypatch)
+    assert run_seeds(partial(run_history, events=FORGETFUL), seeds).keys() >= {"ok", "refused", "file"}
+
+
 if __name__ == "__main__":
     prepare(pytest.MonkeyPatch())
-    print(dict(run_seeds(run_history, range(*map(int, sys.argv[1:])))))
+    for events in None, FORGETFUL:
+        print(dict(run_seeds(partial(run_history, events=events), range(*map(int, sys.argv[1:])))))

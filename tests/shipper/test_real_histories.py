@@ -139,6 +139,36 @@ def test_instances_that_follow_each_other_as_the_manual_says_lose_nothing(start,
 
 
 @pytest.mark.faults
+@pytest.mark.parametrize("payments", [0, 2])
+def test_a_rollback_to_the_stopped_instance_has_the_payments_of_both(start, archive, tmp_path, payments):
+    with start("old") as bank:
+        assert confirm(bank) == "ok"
+    with start("new") as bank:
+        assert [confirm(bank) for _ in range(payments)] == ["ok"] * payments
+    for restarts in range(2):
+        with start("old") as bank:
+            assert bank.get_balance("bob").balance == 2 + payments + restarts
+            assert confirm(bank) == "ok"
+    assert len(list(tmp_path.glob("old/my-bank.replaced-*"))) == 1
+    assert Archive(archive).check().ok
+
+
+@pytest.mark.faults
+@pytest.mark.parametrize("why", ["an unshipped write", "a keep"])
+def test_a_rollback_leaves_a_folder_alone_that_a_person_must_decide_on(start, archive, tmp_path, why):
+    start("old").close()
+    if why == "an unshipped write":
+        with open_bank(tmp_path / "old/my-bank") as bank:
+            pay(bank)
+    start("new").close()
+    if why == "a keep":
+        Archive(archive).keep_folder(tmp_path / "new/my-bank")
+    with pytest.raises(BankReplaced):
+        start("old")
+    assert [path.name for path in (tmp_path / "old").iterdir()] == ["my-bank"]
+
+
+@pytest.mark.faults
 def test_instances_that_overlap_end_as_the_manual_says(start):
     idle = start("idle")
     idle.backup.wait()

@@ -1,37 +1,20 @@
 """Each kind of request counts as a write once. Its repeat does not, and neither does a conflict with its id."""
 
 import shutil
-from datetime import date, timedelta
+from datetime import timedelta
 
 import pytest
 
-from bankd import AccountRequest, Limit, TransactionRequest, TransferRequest, legs, open_bank
+from bankd import open_bank
 from bankd.backup import Archive
 from bankd.client.toolkit.reads import read_log
 from bankd.core.ledger.queries import NO_ENTRIES
 from bankd.errors import BankReplaced, IdConflict
-from tests.shipper.harness import open_accounts, opened, pay, run
+from tests.shipper.harness import LEGS, REQUESTS, open_accounts, opened, pay, run
 from tests.waiting import GIVE_UP_S, wait_until
 
 pytestmark = pytest.mark.usefixtures("patience")
 
-LEGS = [legs.transfer("ann", "bob", 2), legs.transfer("bob", "ann", 1)]
-REQUESTS = {
-    "account": lambda bank: bank.create_account("shop", tx_id="open-shop"),
-    "account with settings": lambda bank: bank.create_account("cards", floor=-5, tx_id="open-cards"),
-    "accounts": lambda bank: bank.create_accounts([AccountRequest(name, tx_id=name) for name in ("fees", "tax")]),
-    "currency": lambda bank: bank.add_currency("JPY", exponent=0, tx_id="yen"),
-    "limit": lambda bank: bank.update_account("shop", velocity=[Limit("out", "day", count=9)], tx_id="limit"),
-    "transfer": lambda bank: bank.transfer("ann", "bob", 5, tx_id="one"),
-    "declined transfer": lambda bank: bank.try_transfer("shop", "bob", 5, tx_id="declined"),
-    "batch": lambda bank: bank.transfer_many([TransferRequest("ann", "bob", 1, f"row-{n}") for n in range(3)]),
-    "transaction": lambda bank: bank.submit(LEGS, tx_id="legs"),
-    "transactions": lambda bank: bank.submit_many([TransactionRequest(LEGS, tx_id=f"legs-{n}") for n in range(2)]),
-    "reversal": lambda bank: bank.reverse("one", tx_id="back"),
-    "hold": lambda bank: bank.hold("ann", "bob", 5, tx_id="held"),
-    "capture": lambda bank: bank.capture("held", tx_id="captured"),
-    "closed period": lambda bank: bank.close_period(date(2020, 1, 31), tx_id="january"),
-}
 CONFLICTS = [
     lambda bank: bank.create_account("other", tx_id="open-shop"),
     lambda bank: bank.transfer("ann", "bob", 6, tx_id="one"),

@@ -63,7 +63,7 @@ def world():
 
 
 def verdict(world):
-    return run_steps(compare(world.bank, world.catalog, world.notes, set(), None)).verdict
+    return run_steps(compare(world.bank, world.catalog, world.notes, None)).verdict
 
 
 def start_and_expire(bank):

@@ -6,7 +6,7 @@ The shippers, the catalog, pruning and the bytes of the objects are the real one
 from collections import Counter
 from functools import partial
 from hashlib import blake2b
-from itertools import pairwise
+from itertools import chain, pairwise
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
@@ -14,7 +14,7 @@ from typing import NamedTuple
 import attrs
 
 from bankd.backup.new_cluster import base_index_after
-from bankd.core.ledger.queries import FirstAccount, LogPage
+from bankd.core.ledger.queries import FirstAccount, LogPage, Stamp
 from bankd.core.ledger.spilled import HistoryFile, RowKind
 from bankd.core.raft.messages import EntryType
 from bankd.errors import ArchiveUnreachable, Code, Refusal, Unavailable
@@ -91,12 +91,12 @@ def is_write(entry):
 
 
 class Bank:
-    """A `LogSource`. `log` has the state after each index that it ever had."""
+    """A `LogSource`. `log` has the state after each index that it ever had. `restored_writes` are older."""
 
-    def __init__(self, world, log):
-        self.world, self.log = world, log
+    def __init__(self, world, log, restored_writes=()):
+        self.world, self.log, self.restored_writes = world, log, dict(restored_writes)
         self.index = max(log)
-        self.snapshot = self.log_begins = self.digests_begin = min(log)
+        self._first = self.snapshot = self.log_begins = self.digests_begin = min(log)
         self.first_account = FirstAccount("ann", 1, 1)
         self.fetched_files = []
         world.banks.append(self)
@@ -115,16 +115,30 @@ class Bank:
         self.append(EntryType.NOOP)
 
     def copy(self):
-        return Bank(self.world, dict(self.log))
+        return Bank(self.world, dict(self.log), self.restored_writes)
 
     def restored(self, index, step):
-        return Bank(self.world, {max(step * INDEX_STEP, base_index_after(index)): self.log[index]})
+        writes = {at: self._write_at(at) for at in (*self.restored_writes, *self.log) if at <= index}
+        return Bank(self.world, {max(step * INDEX_STEP, base_index_after(index)): self.log[index]}, writes)
+
+    def _write_at(self, index):
+        entry = self.log.get(index) if index > self._first else self.restored_writes.get(index)
+        return entry if entry and is_write(entry) else None
+
+    def stamp_hash_at(self, index):
+        assert index <= self.index
+        if self.world.has_damaged_history:
+            return None
+        return write.time_ns.to_bytes(8, "big") if (write := self._write_at(index)) else b""
 
     def read_log(self, after):
-        first = min(self.log)
-        write_index = next((index for index in range(self.index, first, -1) if is_write(self.log[index])), first)
-        write_digest = self.log[max(write_index, self.digests_begin)].digest
-        return attrs.evolve(self._page(after), write_index=write_index, write_digest=write_digest)
+        indexes = chain(range(self.index, self._first, -1), sorted(self.restored_writes, reverse=True))
+        write_index = next(filter(self._write_at, indexes), self._first)
+        write_digest, stamp = self.log[max(write_index, self.digests_begin)].digest, None
+        if self.world.has_stamps and (write := self._write_at(write_index)):
+            digest = write.digest if write_index >= self.digests_begin else b""
+            stamp = Stamp(write_index, write.time_ns.to_bytes(8, "big"), digest)
+        return attrs.evolve(self._page(after), write_index=write_index, write_digest=write_digest, stamp=stamp)
 
     def _page(self, after):
         head = self.index, self.log[self.index].digest, self.world.now_ns, self.index % INDEX_STEP, self.first_account
@@ -212,6 +226,8 @@ class World:
         self.errors = {}  # how the last round of each job has failed
         self.expected_errors = ()  # besides those of faults
         self.fault_rate = 0.0
+        self.has_stamps = True  # False: the nodes send none, as up to version 0.8.
+        self.has_damaged_history = False  # No bank can look an old write up.
         self.seen = Counter()
         self.bank = Bank(self, {1: Applied(EntryType.CONFIG, b"", bytes(16), 0)})
         self.bank.append()

@@ -246,9 +246,15 @@ class Catalog:
         claimed = [Point(index, UNKNOWN_DIGEST) for index in bases[-1:]] + ([] if current is None else [current.end])
         stored_end, end = max(stored, key=_progress), max(stored + claimed, key=_progress)
         if end.digest == UNKNOWN_DIGEST:
-            # The index comes from the name of an object, which has no time. Use the last time in a readable object.
-            known = stored + claimed + ([] if start is None else [start])
-            end = attrs.evolve(end, time_ns=max(point.time_ns for point in known))
+            # The index comes from the name of an object. The objects before it give the times and the stamp.
+            known = stored + claimed
+            for first in (yield from self.log_objects(number, 0 if current is None else current.last_object))[-2:-1]:
+                previous = yield from _or_noted(self.summary(number, first), [])
+                known += [] if previous is None else [previous.end]
+            time_ns = max(point.time_ns for point in [*known, start or end])
+            sound = max([point for point in known if point.digest], key=_progress, default=end)
+            stamp = sound.stamp if sound.index + 1 == end.index else sound.earlier_stamp
+            end = attrs.evolve(end, time_ns=time_ns, stamp=stamp, write_seen_ns=sound.write_seen_ns)
         if stored_end.index < end.index and (last is not None or not last_object):
             damages.append(
                 f"the log of timeline {number} ends at index {stored_end.index}, and had reached {end.index}"
