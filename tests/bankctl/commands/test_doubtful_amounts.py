@@ -359,3 +359,9 @@ def test_point_after_a_rupee_sign_belongs_to_the_sign(unnamed_bank, send):
 def test_heading_with_the_sign_of_one_currency_is_refused_over_a_currency_without_a_sign(unnamed_bank, send):
     unnamed_bank.add_currency("AED", exponent=2, default=True)
     assert_refused(send(*under("Amount (€)")), unnamed_bank, "says €, and the accounts have AED")
+
+
+@pytest.mark.parametrize(("sign", "code"), [("Rs", "MUR"), ("£", "SSP"), ("Fr", "XOF"), ("€", "EURC"), ("US$", "USDC")])
+def test_a_heading_may_have_a_sign_that_a_little_known_currency_shares(sign, code, send, unnamed_bank):
+    unnamed_bank.add_currency(code, exponent=2, default=True)
+    assert send(*under(f"Amount ({sign})")).exit is Exit.OK
