@@ -4,6 +4,7 @@ Only a few timelines are read, however many there are: the two newest, the bank'
 that the marks name.
 """
 
+from collections.abc import Iterator
 from functools import partial
 
 import attrs
@@ -36,9 +37,9 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
         relations[timeline.number], recorded[timeline.number] = yield from _relate(source, timeline.end)
     own_digests = page.digest, page.last_write
     had = [one.end for one in timelines if relations[one.number] in HAD_STATE or one.end.digest in own_digests]
-    ends = [(one.end, one.end.stamp) for one in timelines if recorded[one.number] and one.end.stamp and one.end.digest]
-    stamped = [attrs.evolve(end, index=at.index, digest=at.digest, write_digest=end.last_write) for end, at in ends]
-    now, _ = yield from newest_since(source, furthest([*had, *stamped, checkpoint, last_seen]))
+    stamped = [*_after_last_writes([one for one in timelines if one.may_be_the_bank and recorded[one.number]])]
+    covered = yield from _last_covered(source, notes)
+    now, _ = yield from newest_since(source, furthest([*had, *stamped, checkpoint, last_seen, covered]))
     if left_at is not None and all(timeline.number != left_at.timeline for timeline in timelines):
         checkpoint = None  # The notes say nothing about an older copy of the archive, which lacks their timeline.
     of_notes, places = (left_at, checkpoint, notes.restore, notes.restored), (catalog.store.location, notes.site.folder)
@@ -57,6 +58,25 @@ def _is_idle_since(known: Point, page: LogPage) -> bool:
     if known.digest in (page.digest, page.last_write):
         return True
     return 0 < page.write_index <= known.index and relation_of(known, page) is not Relation.DIFFERS
+
+
+def _after_last_writes(timelines: list[Timeline]) -> Iterator[Point]:
+    """Yield the state right after the last write of each timeline, without the starts and repeats that follow it."""
+    for end in [timeline.end for timeline in timelines]:
+        if end.stamp is not None and end.digest != UNKNOWN_DIGEST:
+            yield attrs.evolve(end, index=end.stamp.index, digest=end.stamp.digest, write_digest=end.last_write)
+
+
+def _last_covered(source: LogSource, notes: Notes) -> Work[Point | None]:
+    """Return the state in the folder's last report of progress, if the bank has or had that state.
+
+    A dormant bank ships nothing, so its position falls behind. The report then has the newer name of its history.
+    """
+    covered = None if (progress := notes.progress()) is None else progress.covered
+    if covered is None or not covered.write_digest:
+        return None
+    page = yield from io_step(partial(source.read_log, covered.index))
+    return covered if covered.digest in (page.digest, page.digest_before) else None
 
 
 def _read_timelines(
@@ -81,6 +101,7 @@ def _relate(source: LogSource, point: Point) -> Work[tuple[Relation, bool | None
     if (stamp := point.stamp) is None or relation in HAD_STATE:
         return relation, None
     # The digest after that write counts first, because it also covers the amounts, and all earlier writes.
+    # A later digest may differ only because a hold has expired in one of two copies.
     page = yield from io_step(partial(source.read_log, stamp.index))
     at_write = relation_of(Point(stamp.index, stamp.digest), page)
     has_stamp = at_write in HAD_STATE

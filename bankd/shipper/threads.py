@@ -60,7 +60,7 @@ class RunningShipper:
     ) -> None:
         self._nodes, clocks = Nodes(bank), Clocks(real_monotonic, time.time_ns)
         self.core = Shipper(self._nodes, Catalog(store), clocks, notes, warn, interval_s, repair=repair)
-        if (earlier := notes.progress()) is not None:  # The first report must not erase what the last one had covered.
+        if (earlier := notes.progress()) is not None:  # The first report must not erase what evidence.py needs.
             self.core.restorable = earlier.covered
         self.health = Health(self.core, store.location, interval_s, clocks, warn, inform)
         self.is_stopped = False

@@ -170,6 +170,8 @@ def test_the_second_of_two_imports_that_differ_in_an_early_amount_is_refused(
             stamps.append(stamp_of(bank).hash)
     assert (stamps[0] == stamps[1]) is same_end
     opened(tmp_path / "first", in_folder).close()
+    for _ in range(3):  # Its log then reaches the archive's end.
+        open_bank(tmp_path / "second").close()
     with pytest.raises(BankReplaced):
         opened(tmp_path / "second", in_folder)
     if not same_end:
@@ -200,6 +202,26 @@ def restore_file(folder, archive):
     run(folder, archive)
     Archive(archive).extract(file := folder.with_name("bank.snap"))
     return lambda: main(["restore", str(file), str(folder.with_name("new"))]) == Exit.OK and folder.with_name("new")
+
+
+@pytest.mark.faults
+def test_the_repeats_of_an_old_bank_do_not_lock_out_its_restore(folder, in_folder, tmp_path):
+    """After a start from a snapshot, a node does not know the index of a last write that is in a history file."""
+    new = tmp_path / "new"
+    with aged():
+        with opened(folder, in_folder) as bank:
+            for number in range(9):
+                pay(bank, f"pay-{number}")
+            bank.cluster.snapshot()
+        Archive(in_folder).extract(tmp_path / "bank.snap")
+        assert main(["restore", str(tmp_path / "bank.snap"), str(new)]) == Exit.OK
+        opened(new, in_folder).close()
+        for _ in range(3):
+            with opened(folder, in_folder) as bank:
+                pay(bank, "pay-1")
+                bank.backup.wait()
+                bank.cluster.snapshot()
+        assert run(new, in_folder) == Archive(in_folder).check().index
 
 
 def test_verify_knows_the_time_of_a_restore(folder, in_folder, capsys):

@@ -31,6 +31,8 @@ def test_a_bank_that_has_forgotten_its_digests_and_lacks_the_stamp_is_not_the_ba
         pay a; forget a; run a; heads -> aaaa.""",
     after_that_copy_has_forgotten_the_digest_of_the_write="""
         run a; pay a; copy a b; repeat b; forget b; open b; close b; run a; heads -> aaa.""",
+    after_a_keep_against_a_copy_with_its_unshipped_write="""
+        run a; pay a; restore_file b aa; open b; close b; keep 1; run a; heads -> aaa.""",
     with_a_damaged_last_object=f"{KILLED}; rot_last log; lose_notes a; {FORGET}; run a; heads -> aaaa.",
     without_stamps=f"no_stamps; run a; pay a; {FORGET}; run a; heads -> aaa.",
     without_stamps_and_with_damage=f"no_stamps; {KILLED}; rot_last log; {FORGET}; run a; heads -> aaaa.",
