@@ -48,6 +48,7 @@ nav:
       - Transactions: docs/guide/transactions.md
       - Holds: docs/guide/holds.md
       - Spending: docs/guide/spending.md
+      - Credit that ends soon: docs/guide/expiry.md
       - History and payments: docs/guide/history.md
       - Your own database: docs/guide/database.md
       - Test your code: docs/guide/testing.md

@@ -43,8 +43,8 @@ All balances are of one moment. On a busy bank, the held amounts in a long list 
 command then prints a warning.
 
 With --at or --at-index, the list is a trial balance. It has the accounts that existed at that moment, and @opening,
-which has paid their opening balances. It has no settings or holds, and --label selects by the labels of today. With
---by value-date, --at is a day, and --at-index leaves out what was recorded later.
+which has paid their opening balances. It has no settings or holds, and --label and --expires-before select by the
+settings of today. With --by value-date, --at is a day, and --at-index leaves out what was recorded later.
 
 The sums follow a trial balance: in a table, under "sums" in JSON, and on stderr with CSV or tab-separated text. JSON
 lines have sums only with --sum. The exit code is 8 if all accounts do not add up to 0 in each currency."""
@@ -121,6 +121,12 @@ LIST_ACCOUNTS: Final = Command(
         Flag("--limit", "list at most this many (default: all)", "COUNT", parse_count),
         PREFIX,
         attrs.evolve(LABEL, summary="only accounts that have this label; may be repeated"),
+        Flag(
+            "--expires-before",
+            "only accounts that are not closed, and whose --spend-until is at or before this time, such as 2027-02-01",
+            "TIME",
+            parse_moment,
+        ),
         Flag("--system", "include system accounts, which begin with @"),
         Flag("--sum", "instead of the accounts, show the sum of their balances for each currency"),
         Flag(

@@ -264,6 +264,7 @@ class AccountOperations(Client, Protocol):
         at: TimeLike | None = None,
         balances_only: bool = False,
         page_token: str | None = "",
+        expires_before: TimeLike | None = None,
     ) -> AccountsPage:
         """Return a page of at most `limit` accounts (1 to 1,000), in byte order of their ids.
 
@@ -274,6 +275,10 @@ class AccountOperations(Client, Protocol):
 
         `prefix` selects the accounts whose ids begin with it, and `labels` those that have all of these labels now.
 
+        `expires_before` selects the accounts that are not closed, and whose `spend_until` is at or before that time.
+        Accounts that have expired are included. A date means the start of that day in UTC, as for `spend_until`. Like
+        `labels`, it goes by the present settings, even with `at` or `at_index`. Pass it again for every page.
+
         With `at_index`, the page shows the accounts as they were right after that log index. To list all accounts as of
         one moment, pass the `index` of the first page as the `at_index` of all others. `iter_accounts` does this for
         you. Settings are always shown as they are now. `balances_only` leaves out settings and holds.
@@ -283,11 +288,14 @@ class AccountOperations(Client, Protocol):
         moment is used.
 
         Raises:
-          BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
+          BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the nodes are too old for
+            `expires_before` (reason "PROGRAM_TOO_OLD").
         """
         when, mode = _moment_of(self, at, at_index, read, None)
         after = page_start(page_token) or after
-        call = calls.list_accounts(after, limit, system, mode, when, prefix, labels, balances_only=balances_only)
+        call = calls.list_accounts(
+            after, limit, system, mode, when, prefix, labels, balances_only=balances_only, expires_before=expires_before
+        )
         page = await run(self, call, timeout_s)
         if not (page.accounts or page.more or after):
             warn_of_wildcard(prefix)
@@ -304,6 +312,7 @@ class AccountOperations(Client, Protocol):
         labels: Mapping[str, TextLike] | None = None,
         at: TimeLike | None = None,
         at_index: IntLike | None = None,
+        expires_before: TimeLike | None = None,
     ) -> AsyncIterator[Account]:
         """Yield all accounts whose ids follow `after`, as they were when the first page was read.
 
@@ -324,6 +333,7 @@ class AccountOperations(Client, Protocol):
                 labels=labels,
                 at=at,
                 balances_only=at_index is not None,
+                expires_before=expires_before,
             )
             for account in page.accounts:
                 yield account
@@ -342,18 +352,19 @@ class AccountOperations(Client, Protocol):
         timeout_s: float | None = None,
         at: TimeLike | None = None,
         at_index: IntLike | None = None,
+        expires_before: TimeLike | None = None,
     ) -> Sums:
         """Return the sum of the balances for each currency, at one log index.
 
-        `prefix`, `labels` and `system` select accounts as in `list_accounts`. `read` and `at_least` work as in
-        `get_balance`. With `system` and no other condition, each sum is 0.
+        `prefix`, `labels`, `expires_before` and `system` select accounts as in `list_accounts`. `read` and `at_least`
+        work as in `get_balance`. With `system` and no other condition, each sum is 0.
 
         To show what a customer can spend, use a sum's `available`. Its `balance` includes credit that has expired.
 
         With `at` or `at_index`, the node adds up the balances of that moment, as in `trial_balance`.
         """
         when, mode = _moment_of(self, at, at_index, read, at_least)
-        found = await run(self, calls.sum_balances(prefix, labels, system, mode, when), timeout_s)
+        found = await run(self, calls.sum_balances(prefix, labels, system, mode, when, expires_before), timeout_s)
         if not found.sums:
             warn_of_wildcard(prefix)
         return found

@@ -505,7 +505,7 @@ class ListClosedPeriodsResponse(_message.Message):
     def __init__(self, periods: _Optional[_Iterable[_Union[ClosedPeriod, _Mapping]]] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
 
 class SumBalancesRequest(_message.Message):
-    __slots__ = ("prefix", "labels", "system", "read", "at_index", "at_ns")
+    __slots__ = ("prefix", "labels", "system", "read", "at_index", "at_ns", "expires_before_ns")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -519,25 +519,29 @@ class SumBalancesRequest(_message.Message):
     READ_FIELD_NUMBER: _ClassVar[int]
     AT_INDEX_FIELD_NUMBER: _ClassVar[int]
     AT_NS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_BEFORE_NS_FIELD_NUMBER: _ClassVar[int]
     prefix: str
     labels: _containers.ScalarMap[str, str]
     system: bool
     read: _bank_pb2.ReadOptions
     at_index: int
     at_ns: int
-    def __init__(self, prefix: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., at_index: _Optional[int] = ..., at_ns: _Optional[int] = ...) -> None: ...
+    expires_before_ns: int
+    def __init__(self, prefix: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., at_index: _Optional[int] = ..., at_ns: _Optional[int] = ..., expires_before_ns: _Optional[int] = ...) -> None: ...
 
 class SumBalancesResponse(_message.Message):
-    __slots__ = ("sums", "index", "provisional", "at_ns")
+    __slots__ = ("sums", "index", "provisional", "at_ns", "expires_before_ns")
     SUMS_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     PROVISIONAL_FIELD_NUMBER: _ClassVar[int]
     AT_NS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_BEFORE_NS_FIELD_NUMBER: _ClassVar[int]
     sums: _containers.RepeatedCompositeFieldContainer[BalanceSum]
     index: int
     provisional: bool
     at_ns: int
-    def __init__(self, sums: _Optional[_Iterable[_Union[BalanceSum, _Mapping]]] = ..., index: _Optional[int] = ..., provisional: bool = ..., at_ns: _Optional[int] = ...) -> None: ...
+    expires_before_ns: int
+    def __init__(self, sums: _Optional[_Iterable[_Union[BalanceSum, _Mapping]]] = ..., index: _Optional[int] = ..., provisional: bool = ..., at_ns: _Optional[int] = ..., expires_before_ns: _Optional[int] = ...) -> None: ...
 
 class BalanceSum(_message.Message):
     __slots__ = ("currency", "balance", "accounts", "held", "incoming", "positive", "available")
@@ -773,7 +777,7 @@ class GetAccountResponse(_message.Message):
     def __init__(self, account: _Optional[_Union[Account, _Mapping]] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
 
 class ListAccountsRequest(_message.Message):
-    __slots__ = ("after", "limit", "system", "read", "at_index", "prefix", "labels", "at_ns")
+    __slots__ = ("after", "limit", "system", "read", "at_index", "prefix", "labels", "at_ns", "expires_before_ns")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -789,6 +793,7 @@ class ListAccountsRequest(_message.Message):
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
     AT_NS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_BEFORE_NS_FIELD_NUMBER: _ClassVar[int]
     after: str
     limit: int
     system: bool
@@ -797,10 +802,11 @@ class ListAccountsRequest(_message.Message):
     prefix: str
     labels: _containers.ScalarMap[str, str]
     at_ns: int
-    def __init__(self, after: _Optional[str] = ..., limit: _Optional[int] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., at_index: _Optional[int] = ..., prefix: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., at_ns: _Optional[int] = ...) -> None: ...
+    expires_before_ns: int
+    def __init__(self, after: _Optional[str] = ..., limit: _Optional[int] = ..., system: bool = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., at_index: _Optional[int] = ..., prefix: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., at_ns: _Optional[int] = ..., expires_before_ns: _Optional[int] = ...) -> None: ...
 
 class ListAccountsResponse(_message.Message):
-    __slots__ = ("accounts", "more", "index", "age_ms", "next_after", "holds_index", "provisional", "at_ns")
+    __slots__ = ("accounts", "more", "index", "age_ms", "next_after", "holds_index", "provisional", "at_ns", "expires_before_ns")
     ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -809,6 +815,7 @@ class ListAccountsResponse(_message.Message):
     HOLDS_INDEX_FIELD_NUMBER: _ClassVar[int]
     PROVISIONAL_FIELD_NUMBER: _ClassVar[int]
     AT_NS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_BEFORE_NS_FIELD_NUMBER: _ClassVar[int]
     accounts: _containers.RepeatedCompositeFieldContainer[Account]
     more: bool
     index: int
@@ -817,7 +824,8 @@ class ListAccountsResponse(_message.Message):
     holds_index: int
     provisional: bool
     at_ns: int
-    def __init__(self, accounts: _Optional[_Iterable[_Union[Account, _Mapping]]] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., next_after: _Optional[str] = ..., holds_index: _Optional[int] = ..., provisional: bool = ..., at_ns: _Optional[int] = ...) -> None: ...
+    expires_before_ns: int
+    def __init__(self, accounts: _Optional[_Iterable[_Union[Account, _Mapping]]] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., next_after: _Optional[str] = ..., holds_index: _Optional[int] = ..., provisional: bool = ..., at_ns: _Optional[int] = ..., expires_before_ns: _Optional[int] = ...) -> None: ...
 
 class ListTransfersRequest(_message.Message):
     __slots__ = ("account", "since_ns", "until_ns", "until_index", "statuses", "text", "newest_first", "limit", "page_token", "read", "with_suffix", "page_token_suffix", "kinds", "reference", "value_date_min", "value_date_max", "caller", "labels", "amount_min", "amount_max", "prefix", "with_packed_rows")

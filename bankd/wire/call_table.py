@@ -241,8 +241,9 @@ _ROWS: Final = (
         checks={"limit": reads.page_of("accounts"), "after": reads.check_after_account, **reads.SELECTION_CHECKS},
         is_slow=lambda query: bool(query.at_ns),
         answer_bytes=_page_of(ACCOUNT_BYTES),
-        later_fields={Feature.TRANSACTIONS: "prefix labels at_ns"},  # the answer shows whether `at_index` was ignored
-        tenant_fields="after limit system at_index at_ns prefix labels within",
+        # The answer shows whether `at_index` was ignored.
+        later_fields={Feature.TRANSACTIONS: "prefix labels at_ns", Feature.EXPIRES_BEFORE: "expires_before_ns"},
+        tenant_fields="after limit system at_index at_ns prefix labels expires_before_ns within",
         is_shown_whole=True,
     ),
     Rpc(
@@ -255,7 +256,8 @@ _ROWS: Final = (
         is_slow=lambda query: True,
         answer_bytes=8192,
         feature=Feature.TRANSACTIONS,
-        tenant_fields="prefix labels system at_index at_ns within",
+        later_fields={Feature.EXPIRES_BEFORE: "expires_before_ns"},
+        tenant_fields="prefix labels system at_index at_ns expires_before_ns within",
         is_shown_whole=True,
     ),
     Rpc(

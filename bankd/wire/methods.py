@@ -91,6 +91,7 @@ class Feature(IntFlag):
     WATERFALLS = 16384  # `to_ceiling` and `at_most`
     READ_LOG = 32768  # the call ReadLog
     CARDS = 65536  # `extend` and `beyond_hold`, and the call GetRows
+    EXPIRES_BEFORE = 131072  # in ListAccounts and SumBalances
 
 
 NO_FEATURES: Final = Feature(0)
@@ -118,4 +119,5 @@ def features_of(version_max: int) -> int:
     features = Feature.UPGRADE | Feature.CLOCK | (Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
     features |= Feature.TURNOVER | Feature.SEARCH if version_max >= PERIODS_SINCE else 0
     features |= Feature.WILDCARDS | Feature.READ_LOG if version_max >= SPENDING_SINCE else 0
+    features |= Feature.EXPIRES_BEFORE if version_max >= CARDS_SINCE else 0
     return features | sum(feature for since, feature in COLUMN_FEATURES.items() if since <= version_max)

@@ -12,6 +12,7 @@ from bankd.core.columns import STORED
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX, ListChanges, ListTransfers, Query
 from bankd.core.ledger.validation import (
     AMOUNT_OUT_OF_RANGE,
+    TIME_NOT_NANOSECONDS,
     texts_well_formed,
     validate_account_id,
     validate_time,
@@ -26,6 +27,7 @@ from bankd.types import (
     LINEARIZABLE,
     MEMO_BYTES_MAX,
     OPENING_ACCOUNT,
+    SPEND_UNTIL_MIN,
     AtLeast,
     Bounded,
     LegKind,
@@ -178,6 +180,14 @@ def check_amount_bound(name: str, amount: int | None) -> Refusal | None:
     return Refusal(Code.INVALID_ARGUMENT, AMOUNT_OUT_OF_RANGE, message, metadata={"limit": str(BALANCE_MAX)})
 
 
+def check_expires_before(name: str, time_ns: int) -> Refusal | None:
+    """Refuse the times that `spend_until` refuses (K54). They would select nothing, and hide a wrong unit."""
+    if not 0 < time_ns < SPEND_UNTIL_MIN:
+        return None
+    message = "expires_before must be a time from 1971 on (a number counts as nanoseconds since 1970 UTC)"
+    return Refusal(Code.INVALID_ARGUMENT, TIME_NOT_NANOSECONDS, message, metadata={"field": name})
+
+
 def check_tx_id(_name: str, tx_id: str) -> Refusal | None:
     return validate_tx_id(tx_id)
 
@@ -213,4 +223,5 @@ SELECTION_CHECKS: Final[Mapping[str, Check]] = {
     "prefix": check_prefix,
     "labels": value_of("labels"),
     "at_ns": validate_time,
+    "expires_before_ns": check_expires_before,
 }

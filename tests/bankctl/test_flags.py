@@ -74,6 +74,7 @@ EFFECTS = {
     "account close ann [--tx-id mine]": "transaction mine",
     "account list [--prefix b]": "ann\t",
     "account list [--label a=b]": "ann\t",
+    "account list [--expires-before 2100-01-01]": "ann\t",
     "account list [--sum]": "9.00   2 accounts",
     "currency add KWD [--exponent 3]": "exponent 3",
     "currency add EUR --exponent 2 [--default]": "2  default",

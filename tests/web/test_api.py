@@ -526,3 +526,15 @@ def test_balance_has_available_held_and_state_unless_they_are_unlimited_or_unkno
     assert figures(unlimited) == [None, "0", "open"]
     [past] = api.get("accounts", prefix="plain", at=unlimited["created_at"])["accounts"]
     assert figures(past) == [None, None, None]
+
+
+def test_accounts_and_sums_have_the_credit_that_expires_before_a_time_on_every_page(api):
+    for name, end in {"a": "2100-02-01", "b": "2100-02-01T00:00:00.000000001Z", "c": "2020-01-01"}.items():
+        assert api.post("accounts", f"open-{name}", {"account": name, "spend_until": end})[0] == 201
+    first = api.get("accounts", expires_before="2100-02-01", limit=1)
+    rest = api.get("accounts", next=first["next"], limit=9)
+    assert [one["account"] for one in first["accounts"] + rest["accounts"]] == ["a", "c"]
+    assert int(api.get("sums", expires_before="2100-02-01T00:00:00Z")["sums"][0]["accounts"]) == 2
+    for wrong in ("", "none", "1970-01-01", "4105123200"):
+        status, answer = api.call("GET", "accounts", params={"expires_before": wrong})
+        assert (status, "expires_before must be" in answer["detail"]) == (422, True)

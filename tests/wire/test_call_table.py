@@ -73,6 +73,8 @@ def test_field_that_an_older_node_would_ignore_needs_a_feature(method):
     [
         (queries.ListAccounts(at_index=7), NO_FEATURES),
         (queries.ListAccounts(prefix="a"), Feature.TRANSACTIONS),
+        (queries.ListAccounts(expires_before_ns=2**62), Feature.EXPIRES_BEFORE),
+        (queries.SumBalances(expires_before_ns=2**62), Feature.TRANSACTIONS | Feature.EXPIRES_BEFORE),
         (queries.ListTransfers(text="rent"), Feature.HISTORY),
         (queries.ListTransfers(caller="shop"), Feature.HISTORY | Feature.TRANSACTIONS),
         (queries.ListChanges(kinds=(LegKind.TRANSFER,)), Feature.HISTORY),

@@ -21,6 +21,7 @@ from bankctl.commands.accounts.account import (
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.ledger.outcomes import named_values
 from bankctl.ledger.rows import needs_wide
+from bankctl.parsing.periods import nanoseconds
 from bankctl.printing.columns import (
     CURRENCY,
     INT,
@@ -40,7 +41,7 @@ from bankd.client import AccountsPage, BalanceSum, Sums, TrialBalance
 from bankd.client.toolkit.answers import late_openings_warning
 from bankd.client.toolkit.rows import RunningSums
 from bankd.errors import BankError, Code, Exit
-from bankd.types import DEFAULT_CURRENCY, OPENING_ACCOUNT, ReadMode
+from bankd.types import DEFAULT_CURRENCY, OPENING_ACCOUNT, SPEND_UNTIL_MIN, ReadMode
 
 if TYPE_CHECKING:
     from datetime import datetime, tzinfo
@@ -76,6 +77,7 @@ class Selection:
     prefix: str
     labels: Mapping[str, str]
     system: bool
+    expires_before: int | None
 
 
 def list_all(
@@ -85,6 +87,7 @@ def list_all(
     limit: int | None,
     prefix: str | None,
     label: Mapping[str, str],
+    expires_before: "datetime | None",
     system: bool,
     sum: bool,
     at: "datetime | None",
@@ -98,10 +101,12 @@ def list_all(
     if not all(label.values()):
         raise usage("--label needs a value, because no account has an empty label", "write it as tier=gold")
     if sum and (after or limit):
-        raise usage("--sum adds up all accounts with the prefix and the labels", "leave out --after and --limit")
+        raise usage("--sum adds up all accounts that the other flags select", "leave out --after and --limit")
     is_dated = by == "value-date"
     moment = DatedMoment.of_day(at, at_index, timezone) if is_dated else PastMoment.of_flags(at, at_index, timezone)
-    selection = Selection(prefix or "", label, system or moment is not None)  # the sums are 0 only with `@opening`
+    end_ns = read_expires_before(context, expires_before, timezone, moment)
+    # The sums of a past moment are 0 only with `@opening`.
+    selection = Selection(prefix or "", label, system or moment is not None, end_ns)
     if moment is not None and label:
         context.printer.warn("--label selects by the labels that the accounts have now, not by those of that moment")
     if sum:
@@ -118,6 +123,21 @@ def list_all(
     accounts = chain.from_iterable(page.accounts for page in chain([first], found))
     context.printer.listing(Listing("accounts", columns, map(row_of, accounts), is_wide=is_wide))
     return Exit.OK
+
+
+def read_expires_before(
+    context: CommandContext, given: "datetime | None", timezone: "tzinfo", moment: PastMoment | None
+) -> int | None:
+    """Return --expires-before in nanoseconds, or None if it was not given. Raises CommandFailed (usage)."""
+    if (end_ns := nanoseconds("--expires-before", given, timezone)) is None:
+        return None
+    if end_ns < SPEND_UNTIL_MIN:
+        raise usage("--expires-before is before 1971, and no account ends so early", "write a later time")
+    if isinstance(moment, DatedMoment):
+        raise usage("--expires-before does not work with --by value-date", "leave out one of them")
+    if moment is not None:
+        context.printer.warn("--expires-before selects by the present settings, not by those of that moment")
+    return end_ns
 
 
 def pages(
@@ -143,7 +163,8 @@ def pages(
                 **attrs.asdict(selection),
             )
         except BankError as error:
-            if moment is not None or index is None or error.reason != "PROGRAM_TOO_OLD":
+            needs_newer_node = moment is not None or selection.expires_before is not None
+            if needs_newer_node or index is None or error.reason != "PROGRAM_TOO_OLD":
                 raise
             context.printer.warn(MIXED_MOMENTS)
             index, is_one_moment = None, False
@@ -201,8 +222,8 @@ def trial_balance(
 ) -> Exit:
     """Print the accounts, and then their sums. These are added up here, so they check what was printed.
 
-    `is_all` says that no flag filters by id. If labels or a tenant's rights filter the list, `@opening` is missing from
-    it.
+    `is_all` says that no flag filters by id. If settings or a tenant's rights filter the list, `@opening` is missing
+    from it.
     """
     running, sums, has_opening, is_whole = RunningSums(), list[BalanceSum](), False, False
 
@@ -260,7 +281,7 @@ def add_up_past(context: CommandContext, selection: Selection, moment: PastMomen
         )
 
     found: Sums | TrialBalance
-    is_whole = not (selection.prefix or selection.labels)
+    is_whole = not (selection.prefix or selection.labels or selection.expires_before)
     if isinstance(moment, DatedMoment):
         found = by_value_date(context, selection, moment, read)
         is_whole = is_whole and any(one.account == OPENING_ACCOUNT for one in found.accounts)

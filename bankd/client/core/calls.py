@@ -32,7 +32,7 @@ from bankd.client.results import (
     TransfersPage,
 )
 from bankd.client.toolkit.argument_types import IntLike, TextLike
-from bankd.client.toolkit.arguments import money, text, whole
+from bankd.client.toolkit.arguments import moment, money, text, whole
 from bankd.client.transaction_results import BalanceSum, ClosedPeriod, Sums, Transaction
 from bankd.core.columns import OPTIONAL, Kind, needed_version
 from bankd.core.days import is_day
@@ -155,6 +155,7 @@ def list_accounts(
     labels: object = None,
     *,
     balances_only: bool = False,
+    expires_before: object = None,
 ) -> ClientCall[AccountsPage]:
     """Build the call. An older node ignores `at.index`, so its page is accepted only if it has exactly that index."""
     query = queries.ListAccounts(
@@ -165,6 +166,7 @@ def list_accounts(
         _prefix(prefix),
         packed_labels(labels),
         at.time_ns,
+        expires_before_ns=_expires_before_ns(expires_before),
     )
 
     def decode(body: bytes) -> AccountsPage:
@@ -188,7 +190,9 @@ def list_sources(prefix: str, after: str) -> ClientCall[queries.AccountsPage]:
     return read_call(query, LINEARIZABLE, lambda body: codec.decode_answer(queries.AccountsPage, body)[0])
 
 
-def sum_balances(prefix: str, labels: object, system: bool, mode: ReadMode, at: Moment) -> ClientCall[Sums]:
+def sum_balances(
+    prefix: str, labels: object, system: bool, mode: ReadMode, at: Moment, expires_before: object = None
+) -> ClientCall[Sums]:
     is_past = at != _NOW
 
     def decode(body: bytes) -> Sums:
@@ -197,8 +201,15 @@ def sum_balances(prefix: str, labels: object, system: bool, mode: ReadMode, at: 
         known = [attrs.evolve(one, held=None, incoming=None) for one in sums] if is_past else sums
         return Sums(tuple(known), found.index, found.provisional)
 
-    query = queries.SumBalances(_prefix(prefix), packed_labels(labels), system, at.index, at.time_ns)
+    end_ns = _expires_before_ns(expires_before)
+    query = queries.SumBalances(
+        _prefix(prefix), packed_labels(labels), system, at.index, at.time_ns, expires_before_ns=end_ns
+    )
     return read_call(query, mode, decode)
+
+
+def _expires_before_ns(given: object) -> int:
+    return 0 if given is None else max(moment("expires_before", given), 1)  # 0 would select all accounts
 
 
 def get_turnover(query: queries.GetTurnover, mode: ReadMode) -> ClientCall[queries.TurnoverPage]:

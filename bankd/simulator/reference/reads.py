@@ -43,7 +43,19 @@ from bankd.core.ledger.queries import (
 )
 from bankd.simulator.reference.bank import ReferenceBank, ReferenceRow, for_rules
 from bankd.simulator.reference.rules import Currencies
-from bankd.types import OPENING_ACCOUNT, AccountId, Currency, HoldState, LegKind, LogIndex, Reason, TimeNs, TxId
+from bankd.types import (
+    NO_END,
+    OPENING_ACCOUNT,
+    AccountId,
+    AccountState,
+    Currency,
+    HoldState,
+    LegKind,
+    LogIndex,
+    Reason,
+    TimeNs,
+    TxId,
+)
 
 # The state of a hold that holds nothing, by the kind of its last row.
 ENDED_BY: Final = {
@@ -146,7 +158,10 @@ class BankAt:
     def accounts(self, query: ListAccounts | SumBalances) -> list[AccountRecord]:
         names = [name for name in self._bank.accounts if name.startswith(query.prefix)]
         names = [name for name in names if query.system or not name.startswith("@")]
-        accounts = filter(None, map(self.account, sorted(names, key=str.encode)))
+        accounts = list(filter(None, map(self.account, sorted(names, key=str.encode))))
+        if query.expires_before_ns:
+            ending = [one for one in accounts if one.spend_until != NO_END and one.state != AccountState.CLOSED]
+            accounts = [one for one in ending if one.spend_until <= query.expires_before_ns]
         return [one for one in accounts if unpack_labels(query.labels).items() <= unpack_labels(one.labels).items()]
 
     # Holds

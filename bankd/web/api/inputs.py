@@ -489,6 +489,15 @@ class SumsQuery(NoQuery, total=False):
     system: Annotated[bool, _about("Include the accounts whose ids begin with @.")]
     at: Time
     at_index: Index
+    expires_before: Annotated[
+        date | int,
+        *_read(
+            _time,
+            "Only the accounts that are not closed, and whose `spend_until` is now at or before this time, even if "
+            "it has passed: a time in RFC 3339, or a day (its start in UTC).",
+            type="string",
+        ),
+    ]
 
 
 class AccountsQuery(SumsQuery, total=False):

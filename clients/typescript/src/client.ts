@@ -11,6 +11,7 @@ import {
   ACCOUNTS_PAGE_FIELDS,
   CHANGES_FIELDS,
   CHANGES_PAGE_FIELDS,
+  checkExpiresBefore,
   checkSearched,
   CREATE_FIELDS,
   READ_FIELDS,
@@ -208,7 +209,7 @@ export class BankClient {
   async sumBalances(conditions: SumConditions = {}): Promise<Sums> {
     const { read, timeoutMs, signal } = check.withFields('conditions', conditions, SUM_FIELDS);
     const request = create(SumBalancesRequestSchema, { ...toSelection(conditions), read: check.readOptions(read) });
-    const { sums, index } = await this.#caller.call(LedgerService.method.sumBalances, request, { timeoutMs, signal });
+    const { sums, index } = await checkExpiresBefore(request, this.#caller.call(LedgerService.method.sumBalances, request, { timeoutMs, signal }));
     return {
       sums: sums.map(({ currency, balance, accounts, held, incoming, available }) => {
         if (currency === undefined) throw unreadable('currency');
@@ -291,7 +292,7 @@ export class BankClient {
       read: check.readOptions(read),
     });
     const hasNewCondition = request.prefix !== '' || Object.keys(request.labels).length > 0;
-    const page = await this.#caller.call(LedgerService.method.listAccounts, request, { timeoutMs, signal, hasNewCondition });
+    const page = await checkExpiresBefore(request, this.#caller.call(LedgerService.method.listAccounts, request, { timeoutMs, signal, hasNewCondition }));
     const accounts = page.accounts.map(toAccount);
     const nextAfter = page.more ? page.nextAfter || (accounts.at(-1)?.account ?? after) : '';
     return { accounts, more: page.more, nextAfter, holdsIndex: page.holdsIndex, index: page.index, ageMs: Number(page.ageMs) };

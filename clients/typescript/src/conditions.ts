@@ -32,6 +32,8 @@ export interface SumConditions extends ReadCallOptions {
   prefix?: string;
   /** Only the accounts that have all of these labels now. */
   labels?: Labels;
+  /** Only the accounts that are not closed, and whose `spendUntil` is now at or before this time, even if it has passed. */
+  expiresBefore?: Date;
   /** Also the accounts of the bank itself, which begin with "@". */
   system?: boolean | undefined;
 }
@@ -94,7 +96,7 @@ export const CREATE_FIELDS: check.Fields<CreateAccountOptions> = {
   ...CALL_FIELDS, initialBalance: false, requestId: false, currency: false, floor: false, ceiling: false, state: false, labels: false, velocity: false,
   spendUntil: false,
 };
-export const SUM_FIELDS: check.Fields<SumConditions> = { ...READ_FIELDS, prefix: false, labels: false, system: true };
+export const SUM_FIELDS: check.Fields<SumConditions> = { ...READ_FIELDS, prefix: false, labels: false, expiresBefore: false, system: true };
 export const ACCOUNTS_FIELDS: check.Fields<AccountConditions> = { ...SUM_FIELDS, after: false };
 export const TRANSFERS_FIELDS: check.Fields<TransferConditions> = {
   ...READ_FIELDS, account: false, since: true, until: true, untilIndex: true, statuses: true, text: true, newestFirst: true,
@@ -165,8 +167,24 @@ export async function withKnownKinds<Request extends { kinds: string[] }, Page>(
 }
 
 /** The conditions on accounts as the request has them. */
-export function toSelection({ prefix = '', labels = {}, system = false }: SumConditions) {
-  return { prefix: check.text('prefix', prefix), labels: check.labels('labels', labels), system: check.flag('system', system) };
+export function toSelection({ prefix = '', labels = {}, system = false, expiresBefore }: SumConditions) {
+  const expiresBeforeNs = expiresBefore === undefined ? 0n : check.timeNs('expiresBefore', expiresBefore) || 1n; // 0 would select all accounts
+  return { prefix: check.text('prefix', prefix), labels: check.labels('labels', labels), system: check.flag('system', system), expiresBeforeNs };
+}
+
+/**
+ * Wait for a page of accounts, or for their sums. Rejects with the reason `PROGRAM_TOO_OLD` if an older program has ignored `expiresBefore`, or
+ * lacks the call. Every page needs this check, because another node may answer each.
+ */
+export async function checkExpiresBefore<Answer extends { expiresBeforeNs: bigint }>(request: { expiresBeforeNs: bigint }, answer: Promise<Answer>): Promise<Answer> {
+  if (request.expiresBeforeNs === 0n) return answer;
+  try {
+    const found = await answer;
+    if (found.expiresBeforeNs === request.expiresBeforeNs) return found;
+  } catch (error) {
+    if (!(error instanceof BankError && error.code === 'UNIMPLEMENTED')) throw error;
+  }
+  throw tooOld('cannot select accounts by expiresBefore');
 }
 
 /**

@@ -4,7 +4,7 @@ import { create } from '@bufbuild/protobuf';
 import { inCurrency, toCurrency, toDate } from './answers.js';
 import * as check from './arguments.js';
 import type { Caller } from './calls.js';
-import { READ_FIELDS, toSelection, type SumConditions } from './conditions.js';
+import { checkExpiresBefore, READ_FIELDS, toSelection, type SumConditions } from './conditions.js';
 import { tooOld, unreadable } from './errors.js';
 import { LedgerService, ListAccountsRequestSchema, SumBalancesRequestSchema } from './pb/bankd/pb/ledger_pb.js';
 import type { Account, Currency } from './results.js';
@@ -20,7 +20,7 @@ export interface PastConditions extends Omit<SumConditions, 'system'> {
 }
 
 /** A transfer counts on its value date, if it has one. */
-export interface DatedConditions extends Omit<SumConditions, 'system'> {
+export interface DatedConditions extends Omit<SumConditions, 'system' | 'expiresBefore'> {
   by: 'value-date';
   /** The first day that does not count, such as '2026-12-01'. */
   at: string;
@@ -42,7 +42,7 @@ export interface PastSum {
 }
 
 export interface PastSums {
-  /** Each is 0, unless `prefix` or `labels` have selected the accounts. */
+  /** Each is 0, unless `prefix`, `labels` or `expiresBefore` have selected the accounts. */
   readonly sums: readonly PastSum[];
   /** The last place in the log that counts. */
   readonly index: bigint;
@@ -55,8 +55,9 @@ export interface TrialBalance extends PastSums {
   readonly accounts: readonly PastAccount[];
 }
 
-const PAST_FIELDS: check.Fields<PastConditions> = { ...READ_FIELDS, prefix: false, labels: false, by: false, at: false, atIndex: false };
-const DATED_FIELDS: check.Fields<DatedConditions> = { ...PAST_FIELDS, timeZone: false };
+const SHARED_FIELDS = { ...READ_FIELDS, prefix: false, labels: false, by: false, at: false, atIndex: false };
+const PAST_FIELDS: check.Fields<PastConditions> = { ...SHARED_FIELDS, expiresBefore: false };
+const DATED_FIELDS: check.Fields<DatedConditions> = { ...SHARED_FIELDS, timeZone: false };
 const PAGE_SIZE = 1000;
 
 export async function sumBalancesAt(caller: Caller, conditions: PastConditions | DatedConditions): Promise<PastSums> {
@@ -65,7 +66,7 @@ export async function sumBalancesAt(caller: Caller, conditions: PastConditions |
     return { sums, index, provisional };
   }
   const { fields, limits } = toRequest(conditions);
-  const found = await caller.call(LedgerService.method.sumBalances, create(SumBalancesRequestSchema, fields), limits);
+  const found = await checkExpiresBefore(fields, caller.call(LedgerService.method.sumBalances, create(SumBalancesRequestSchema, fields), limits));
   if (found.atNs !== fields.atNs || found.sums.some(({ positive }) => positive === '')) throw tooOld('has ignored the moment');
   const sums = found.sums.map(({ currency, balance, accounts, positive }) => {
     if (currency === undefined) throw unreadable('currency');
@@ -83,7 +84,7 @@ export async function trialBalance(caller: Caller, conditions: PastConditions | 
   const accounts: PastAccount[] = [];
   for (let after = '', more = true; more; ) {
     const request = create(ListAccountsRequestSchema, { ...fields, atIndex: sums.index, after, limit: PAGE_SIZE });
-    const page = await caller.call(LedgerService.method.listAccounts, request, limits);
+    const page = await checkExpiresBefore(request, caller.call(LedgerService.method.listAccounts, request, limits));
     if (page.atNs !== fields.atNs || page.index !== sums.index) throw tooOld('has ignored the moment');
     for (const one of page.accounts) {
       const { balance, initialBalance, createdIndex } = one;

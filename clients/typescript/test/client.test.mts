@@ -338,6 +338,15 @@ for (const [looksBack, balances, warnings] of [[true, [1n, 1n, 1n], 0], [false, 
   });
 }
 
+test('a list with expiresBefore rejects if an older node answers a later page, or lacks the call', async () => {
+  const ending = { expiresBefore: new Date('2100-01-01') };
+  const accounts = bank.listAccounts(ending);
+  assert.equal((await accounts.next()).value?.account, 'a');
+  gateway.knowsExpiresBefore = false;
+  await assert.rejects(accounts.next(), { reason: 'PROGRAM_TOO_OLD' });
+  await assert.rejects(bank.sumBalances(ending), { reason: 'PROGRAM_TOO_OLD' });
+});
+
 test('a recorded transfer says whether it moved money, and why not', async () => {
   const seen = [];
   for (gateway.outcome of [1, 2]) {

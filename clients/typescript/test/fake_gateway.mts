@@ -35,6 +35,7 @@ export class FakeGateway {
   outcome: number = TransferStatus.COMMITTED_OK;
   available = 5n;
   looksBack = true;
+  knowsExpiresBefore = true;
   /** That it adds to positions if it is asked to; empty: it is of an older version. */
   suffix = '';
   readonly suffixesSent: string[] = [];
@@ -115,10 +116,10 @@ export class FakeGateway {
 
   /** Three pages of one account. The log grows with each call, and every balance is the log index. */
   #listAccounts(body: Buffer): Uint8Array {
-    const { after, atIndex } = fromBinary(ListAccountsRequestSchema, body);
+    const { after, atIndex, expiresBeforeNs } = fromBinary(ListAccountsRequestSchema, body);
     const index = (this.looksBack && atIndex) || BigInt(this.calls);
     const page = { accounts: [{ account: { id: `${after}a` }, balance: index }], more: after.length < 2, index };
-    return toBinary(ListAccountsResponseSchema, create(ListAccountsResponseSchema, page));
+    return toBinary(ListAccountsResponseSchema, create(ListAccountsResponseSchema, { ...page, ...(this.knowsExpiresBefore && { expiresBeforeNs }) }));
   }
 
   /** One change for each call, without end. */

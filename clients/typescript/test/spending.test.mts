@@ -310,3 +310,19 @@ test('a refund of an excess goes by the sources, last first', async () => {
   await bank.reverseTransaction('r-cost', { amount: 45n });
   assert.deepEqual(await balances('r:plan', 'r:paid'), [45n, 100n]);
 });
+
+test('expiresBefore selects the open accounts that end by then', async () => {
+  await Promise.all([grant('eb:1', 1n, { spendUntil: PAST }), grant('eb:2', 2n, { spendUntil: SOON }), grant('eb:3', 4n, { spendUntil: LATER })]);
+  await Promise.all([grant('eb:4', 8n), grant('eb:5', 0n, { spendUntil: PAST, state: 'closed' })]);
+  const ending = { prefix: 'eb:', expiresBefore: SOON };
+  const listed = [];
+  for await (const { account } of bank.listAccounts(ending)) listed.push(account);
+  assert.deepEqual(listed, ['eb:1', 'eb:2']);
+  const { sums, index } = await bank.sumBalances(ending);
+  assert.deepEqual(sums.map(({ balance, available }) => [balance, available]), [[3n, 2n]]);
+  const then = await bank.trialBalance({ ...ending, atIndex: index });
+  assert.deepEqual([then.accounts.length, then.sums[0]!.balance], [2, 3n]);
+  await assert.rejects(bank.sumBalances({ expiresBefore: new Date(0) }), InvalidArgumentError);
+  for (const wrong of [undefined, '2099-01-01', NEVER]) await assert.rejects(bank.sumBalances({ expiresBefore: wrong as never }), TypeError);
+  await assert.rejects(bank.trialBalance({ ...ending, by: 'value-date', at: '2099-01-01' } as never), /expiresBefore/);
+});

@@ -247,3 +247,30 @@ def test_a_cluster_of_version_9_opens_no_account_without_its_end(server, tmp_pat
     for line in (f"account import {tmp_path}/new.csv", "spend --from acct1 --from acct2 eve 1"):
         assert "CLUSTER_VERSION_TOO_LOW" in ask(line).err
     assert ask("balance eve").exit is Exit.NOT_FOUND
+
+
+@pytest.mark.parametrize(
+    ("flags", "names"),
+    [
+        ("2127-02-01", ["ann:old", "ann:promo"]),
+        ("2127-02-01 --timezone Europe/Zurich", ["ann:old"]),
+        ("2127-02-01 --after ann:old", ["ann:promo"]),
+        ("2127-02-01 --at 2024-01-01", ["ann:old", "ann:promo"]),
+    ],
+)
+def test_list_has_the_accounts_that_expire_before_a_time(ask, flags, names):
+    ran = ask(f"account list -o json --expires-before {flags}")
+    assert (ran.exit, [one["account"] for one in json.loads(ran.out)["accounts"]]) == (Exit.OK, names)
+    assert ("selects by the present settings" in ran.err) == ("--at" in flags)
+
+
+@pytest.mark.parametrize("flags", ["", "--at 2024-01-01"])
+def test_sum_has_the_accounts_that_expire_before_a_time(ask, flags):
+    ran = ask(f"account list --sum --expires-before 2127-02-01 {flags}")
+    assert (ran.exit, "15.00   2 accounts" in ran.out) == (Exit.OK, True)
+
+
+@pytest.mark.parametrize("flags", ["1970-01-01", "none", "''", "2127-02-01 --at 2024-01-01 --by value-date"])
+def test_expires_before_is_refused_where_it_would_not_select(ask, flags):
+    ran = ask(f"account list --expires-before {flags}")
+    assert (ran.exit, ran.out, "--expires-before" in ran.err) == (Exit.USAGE, "", True)

@@ -2,7 +2,7 @@
 
 A million accounts take too long for one turn of a node. So a sum copies the columns that can change, and then goes
 through the copy in steps, between which the ledger applies further entries. The balances of a past moment come from
-`past_balances`. A few accounts are found by their prefix or labels, and added up at once, without a copy.
+`past_balances`. A few accounts are found by their prefix or settings, and added up at once, without a copy.
 
 Limits: for a million accounts the copy takes 24 MB. So only one sum is computed at a time.
 """
@@ -21,7 +21,7 @@ from bankd.core.ledger.reads.past_balances import Past, PastBalances
 from bankd.core.ledger.spilled import BalancesWanted
 from bankd.core.ledger.state.account_arrays import count_by_group, sum_by_group
 from bankd.core.ledger.state.accounts import FEW_ACCOUNTS, OPENING_NUMBER, Accounts
-from bankd.core.ledger.state.settings import DEFAULT_BOUNDS
+from bankd.core.ledger.state.settings import DEFAULT_BOUNDS, ends_by
 from bankd.types import LogIndex
 
 STEP_ACCOUNTS: Final = 8_192  # 2 to 5 ms
@@ -55,7 +55,7 @@ class Summation:
         self._currencies = accounts.currencies.by_number
         self._is_past = past is not None
         self._few = few
-        reads_settings_later = few is None and (query.labels or time_ns is not None)
+        reads_settings_later = few is None and (query.labels or query.expires_before_ns or time_ns is not None)
         settings = accounts.settings.copy() if reads_settings_later else accounts.settings
         self._balances = self._kept(accounts.balances) if past is None else past
         self._held = () if self._is_past else self._kept(accounts.held)
@@ -143,6 +143,8 @@ class Summation:
         ids, labels, prefixes, wanted = self._ids, self._labels, self._prefixes, self.query.labels
         if prefixes != ("",):
             numbers = [number for number in numbers if ids[number].startswith(prefixes)]
+        if end_ns := self.query.expires_before_ns:
+            numbers = [number for number in numbers if ends_by(self._bounds[number], end_ns)]
         if wanted:
             fitting = {own for own in set(map(labels.__getitem__, numbers)) if has_labels(own, wanted)}
             numbers = [number for number in numbers if labels[number] in fitting]
@@ -188,11 +190,11 @@ class Sums:
         """Do a part of the work that `_few` needs. Return whether nothing is left of it."""
         if (query.prefix or query.within) and not self._accounts.prepare_page():
             return False
-        return self._accounts.prepare_labels(query)
+        return self._accounts.prepare_settings(query)
 
     def _few(self, query: SumBalances) -> Sequence[int] | None:
         """Return the numbers of all accounts that may count, or None if they are many."""
-        few = self._accounts.few_with_labels(query)
+        few = self._accounts.few_with_settings(query)
         if few is None and (query.prefix or query.within):
             return self._accounts.few_with_prefixes(selected_prefixes(query.prefix, query.within))
         return few

@@ -38,8 +38,9 @@ from bankd.core.ledger.queries import (
 from bankd.core.ledger.state.account_arrays import AccountArrays
 from bankd.core.ledger.state.blocks import AccountRows, SettingsRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER, Currencies
+from bankd.core.ledger.state.end_index import EndIndex
 from bankd.core.ledger.state.key_index import KeyIndex
-from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, DEFAULT_BOUNDS, Bounds, Settings
+from bankd.core.ledger.state.settings import ALLOW_CREDITS, ALLOW_DEBITS, DEFAULT_BOUNDS, Bounds, Settings, ends_by
 from bankd.core.ledger.state.sorted_ids import SortedIds
 from bankd.core.ledger.state.usages import Usages, uses
 from bankd.core.ledger.validation import SYSTEM_PREFIX
@@ -47,7 +48,7 @@ from bankd.types import BALANCE_MAX, BALANCE_MIN, NO_END, OPENING_ACCOUNT, Accou
 
 OPENING_NUMBER: Final = 0
 LARGE_BATCH_ROWS: Final = 128  # numpy needs some time for each call, so a loop is faster for fewer rows
-IDS_READ_MAX: Final = 5_000  # for one part of a page that skips accounts, which lack a label or were opened too late
+IDS_READ_MAX: Final = 5_000  # for one part of a page that skips accounts, which fail a condition or are too new
 FEW_ACCOUNTS: Final = 2_000  # So many are found, sorted and added up in one step.
 CHUNKS_READ_MAX: Final = 256  # of the index by label, in that step: about 5 ms
 
@@ -59,6 +60,10 @@ _NO_CREDIT: Final = BALANCE_MIN
 def _if_few(numbers: Iterable[int]) -> list[int] | None:
     first = list(islice(numbers, FEW_ACCOUNTS + 1))
     return first if len(first) <= FEW_ACCOUNTS else None
+
+
+def _selects_by_settings(query: ListAccounts) -> bool:
+    return bool(query.labels or query.expires_before_ns)
 
 
 def _pays_freely(bounds: Bounds) -> bool:
@@ -89,6 +94,7 @@ class Accounts:
     _created_times: "array[int]" = attrs.field(factory=lambda: array("Q", [0]))
     _sorted_ids: SortedIds = attrs.field(default=attrs.Factory(lambda own: SortedIds(own.ids), takes_self=True))
     _by_label: KeyIndex = attrs.field(init=False, factory=KeyIndex)
+    _by_end: EndIndex = attrs.field(init=False, factory=EndIndex)
     large_batch_rows: int = LARGE_BATCH_ROWS  # at least 1; it changes how long a batch takes, and no result
     _arrays: AccountArrays | None = attrs.field(init=False, default=None)
 
@@ -142,6 +148,7 @@ class Accounts:
         self.settings.pop()
 
     def update(self, number: int, bounds: Bounds, labels: str, index: int) -> None:
+        self._by_end.replace(self.settings.bounds, number, bounds)
         self.settings.update(number, bounds, labels, index)
         self._by_label.add(number, labels)
         self._bound_fast_path(number)
@@ -304,23 +311,33 @@ class Accounts:
         """Do a part of the work that must be done before `page`. Return whether nothing is left of it."""
         return self._sorted_ids.catch_up()
 
-    def prepare_labels(self, query: ListAccounts | SumBalances) -> bool:
-        """Index the labels of some accounts, if that helps this query. Return whether it should begin."""
-        if not query.labels or query.within:
+    def prepare_settings(self, query: ListAccounts | SumBalances) -> bool:
+        """Index the ends or labels of some accounts, if that helps this query. Return whether it should begin."""
+        if query.within:
+            return True
+        if query.expires_before_ns and not self._by_end.catch_up(self.settings.bounds):
+            return False
+        if not query.labels:
             return True
         return self._by_label.catch_up(range(len(self.ids)), lambda begin, end: self.settings.labels[begin:end])
 
-    def few_with_labels(self, query: ListAccounts | SumBalances) -> list[int] | None:
-        """Return the numbers of the accounts that may have the query's labels, or None if they are many.
+    def few_with_settings(self, query: ListAccounts | SumBalances) -> list[int] | None:
+        """Return the numbers of the accounts that may have the query's end and labels, or None if they are many.
 
-        A tenant's query gets None, or its time would show which labels others have (K49).
+        A tenant's query gets None, or its time would show which settings others have (K49).
         """
-        if not query.labels or query.within:
+        if query.within:
             return None
-        chunks = self._by_label.chunks_with([query.labels], range(len(self.ids)))
+        few = None
+        if query.expires_before_ns:
+            few = _if_few(self._by_end.ending_by(self.settings.bounds, query.expires_before_ns))
+        return self._few_with_labels(query.labels) if few is None and query.labels else few
+
+    def _few_with_labels(self, wanted: str) -> list[int] | None:
+        chunks = self._by_label.chunks_with([wanted], range(len(self.ids)))
         if len(chunks) > CHUNKS_READ_MAX:
             return None
-        labels, pair = self.settings.labels, repeat(max(query.labels.split(PAIR_END), key=len))
+        labels, pair = self.settings.labels, repeat(max(wanted.split(PAIR_END), key=len))
         of_each = (compress(chunk, map(contains, labels[chunk.start : chunk.stop], pair)) for chunk in chunks)
         return _if_few(chain.from_iterable(of_each))
 
@@ -332,7 +349,7 @@ class Accounts:
         """Return a page of the accounts as they are. The limit of the query is cut to 1 to 1,000."""
         numbers, next_after = self.find_page(query, count=len(self.ids))
         records = tuple([self.record(number, self.balances[number], time_ns) for number in numbers])
-        return AccountsPage(records, bool(next_after), next_after if query.labels else "")
+        return AccountsPage(records, bool(next_after), next_after if _selects_by_settings(query) else "")
 
     def find_page(
         self, query: ListAccounts, *, count: int, is_wanted: Callable[[int], bool] = lambda number: True
@@ -342,16 +359,19 @@ class Accounts:
         If many other accounts were skipped, this is only a part of the page (reads/full_pages.py).
         """
         if count == OPENING_NUMBER + 1:  # the moment is before the first account, and its list must have only one page
-            is_selected = OPENING_ACCOUNT.startswith(selected_prefixes(query.prefix, query.within)) and not query.labels
+            has_prefix = OPENING_ACCOUNT.startswith(selected_prefixes(query.prefix, query.within))
+            is_selected = has_prefix and not _selects_by_settings(query)
             is_on_page = is_selected and query.system and query.after < OPENING_ACCOUNT and is_wanted(OPENING_NUMBER)
             return [OPENING_NUMBER] if is_on_page else [], ""
         while not self.prepare_page():
             pass
         limit, found = page_limit(query.limit), list[int]()
-        ids = self._ids_for(query)
+        ids, end_ns = self._ids_for(query), query.expires_before_ns
+        bounds, labels = self.settings.bounds, self.settings.labels
         for ids_read, id_ in enumerate(id_ for id_ in ids if query.system or not id_.startswith(SYSTEM_PREFIX)):
             number = self.numbers[id_]
-            if number >= count or not (has_labels(self.settings.labels[number], query.labels) and is_wanted(number)):
+            is_skipped = number >= count or (end_ns and not ends_by(bounds[number], end_ns))
+            if is_skipped or not (has_labels(labels[number], query.labels) and is_wanted(number)):
                 if ids_read >= IDS_READ_MAX:
                     return found, id_
             elif len(found) == limit:
@@ -363,7 +383,7 @@ class Accounts:
     def _ids_for(self, query: ListAccounts) -> Iterable[AccountId]:
         """Return the ids that may be on a page, in order."""
         prefixes = selected_prefixes(query.prefix, query.within)
-        if (numbers := self.few_with_labels(query)) is None:
+        if (numbers := self.few_with_settings(query)) is None:
             return self.ids_with(prefixes, query.after)
         ids = map(self.ids.__getitem__, numbers)
         return sorted([id_ for id_ in ids if id_ > query.after and id_.startswith(prefixes)])

@@ -11,6 +11,7 @@ from typing import Final
 
 import attrs
 
+from bankd.core.ledger.commands import has_ended
 from bankd.core.ledger.state.blocks import SettingsRows
 from bankd.core.ledger.state.currencies import DEFAULT_NUMBER
 from bankd.core.ledger.state.sparse_column import SHARED_MAX, shared
@@ -36,6 +37,11 @@ def make_bounds(floor: int, ceiling: int, state: str, spend_until: int) -> Bound
 
 
 DEFAULT_BOUNDS: Final = make_bounds(0, NO_CEILING, AccountState.OPEN, NO_END)
+
+
+def ends_by(bounds: Bounds, time_ns: int) -> bool:
+    """Whether `expires_before` selects an account: it is not closed, and it ends at this time or earlier (K36)."""
+    return has_ended(bounds.spend_until, time_ns) and bounds.state is not AccountState.CLOSED
 
 
 @attrs.define(eq=False)

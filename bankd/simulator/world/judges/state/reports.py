@@ -4,7 +4,7 @@ The judge asks when the run is over, so its questions change no run. Each node g
 the rows of the run: a search takes its conditions from one row, and a period begins and ends at the times of rows.
 
 Limits: the state does not change between two pages. No question is a tenant's. A search by reference scans the judges'
-copies of the history files, and does not use the node's index.
+copies of the history files, and does not use the node's index. A run has too few accounts for the index of their ends.
 """
 
 from collections.abc import Sequence
@@ -21,6 +21,7 @@ from bankd.core.ledger.queries import (
     GetTurnover,
     ListAccounts,
     ListTransfers,
+    SumBalances,
     TurnoverLine,
     TurnoverPage,
 )
@@ -30,7 +31,7 @@ from bankd.simulator.world.judges.records import NodeRecord
 from bankd.simulator.world.judges.state.bank import Bank
 from bankd.simulator.world.judges.state.history_files import HistoryFiles
 from bankd.simulator.world.random import PPM, Stream
-from bankd.types import OPENING_ACCOUNT, LegKind, LogIndex, Reason
+from bankd.types import NO_END, OPENING_ACCOUNT, LegKind, LogIndex, Reason
 
 TURNOVERS: Final = 4  # for each node
 PAGES: Final = 3  # Most answers are cut into this many pages, or one more.
@@ -58,6 +59,14 @@ class Reports:
                 self._check_search(node, ledger, bank, _draw_search(self._stream, condition, examples))
         for _ in range(TURNOVERS):
             self._check_turnover(node, ledger, bank, _draw_turnover(self._stream, rows))
+        self._check_ending_accounts(node, ledger, bank)
+
+    def _check_ending_accounts(self, node: NodeRecord, ledger: Ledger, bank: BankAt) -> None:
+        """Ask for the accounts that end by each `spend_until` of the bank (K36)."""
+        for end_ns in sorted({one.spend_until for one in bank.accounts(ListAccounts())} - {NO_END}):
+            for query in ListAccounts(expires_before_ns=end_ns), SumBalances(expires_before_ns=end_ns):
+                if mistake := bank.mistake(query, self._history.read(ledger, query)):
+                    raise node.violation("K36", f"answers {mistake}, for {query}")
 
     def _check_search(self, node: NodeRecord, ledger: Ledger, bank: BankAt, query: ListTransfers) -> None:
         expected = bank.search(query)
