@@ -6,6 +6,7 @@ its time is up, and then says where it can go on.
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from datetime import date
 from itertools import accumulate, product
 from typing import Final, Generic, TypeVar
 
@@ -65,6 +66,7 @@ async def find_accounts(
     *,
     prefix: str = "",
     labels: dict[str, str] | None = None,
+    expires_before: date | None = None,
     keep: Callable[[Account], bool] | None = None,
     start: str = "",
     limit: int = ROWS,
@@ -72,7 +74,9 @@ async def find_accounts(
 ) -> Found[Account]:
     async def read(after: str, count: int) -> tuple[Sequence[Account], str]:
         asked = SIFTED if keep else count
-        page = await bank.list_accounts(after=after, limit=asked, prefix=prefix, labels=labels, system=True)
+        page = await bank.list_accounts(
+            after=after, limit=asked, prefix=prefix, labels=labels, system=True, expires_before=expires_before
+        )
         rows = [*filter(keep, page.accounts)]
         return first_of(rows, count, page.next_after if page.more else "", lambda one: one.account)
 

@@ -1,9 +1,29 @@
 """The page of a prefix, such as all accounts of one customer: its totals, its accounts and its payments."""
 
-from bankd.web.console.finding import find_accounts
+from collections.abc import Mapping
+from datetime import date
+from typing import Final
+
+import anyio
+import attrs
+
+from bankd.client import Account, BankClient
+from bankd.errors import BankError
+from bankd.web.console.finding import SIFTED, find_accounts
 from bankd.web.console.lists import FEW
 from bankd.web.console.page import HISTORY_S, Values, Visit
 from bankd.web.console.payment_list import find_opening, find_payments
+
+# A node may scan millions of accounts for one page of ends. The other figures must not wait longer than this.
+ENDS_S: Final = 3.0
+
+
+@attrs.frozen
+class NextEnds:
+    """For each currency, when credit ends next and how much. If that is not known, `why_unknown` is the reason."""
+
+    by_currency: Mapping[str, tuple[int, int]] = attrs.Factory(dict)  # nanoseconds, and minor units
+    why_unknown: str = ""
 
 
 async def prefix(visit: Visit) -> Values:
@@ -14,7 +34,34 @@ async def prefix(visit: Visit) -> Values:
     return {
         "prefix": start,
         "sums": totals.sums,
+        "next_ends": await find_next_ends(visit.bank, start),
         "accounts": await find_accounts(visit.bank, prefix=start, limit=FEW, share=0.25),
         "latest": latest,
         "opening": await find_opening(visit.bank, start, latest),
     }
+
+
+async def find_next_ends(bank: BankClient, start: str) -> NextEnds:
+    found = None
+    try:
+        with anyio.move_on_after(ENDS_S):
+            found = await find_accounts(
+                bank, prefix=start, expires_before=date.max, keep=lambda one: _ending(one) > 0, limit=SIFTED
+            )
+    except BankError as error:
+        if error.reason != "PROGRAM_TOO_OLD":
+            raise
+        return NextEnds(why_unknown="the nodes run an older program")
+    if found is None or found.next:  # An account that was not read may end first.
+        return NextEnds(why_unknown="there are too many accounts to read")
+    by_currency = {}
+    for code in {one.currency for one in found.rows}:
+        ends = [(one.spend_until_ns or 0, _ending(one)) for one in found.rows if one.currency == code]
+        first_ns = min(end_ns for end_ns, _ in ends)
+        by_currency[code] = first_ns, sum(amount for end_ns, amount in ends if end_ns == first_ns)
+    return NextEnds(by_currency)
+
+
+def _ending(account: Account) -> int:
+    """Return the credit that will end. Held money does not count, because a hold can be captured after the end."""
+    return 0 if account.expired else account.balance - (account.held or 0)

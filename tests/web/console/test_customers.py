@@ -4,6 +4,7 @@ import html
 import re
 from collections import Counter
 from contextlib import suppress
+from datetime import date
 from decimal import Decimal
 from random import Random
 
@@ -215,3 +216,26 @@ def test_an_amount_with_a_name_of_no_customer_is_not_read(web, name):
 )
 def test_a_prefix_with_a_star_gets_a_hint(web, address):
     assert "no wildcard" in read(web, f"{address}credit:*")
+
+
+def test_the_page_of_a_customer_says_how_much_ends_next_and_when(web, bank, monkeypatch):
+    grants = {"a": (9_00, 2102), "b": (5_00, 2101), "c": (8_00, 2101), "ended": (3_00, 2020), "spent": (1, 2100)}
+    for name, (amount, year) in grants.items():
+        opening = legs.open(f"gift:eve:{name}", spend_until=date(year, 2, 1))
+        bank.submit([opening, legs.transfer("cards", f"gift:eve:{name}", amount)])
+    bank.transfer("gift:eve:spent", "cards", 1)
+    bank.hold("gift:eve:c", "cards", 1_00)
+    bank.add_currency("JPY", exponent=0)
+    yen = legs.open("gift:eve:yen", currency="JPY", spend_until=date(2103, 2, 1))
+    bank.submit([yen, legs.open("yen", currency="JPY", floor=NO_FLOOR)])
+    bank.transfer("yen", "gift:eve:yen", 700, currency="JPY")
+    page = read(web, "/prefix", id="gift:eve:")
+    assert "Ends next 12.00 on 1 Feb 2101, 00:00:00 UTC" in page
+    assert "Ends next 700 JPY on 1 Feb 2103, 00:00:00 UTC" in page
+    assert "nds next" not in read(web, "/prefix", id="credit:4:")
+
+    for limit, value in ("SIFTED", 1), ("ENDS_S", 0):
+        with monkeypatch.context() as patch:
+            patch.setattr(prefix, limit, value)
+            page = read(web, "/prefix", id="gift:eve:")
+        assert ("Ends next" in page, "cannot say which credit ends next: there are too many" in page) == (False, True)
