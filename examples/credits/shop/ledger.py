@@ -13,6 +13,7 @@ the same credit.
 """
 
 import logging
+from collections import Counter
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 from functools import cache
@@ -108,22 +109,32 @@ def activity_of(customer: str, page_token: str) -> PaymentsPage:
     return bank().list_payments(prefix=f"credit:{customer}:", limit=20, page_token=page_token)
 
 
-def sweep_ended_grants() -> int:
+def credit_ending(before: datetime, customer: str = "") -> Counter[tuple[str, datetime]]:
+    """Return how much credit ends until this time, by customer and end. Without a customer, look at all of them."""
+    ending = Counter[tuple[str, datetime]]()
+    for grant in bank().iter_accounts(prefix=f"credit:{customer}:" if customer else "credit:", expires_before=before):
+        if grant.available and grant.spend_until:  # A grant that has ended already has nothing available.
+            ending[grant.account.split(":")[1], grant.spend_until] += grant.available
+    return ending
+
+
+def sweep_ended_grants(now: datetime) -> int:
     """Move what is left of ended grants back to `promotions`, and return the sum.
 
     This only tidies the books. The bank refuses to spend an ended grant, however late this runs.
     """
     swept = 0
-    for account in bank().iter_accounts(prefix="credit:"):
+    for account in bank().iter_accounts(prefix="credit:", expires_before=now):
         held = account.held or 0  # Jobs that were reserved before the end may still take this.
         left = account.balance - held
         if not account.expired or left <= 0:
             continue
         take_back = legs.transfer(account.account, "promotions", left, force=True, memo="grant ended")
+        still_ended = legs.check(account.account, available_max=0)  # Support may have moved the end meanwhile.
         try:
-            # The check makes it safe to sweep twice, or from two processes. So this transaction needs no id of ours.
-            bank().submit([take_back, legs.check(account.account, balance_min=held)])
+            # The last check makes it safe to sweep twice, or from two processes. So this needs no id of ours.
+            bank().submit([still_ended, take_back, legs.check(account.account, balance_min=held)])
         except CheckFailed:
-            continue  # The balance has fallen since we read it. The next sweep reads it again.
+            continue  # The account has changed since we read it. The next sweep reads it again.
         swept += left
     return swept

@@ -13,3 +13,11 @@ class Job(models.Model):
     started = models.DateTimeField(auto_now_add=True)
     result = models.TextField(null=True)  # None until the job has ended
     cost = models.BigIntegerField(null=True)
+
+
+class Reminder(models.Model):
+    """A mail for a customer. A real service sends each row."""
+
+    id = models.CharField(primary_key=True, max_length=100)  # "CUSTOMER:END", so there is one for each end
+    customer = models.SlugField()
+    text = models.TextField()

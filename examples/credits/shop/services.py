@@ -1,6 +1,6 @@
 """What the shop does for its customers, in the database and in the bank. Each function is safe to repeat."""
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from django.db import transaction
 from django.utils import timezone
@@ -9,9 +9,11 @@ from bankd.client import Transaction
 
 from . import ledger
 from .ledger import outbox
-from .models import Customer, Job
+from .models import Customer, Job, Reminder
 
 WELCOME_LIFETIME = timedelta(days=14)
+NOTICE_PERIOD = timedelta(days=30)
+REMINDER_PERIOD = timedelta(days=7)
 PRICE_PER_WORD = 25
 
 
@@ -81,3 +83,24 @@ def refund_job(customer: Customer, key: str, job_key: str, amount: int) -> Trans
     tx_id = f"refund:{customer.name}:{key}"
     ledger.refund_job(tx_id, customer.name, f"job:{customer.name}:{job_key}:settled", amount)
     return outbox.send(tx_id)
+
+
+def next_notice(customer: Customer, now: datetime) -> str | None:
+    """Say how much of a customer's credit ends next, if that is soon."""
+    ending = ledger.credit_ending(now + NOTICE_PERIOD, customer.name)
+    if not ending:
+        return None
+    (_, end), amount = min(ending.items())
+    return _notice(amount, end)
+
+
+def remind(now: datetime) -> None:
+    """Save a reminder for all credit that ends soon. Its id makes sure that a later run saves no second one."""
+    for (customer, end), amount in ledger.credit_ending(now + REMINDER_PERIOD).items():
+        mail = {"customer": customer, "text": _notice(amount, end)}
+        Reminder.objects.get_or_create(id=f"{customer}:{end.isoformat()}", defaults=mail)
+
+
+def _notice(amount: int, end: datetime) -> str:
+    last_day = end - timedelta(microseconds=1)  # Credit that ends at midnight has its last day before it.
+    return f"{amount // 100}.{amount % 100:02} of your credit end on {last_day.day} {last_day:%B}"

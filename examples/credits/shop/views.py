@@ -9,6 +9,7 @@ from django.core.exceptions import BadRequest, PermissionDenied
 from django.forms import Form
 from django.http import Http404, HttpRequest, JsonResponse
 from django.shortcuts import get_object_or_404
+from django.utils import timezone
 from django.utils.deprecation import MiddlewareMixin
 from django.views.decorators.http import require_GET, require_POST
 
@@ -40,6 +41,12 @@ def credit(request: HttpRequest, name: str) -> JsonResponse:
     """Show what the customer can spend of each kind of credit."""
     get_object_or_404(Customer, name=name)
     return JsonResponse({_kind_of(one.account): one.available for one in ledger.credit_of(name)})
+
+
+@require_GET
+def notice(request: HttpRequest, name: str) -> JsonResponse:
+    """Show how much credit ends next, and when."""
+    return JsonResponse({"notice": services.next_notice(get_object_or_404(Customer, name=name), timezone.now())})
 
 
 @require_GET

@@ -3,7 +3,7 @@
 import hmac
 import json
 import logging
-from datetime import timedelta
+from datetime import date, timedelta
 from unittest import mock
 
 from django.apps import apps
@@ -15,7 +15,7 @@ from bankd.books import Chart, balance_sheet
 from bankd.testing import open_faulty_bank
 from shop import ledger, services
 from shop.ledger import outbox
-from shop.models import Customer, Job
+from shop.models import Customer, Job, Reminder
 
 PAYMENT = {"type": "payment.succeeded", "customer": "ann", "payment": "p1", "amount": 30_00}
 REFUND = {**PAYMENT, "type": "payment.refunded", "refund": "r1", "refunded": 10_00}
@@ -174,9 +174,9 @@ class Grant(ShopTest):
         self.bank.clock.advance(services.WELCOME_LIFETIME - timedelta(minutes=10))
         ledger.reserve_for_job("job:ann:slow", "ann", 2_00)
         outbox.flush()
-        self.assertEqual(ledger.sweep_ended_grants(), 0)
+        self.assertEqual(ledger.sweep_ended_grants(self.bank.clock.now), 0)
         self.bank.clock.advance(timedelta(minutes=20))
-        self.assertEqual([ledger.sweep_ended_grants() for _ in range(2)], [3_00, 0])
+        self.assertEqual([ledger.sweep_ended_grants(self.bank.clock.now) for _ in range(2)], [3_00, 0])
         ledger.settle_job("job:ann:slow:settled", "ann", "job:ann:slow", 2_00)
         outbox.flush()
         self.assertEqual(self.bank.get_balance("credit:ann:welcome").balance, 0)
@@ -184,9 +184,33 @@ class Grant(ShopTest):
     def test_sweep_with_an_old_reading_takes_nothing(self):
         self.bank.clock.advance(services.WELCOME_LIFETIME + timedelta(minutes=1))
         reading = list(ledger.credit_of("ann"))
-        ledger.sweep_ended_grants()
+        ledger.sweep_ended_grants(self.bank.clock.now)
         with mock.patch.object(self.bank, "iter_accounts", return_value=reading):
-            self.assertEqual(ledger.sweep_ended_grants(), 0)
+            self.assertEqual(ledger.sweep_ended_grants(self.bank.clock.now), 0)
+
+    def test_sweep_leaves_a_grant_whose_end_was_moved_after_the_reading(self):
+        self.bank.clock.advance(services.WELCOME_LIFETIME + timedelta(minutes=1))
+        reading = list(ledger.credit_of("ann"))
+        self.bank.update_account("credit:ann:welcome", spend_until=self.bank.clock.now + timedelta(days=1))
+        with mock.patch.object(self.bank, "iter_accounts", return_value=reading):
+            self.assertEqual(ledger.sweep_ended_grants(self.bank.clock.now), 0)
+
+    def test_notice_has_what_is_left_of_the_grant_and_its_last_day(self):
+        self.job("j1", words(1_00))
+        self.assertIn("4.00 of your credit end on ", self.client.get("/customers/ann/notice").json()["notice"])
+        self.bank.update_account("credit:ann:welcome", spend_until=date(2100, 2, 1))
+        self.assertEqual(self.client.get("/customers/ann/notice").json(), {"notice": None})
+        self.bank.clock.set(date(2100, 1, 10))
+        notice = services.next_notice(Customer("ann"), self.bank.clock.now)
+        self.assertEqual(notice, "4.00 of your credit end on 31 January")
+
+    def test_customer_is_reminded_once_in_the_last_week(self):
+        counts = []
+        for days in (6, 2, 1, 9):
+            self.bank.clock.advance(timedelta(days=days))
+            services.remind(self.bank.clock.now)
+            counts.append(Reminder.objects.filter(customer="ann", text__startswith="5.00 of").count())
+        self.assertEqual(counts, [0, 1, 1, 1])
 
 
 class Outbox(ShopTest):
