@@ -343,9 +343,21 @@ class ArchiveComparison:
     def can_restore(self) -> bool:
         """Whether a new restore may take the place of this refused folder (`BankReplaced.can_restore`)."""
         is_kept_out = self.verdict is Verdict.REPLACED or (self.has_keep_since_restore and self.left_at is None)
-        is_as_restored = self.restore is not None and self.restore.last_write == self.now.last_write
-        is_archived = not self._has_unshipped_write and (self._is_restorable or is_as_restored)
-        return is_archived and not is_kept_out and not self.may_open  # Otherwise the archive is older than the refusal.
+        is_new_from_file = self.restore is None and self.left_at is None  # A person has chosen that file.
+        is_archived = not self._has_unshipped_write and (self._is_restorable or self._is_still_in_its_source)
+        # If the folder may open, the archive is older than its refusal.
+        return is_archived and not (is_kept_out or is_new_from_file or self.may_open)
+
+    @property
+    def _is_still_in_its_source(self) -> bool:
+        """Whether the bank has only its restored writes, and the archive has not lost them since."""
+        restore = self.restore
+        if restore is None or restore.last_write != self.now.last_write:
+            return False
+        ends = {timeline.number: timeline.end.index for timeline in self.timelines}
+        return any(
+            then.timeline == restore.source and then.index <= ends.get(then.timeline, 0) for then in restore.ends
+        )
 
     def with_forks(self, pairs: frozenset[Fork]) -> "ArchiveComparison":
         marks = attrs.evolve(self.marks, forks=pairs)

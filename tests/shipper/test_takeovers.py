@@ -99,6 +99,10 @@ def test_a_restore_from_a_file_gives_up_only_what_the_archive_had_before(story):
         run a; restore b; open_slowly b; pay b; ship b; crash b; restore c; open c; can_restore b -> no""",
     a_write_that_the_archive_has_lost="""
         run a; save_archive; run a; put_archive_back; restore b; run b; can_restore a -> no""",
+    a_restored_write_that_the_archive_has_lost="""
+        run a; save_archive; run a; restore b; open b; close b; put_archive_back; restore c; run c
+        can_restore b -> no""",
+    a_file_that_a_person_has_restored="run a; restore_file b a; restore c; run c; can_restore b -> no",
     a_keep="run a; restore b; open b; close b; can_restore a -> yes; keep b; can_restore a -> no",
     a_keep_before_its_first_start="run a; restore b; run a; keep a; can_restore b -> no",
     a_rewind="run a; run a; restore b a; restore c; run c; can_restore b -> no",
