@@ -28,7 +28,6 @@ _MINOR_UNITS: Final = re.compile(
 _NAMES: Final = {"dollar": "$", "dollars": "$", "euro": "€", "euros": "€", "pounds": "£", "yen": "¥"}
 _ALSO_WORDS: Final = frozenset({"ARS", "CAD", "COP", "PHP", "RON", "RUB", "TRY"})
 _BEFORE_UNIT: Final = frozenset({"(", "[", "in", "amount", "net", "total"})
-_SHARED_SIGNS: Final = frozenset({"$", "£", "Rs", "Fr", "kr"})
 _AFTER_UNIT: Final = frozenset({")", "]", "", "cents"})
 
 
@@ -58,9 +57,9 @@ def misfit_of(heading: str, source: Source, currency: Currency, codes: Collectio
     signs = [*named_currencies(heading, codes)]
     if not currency.code:  # It may be any currency, except the other ones of the bank.
         signs = signs if all(sign in codes for sign in signs) else []
-    elif not is_known_sign(currency.code):  # Many currencies share a sign, and EURC has that of EUR.
-        is_own = any(sign in _SHARED_SIGNS or is_sign_of(sign, currency.code[:3]) for sign in signs)
-        signs = [] if is_own else signs
+    elif not is_known_sign(currency.code):  # The $ of many currencies may be its own, and EURC has the sign of EUR.
+        peg = currency.code[:3] if len(currency.code) == len("EURC") else ""
+        signs = [] if any(sign == "$" or is_sign_of(sign, peg) for sign in signs) else signs
     if signs and not any(is_sign_of(sign, currency.code) for sign in (*signs, *words_of(heading))):
         advice = "if the accounts and the amounts are right, correct the heading"
         return f"says {signs[0]}, and the accounts have {name_of(currency)} ({advice})"

@@ -8,11 +8,13 @@ from typing import Final
 SIGNS: Final[Mapping[str, str]] = {
     "$": "USD CAD AUD NZD SGD HKD TWD MXN ARS CLP COP UYU DOP BBD BMD BND BSD BZD FJD GYD JMD KYD NAD TTD XCD",
     "US$": "USD", "C$": "CAD NIO", "CA$": "CAD", "A$": "AUD", "AU$": "AUD", "NZ$": "NZD", "S$": "SGD", "HK$": "HKD",
-    "NT$": "TWD", "MX$": "MXN", "R$": "BRL", "€": "EUR", "£": "GBP EGP FKP GIP SHP", "¥": "JPY CNY", "JP¥": "JPY",
-    "CN¥": "CNY", "円": "JPY", "元": "CNY TWD", "₩": "KRW", "원": "KRW", "₹": "INR", "Rs": "INR PKR LKR NPR",
+    "NT$": "TWD", "MX$": "MXN", "R$": "BRL", "€": "EUR", "¥": "JPY CNY", "JP¥": "JPY",
+    "CN¥": "CNY", "円": "JPY", "元": "CNY TWD", "₩": "KRW", "원": "KRW", "₹": "INR",
     "₽": "RUB", "₴": "UAH", "₺": "TRY", "₪": "ILS", "₫": "VND", "₱": "PHP", "₦": "NGN", "฿": "THB", "₸": "KZT",
-    "₿": "BTC", "kr": "SEK NOK DKK ISK", "zł": "PLN", "Kč": "CZK", "Ft": "HUF", "lei": "RON MDL", "Fr": "CHF",
+    "₿": "BTC", "kr": "SEK NOK DKK ISK", "zł": "PLN", "Kč": "CZK", "Ft": "HUF", "lei": "RON MDL",
     "R": "ZAR", "Rp": "IDR", "RM": "MYR", "KD": "KWD", "BD": "BHD",
+    "£": "GBP EGP FKP GIP SHP LBP SDG SSP SYP", "Rs": "INR PKR LKR NPR MUR SCR",
+    "Fr": "CHF XAF XOF XPF BIF CDF DJF GNF KMF RWF",
 }  # fmt: skip
 AMOUNT_CHARS_MAX: Final = 100  # longer texts are not searched for a currency sign
 

@@ -365,3 +365,9 @@ def test_heading_with_the_sign_of_one_currency_is_refused_over_a_currency_withou
 def test_a_heading_may_have_a_sign_that_a_little_known_currency_shares(sign, code, send, unnamed_bank):
     unnamed_bank.add_currency(code, exponent=2, default=True)
     assert send(*under(f"Amount ({sign})")).exit is Exit.OK
+
+
+@pytest.mark.parametrize(("sign", "code"), [("£", "AED"), ("kr", "EURC"), ("BTC", "BTCSAT"), ("Rs", "USDC")])
+def test_a_heading_may_not_have_a_sign_that_the_currency_does_not_share(sign, code, send, unnamed_bank):
+    unnamed_bank.add_currency(code, exponent=2, default=True)
+    assert_refused(send(*under(f"Amount ({sign})")), unnamed_bank, f"says {sign}, and the accounts have {code}")
