@@ -22,7 +22,7 @@ from django.conf import settings
 
 from bankd import NO_FLOOR, Limit, Prefix, SyncBankClient, legs, open_bank
 from bankd.client import Account, PaymentsPage
-from bankd.errors import BankError, CheckFailed
+from bankd.errors import AccountClosed, BankError, CheckFailed
 from bankd.sql import calls
 from bankd.sql.django import Outbox
 
@@ -130,11 +130,16 @@ def sweep_ended_grants(now: datetime) -> int:
         if not account.expired or left <= 0:
             continue
         take_back = legs.transfer(account.account, "promotions", left, force=True, memo="grant ended")
-        still_ended = legs.check(account.account, available_max=0)  # Support may have moved the end meanwhile.
+        # Support may have moved the end meanwhile. Without a floor, only an ended grant has nothing available.
+        still_ended = [
+            legs.update(account.account, floor=NO_FLOOR),
+            legs.check(account.account, available_max=0),
+            legs.update(account.account, floor=0),
+        ]
         try:
             # The last check makes it safe to sweep twice, or from two processes. So this needs no id of ours.
-            bank().submit([still_ended, take_back, legs.check(account.account, balance_min=held)])
-        except CheckFailed:
+            bank().submit([*still_ended, take_back, legs.check(account.account, balance_min=held)])
+        except (CheckFailed, AccountClosed):
             continue  # The account has changed since we read it. The next sweep reads it again.
         swept += left
     return swept

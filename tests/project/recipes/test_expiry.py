@@ -4,6 +4,7 @@ import re
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
@@ -80,6 +81,18 @@ def test_the_sweep_leaves_the_credit_that_support_has_renewed(bank, seed):
     sweep = partial(programs(bank)["sweep"], day(2))
     assert all(History(bank, seed, jumps=[HOUR]).run([*renewals, sweep, sweep]))
     assert {name for name, money in money_in(bank).items() if money == (5_00, 0)} == renewed != set()
+
+
+def test_the_sweep_leaves_an_account_that_is_renewed_and_reserved_or_closed_after_it_was_read(bank):
+    give(bank, dict.fromkeys(["ann:welcome", "ben:welcome", "cat:welcome"], (5_00, day(1))))
+    bank.clock.set(day(2))
+    read = list(bank.iter_accounts(prefix="credit:"))
+    bank.update_account("credit:ann:welcome", spend_until=day(99))
+    bank.hold("credit:ann:welcome", "grants", 5_00)
+    bank.close_account("credit:ben:welcome", sweep_to="grants", sweep_expired=True)
+    programs(SimpleNamespace(iter_accounts=lambda **_: read, submit=bank.submit))["sweep"](day(2))
+    left = [(one.balance, one.held, one.floor) for one in bank.iter_accounts(prefix="credit:")]
+    assert left == [(5_00, 5_00, 0), (0, 0, 0), (0, 0, 0)]
 
 
 @for_seeds
