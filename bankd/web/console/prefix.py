@@ -52,7 +52,9 @@ async def find_next_ends(bank: BankClient, start: str) -> NextEnds:
         if error.reason != "PROGRAM_TOO_OLD":
             raise
         return NextEnds(why_unknown="the nodes run an older program")
-    if found is None or found.next:  # An account that was not read may end first.
+    if found is None:
+        return NextEnds(why_unknown="the bank took too long to find it")
+    if found.next:  # An account that was not read may end first.
         return NextEnds(why_unknown="there are too many accounts to read")
     by_currency = {}
     for code in {one.currency for one in found.rows}:

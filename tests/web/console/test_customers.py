@@ -234,8 +234,8 @@ def test_the_page_of_a_customer_says_how_much_ends_next_and_when(web, bank, monk
     assert "Ends next 700 JPY on 1 Feb 2103, 00:00:00 UTC" in page
     assert "nds next" not in read(web, "/prefix", id="credit:4:")
 
-    for limit, value in ("SIFTED", 1), ("ENDS_S", 0):
+    for limit, value, why in ("SIFTED", 1, "there are too many"), ("ENDS_S", 0, "the bank took too long"):
         with monkeypatch.context() as patch:
             patch.setattr(prefix, limit, value)
             page = read(web, "/prefix", id="gift:eve:")
-        assert ("Ends next" in page, "cannot say which credit ends next: there are too many" in page) == (False, True)
+        assert ("Ends next" in page, f"cannot say which credit ends next: {why}" in page) == (False, True)
