@@ -6,6 +6,7 @@ import pytest
 
 from bankd.cli.main import main
 from bankd.client import SyncBankClient
+from bankd.client.toolkit.tokens import hidden
 from bankd.embedded import open_bank
 from bankd.errors import BankError, OutcomeUnknown, without_tokens
 from bankd.server.auth.callers import make_token
@@ -54,6 +55,11 @@ def test_no_field_of_an_error_has_a_token_that_was_given_as_an_account():
 
 def test_the_id_of_a_write_stays_for_its_retry():
     assert OutcomeUnknown("no answer", {"metadata": {"client_tx_id": TOKEN}}).tx_id == TOKEN
+
+
+@pytest.mark.parametrize(("given", "sent"), [(f"{TOKEN}\n", TOKEN), (f" {TOKEN}\r\n", TOKEN), ("\n", "\n")])
+def test_the_line_end_of_a_token_is_dropped_but_a_blank_token_is_no_missing_one(given, sent):
+    assert hidden(given)() == sent
 
 
 def test_every_token_is_hidden_whole_and_cut_short():
