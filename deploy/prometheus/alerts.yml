@@ -182,6 +182,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The backup of {{ $labels.job }} lacks the writes of the last minutes
+      - alert: BankCallersDiffer
+        # The delay leaves time to copy a new file to all nodes.
+        expr: >-
+          count by (job) (count by (job, fingerprint) (bank_callers_loaded)) > 1
+          or min by (job) (bank_callers_loaded) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A node of {{ $labels.job }} lacks the newest file of callers, so a revoked token may still work
       - alert: BankCertificateExpires
         expr: bank_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

@@ -14,6 +14,7 @@ A caller proves its name by its token, or by a client certificate for bankd://CL
 only the certificate counts. The file holds no secret: a token is 32 random bytes, and cannot be computed from its hash.
 """
 
+import json
 import re
 import tomllib
 from base64 import urlsafe_b64encode
@@ -29,6 +30,7 @@ from bankd.server.auth.roles import OPERATORS, WITH_ACCOUNTS, Rights, Role
 from bankd.types import ID_BYTES_MAX, ID_PREFIX_BYTES_MAX, AccountId
 
 FILE_BYTES_MAX: Final = 4 * 1024 * 1024  # some ten thousand callers
+FINGERPRINT_CHARS: Final = 12  # A person compares them, and no attacker chooses the files.
 TOKEN_BYTES: Final = 32
 TOKEN_START: Final = "bank_"  # tools that search for leaked secrets find it by this
 NAME: Final = re.compile(r"[\w.-]{1,64}", re.ASCII)
@@ -86,6 +88,14 @@ class Callers:
         Only hashes are compared, so the time this takes reveals nothing about tokens.
         """
         return self._by_token.get(token_hash)
+
+    def fingerprint(self) -> str:
+        """Return a short hash of all names, rights and hashes of tokens. Comments and order do not change it."""
+        rows = []
+        for name, caller in sorted(self.by_name.items()):
+            lists = [sorted(set(getattr(caller.rights, key))) for key in _LISTS]
+            rows.append([name, caller.rights.role.value, sorted(caller.tokens), *lists])
+        return sha256(json.dumps(rows).encode()).hexdigest()[:FINGERPRINT_CHARS]
 
 
 def parse_callers(text: str, path: str) -> Callers:

@@ -444,6 +444,25 @@ def test_a_view_without_any_answer_is_the_first_error():
         view_of([("h1:1", GONE)])
 
 
+@pytest.mark.parametrize(
+    ("callers", "warning"),
+    [
+        (["aa", "aa", "aa"], None),
+        (["aa", "aa", ""], None),
+        (["aa", "bb", "aa"], "differ between n1/n3 and n2, so a revoked token may still work: copy the newest"),
+        (["aa", "aa", "aa, outdated"], "n3 could not load auth.tokens, so a revoked token may still work"),
+    ],
+    ids=["the same", "a node of 0.8", "different", "not loaded"],
+)
+def test_health_warns_if_a_revoked_token_may_still_work(cluster, callers, warning):
+    for server, said in zip(cluster, callers, strict=True):
+        server.security = SecurityStatus("require", "required", False, (), 0, said[:2], "outdated" in said)
+    ran = ask(cluster, "cluster health")
+    lines = [line for line in ran.lines if line.split()[1] == "callers"]
+    assert ran.exit is Exit.OK
+    assert [line.startswith(f"warn  callers   {warning}") for line in lines] == ([True] if warning else [])
+
+
 def test_plain_text_and_callers_without_tokens_are_reported(cluster):
     """An operator looks here before each step that makes the cluster safer."""
     ours = SecurityStatus("accept", "waiting", True, (NodeId("n2"), NodeId("n3")), 1)

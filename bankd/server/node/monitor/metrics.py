@@ -14,6 +14,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, InfoM
 
 from bankd.core.gossip.messages import MemberState
 from bankd.server.monitoring.metrics import certificate_metrics, histogram_family
+from bankd.server.node.admission.access import Access
 from bankd.server.node.peers.copies import Alarm
 from bankd.server.node.replica_driver.counters import Counters
 from bankd.server.node.replica_driver.node import Node
@@ -87,6 +88,7 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     yield GaugeMetricFamily("bank_clients", "Clients that are connected.", clients)
     yield GaugeMetricFamily("bank_clients_max", "Clients that can be connected at a time.", clients_max)
     yield from certificate_metrics(first_expiry)
+    yield _callers(node.access)
     if node.snapshot_manager.newest_time_ns:
         yield GaugeMetricFamily(
             "bank_snapshot_timestamp_seconds",
@@ -107,6 +109,17 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     yield histogram_family(
         "bank_event_loop_delay_seconds", "How late the clock's ticks ran.", node.counters.event_loop_delay
     )
+
+
+def _callers(access: Access) -> Metric:
+    family = GaugeMetricFamily(
+        "bank_callers_loaded",
+        "Whether this node could load its file of callers. Nodes with the same callers have the same fingerprint.",
+        labels=["fingerprint"],
+    )
+    if access.fingerprint:
+        family.add_metric([access.fingerprint], not access.is_outdated)
+    return family
 
 
 def _currency_imbalances(status: NodeStatus) -> Metric:

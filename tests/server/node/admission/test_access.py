@@ -192,11 +192,15 @@ def test_revoked_token_ends_on_open_connections_too(certificates, tokens):
         caller = await connect(world, certificates, NODES[0], TOKENS[Role.READER])
         assert await reason(caller, Method.GET_MEMBERS) == ""
         tokens.write_text(tokens.read_text().replace("[reader]", "[reader"))  # half written: the old content counts
-        await trio.sleep(2 * CHECK_INTERVAL_S)
+        await trio.sleep(3 * CHECK_INTERVAL_S)
         assert await reason(caller, Method.GET_MEMBERS) == ""
+        before = node_status(world.node(NODES[0])).security
         tokens.write_text("")
         await trio.sleep(3 * CHECK_INTERVAL_S)
         assert await reason(caller, Method.GET_MEMBERS) == "UNAUTHENTICATED"
+        after = node_status(world.node(NODES[0])).security
+        assert (before.callers_outdated, after.callers_outdated) == (True, False)
+        assert before.callers != after.callers
 
     run_world(scenario)
 
@@ -204,7 +208,7 @@ def test_revoked_token_ends_on_open_connections_too(certificates, tokens):
 def test_file_of_callers_that_is_being_copied_refuses_no_caller(tokens):
     """`tar` and `scp` make it empty first, and a long one comes in pieces."""
     text = tokens.read_text()
-    access = Access(Config(NodeSection("n1"), ClusterSection("main"), auth=AuthSection(str(tokens))))
+    access = access_by(tokens)
     access.set_cluster_version(1, is_new_cluster=True)
     for moment in (None, "", text[: text.index("[teller]")], text.replace("[reader]", "[auditor]")):
         tokens.unlink() if moment is None else tokens.write_text(moment)
@@ -217,10 +221,38 @@ def test_file_of_callers_that_is_being_copied_refuses_no_caller(tokens):
     assert access.rights_by("", client("reader", "main")) is None
 
 
+def access_by(file):
+    return Access(Config(NodeSection("n1"), ClusterSection("main"), auth=AuthSection(str(file))))
+
+
+def test_fingerprint_of_callers_changes_with_what_they_may_do_and_not_with_the_form_of_the_file(tmp_path):
+    def fingerprint(text):
+        (tmp_path / "callers").write_bytes(text.encode())
+        return access_by(tmp_path / "callers").fingerprint
+
+    old, new = hash_token("old"), hash_token("new")
+    web, ann = f'[web]\nrole = "teller"\nprefixes = ["a", "b"]\ntoken = "{new}"\n', '[ann]\nrole = "admin"\n'
+    same = [ann + web, f"# ours\n{web}{ann}".replace("\n", "\r\n"), web.replace('"a", "b"', '"b", "a"') + ann]
+    assert {fingerprint(text) for text in same} == {fingerprint(web + ann)}
+    changes = [("teller", "manager"), ("prefixes", "accounts"), (new, old), ("web", "shop"), ('"b"', '"c"')]
+    others = [web, f'{web}old_token = "{old}"\n{ann}', *(web.replace(*change) + ann for change in changes), ""]
+    assert len({fingerprint(text) for text in [web + ann, *others]}) == 1 + len(others)
+
+
+def test_callers_are_outdated_from_a_failed_load_until_a_sound_file_is_loaded(tokens):
+    text, access = tokens.read_text(), access_by(tokens)
+    steps = [("[a", False), ("[a", True), ("[b", True), (text, False), (None, True), ("", True), ("", False)]
+    for content, is_outdated in steps:
+        tokens.unlink() if content is None else tokens.write_text(content)
+        with suppress(ConfigInvalid):
+            access.refresh()
+        assert access.is_outdated is is_outdated
+
+
 def test_file_of_callers_that_is_too_long_is_refused_as_a_whole(tokens):
     tokens.write_text(tokens.read_text() + "#" * FILE_BYTES_MAX)
     with pytest.raises(ConfigInvalid, match="has more than 4 MiB"):
-        Access(Config(NodeSection("n1"), ClusterSection("main"), auth=AuthSection(str(tokens))))
+        access_by(tokens)
 
 
 def test_token_is_in_no_repr():

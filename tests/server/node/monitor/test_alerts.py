@@ -16,7 +16,7 @@ import pytest
 import trio
 from prometheus_client.parser import text_string_to_metric_families
 
-from bankd.base.config.settings import TlsSection
+from bankd.base.config.settings import AuthSection, TlsSection
 from bankd.errors import BankError
 from bankd.server.monitoring.metrics import metrics_page
 from bankd.server.monitoring.pages import Request
@@ -228,6 +228,29 @@ async def certificate_is_old(world, leader, folder):
     await world.start(host.name)
 
 
+async def give_callers(world, folder):
+    for name, host in world.hosts.items():
+        (file := folder / f"{name}.toml").write_text('[shop]\nrole = "reader"\n')
+        await world.crash(name)
+        host.config = attrs.evolve(host.config, auth=AuthSection(str(file), required=False))
+        await world.start(name)
+
+
+async def callers_are_the_same(world, leader, folder):
+    await give_callers(world, folder)
+
+
+async def one_node_has_revoked_a_caller(world, leader, folder):
+    await give_callers(world, folder)
+    (folder / f"{leader}.toml").write_text("")
+
+
+async def no_node_can_load_its_callers(world, leader, folder):
+    await give_callers(world, folder)
+    for name in world.hosts:
+        (folder / f"{name}.toml").write_text("[shop")
+
+
 async def node_and_data_are_lost(world, leader, folder):
     damaged, other = world.followers()
     await world.hosts[damaged].shut_down()
@@ -271,6 +294,9 @@ FAULTS = [
     (balances_of_two_currencies_are_wrong_and_cancel, 15, {"BankImbalance": 6}),
     (disk_has_no_room_for_a_snapshot, 15, {"BankSnapshotFailed": 1}),
     (certificate_is_old, 15, {"BankCertificateExpires": 1}),
+    (callers_are_the_same, 165, {}),
+    (one_node_has_revoked_a_caller, 165, {"BankCallersDiffer": 1}),
+    (no_node_can_load_its_callers, 165, {"BankCallersDiffer": 1}),
     (clock_of_the_leader_is_wrong, 45, {"BankClockWrong": 1}),
     (clocks_all_differ, 45, {"BankClocksDisagree": 1}),
     (clocks_were_all_ahead, 45, {"BankLogTimeAhead": 1}),
