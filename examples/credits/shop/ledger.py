@@ -113,8 +113,9 @@ def credit_ending(before: datetime, customer: str = "") -> Counter[tuple[str, da
     """Return how much credit ends until this time, by customer and end. Without a customer, look at all of them."""
     ending = Counter[tuple[str, datetime]]()
     for grant in bank().iter_accounts(prefix=f"credit:{customer}:" if customer else "credit:", expires_before=before):
-        if grant.available and grant.spend_until:  # A grant that has ended already has nothing available.
-            ending[grant.account.split(":")[1], grant.spend_until] += grant.available
+        if grant.balance > 0 and grant.spend_until and not grant.expired:
+            # This includes what jobs have reserved, because most of them give a part back.
+            ending[grant.account.split(":")[1], grant.spend_until] += grant.balance
     return ending
 
 

@@ -102,5 +102,5 @@ def remind(now: datetime) -> None:
 
 
 def _notice(amount: int, end: datetime) -> str:
-    last_day = end - timedelta(microseconds=1)  # Credit that ends at midnight has its last day before it.
+    last_day = end - timedelta(days=1)  # the last day on which the credit lasts until midnight
     return f"{amount // 100}.{amount % 100:02} of your credit end on {last_day.day} {last_day:%B}"

@@ -132,3 +132,11 @@ def test_a_customer_gets_one_reminder_for_each_end_of_credit_that_is_left(bank, 
 def test_the_notice_has_only_the_credit_that_ends_first(bank):
     give(bank, {"ann:a": (1_00, day(20)), "ann:b": (2_00, day(9)), "ann:c": (4_00, day(9)), "anna:a": (8, day(1))})
     assert programs(bank)["next_notice"]("ann", bank.clock.now) == "6.00 of your credit end on 9 January"
+
+
+def test_a_reminder_names_a_whole_day_and_counts_credit_that_is_reserved(bank):
+    give(bank, {"ann:a": (12_00, day(3) + 9 * HOUR)})
+    bank.hold("credit:ann:a", "revenue", 11_50)
+    texts = []
+    programs(bank)["remind"](bank.clock.now, lambda key, customer, text: texts.append(text))
+    assert texts == ["12.00 of your credit end on 3 January"]
