@@ -15,6 +15,10 @@ from bankd.status import ClockStatus, ClockVerdict, HoldsStatus, MemberStatus, N
 
 NOT_ASKED: Final = Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "there was no time to ask it", retryable=True)
 NO_ADDRESS: Final = attrs.evolve(NOT_ASKED, message="the node that was asked has moved, and has not reached it since")
+# A node without data refuses every connection with one of these reasons. With the second, it has heard of a bank.
+WAITS_TO_BEGIN: Final = "WAITS_TO_BEGIN"
+WAITS_TO_JOIN: Final = "WAITS_TO_JOIN"
+WAITING_REASONS: Final = frozenset({WAITS_TO_BEGIN, WAITS_TO_JOIN})
 WRONG_SUMS_SHOWN: Final = 5  # as many currencies as fit on a line
 # Warn above this part of the limit on open holds, as the alert BankHoldsNearlyTooMany does. Refusals begin at 0.9
 # (K42).
@@ -58,6 +62,11 @@ class NodeView:
     def outside(self) -> str:
         """Why the other nodes refuse it, or "". It may still answer `bankctl`."""
         return "" if self.member is None else self.member.outside
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether it runs without data. Its `error` says what it waits for."""
+        return self.error is not None and self.error.reason in WAITING_REASONS
 
     @property
     def counts_for_quorum(self) -> bool:
@@ -263,6 +272,8 @@ def reached_elsewhere(node: NodeView) -> str:
 
 def why_unreachable(node: NodeView) -> str:
     """Why a node did not answer, as far as known."""
+    if node.is_waiting:
+        return f"takes no calls: {node.error}"
     if isinstance(node.error, NotAllowed):
         return f"refuses this caller: {node.error}"
     if node.reached_by_others:

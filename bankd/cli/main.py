@@ -22,7 +22,7 @@ from bankd.base.terminal.parser import Command, Parser, UsageError, examples
 from bankd.base.terminal.terminal import end_signals_interrupt
 from bankd.cli.commands.callers import CERT, TOKEN
 from bankd.cli.commands.data import CHECK_HISTORY, FORCE_NEW_CLUSTER, INSPECT, RECOVER, RESTORE, VERIFY
-from bankd.cli.commands.nodes import CHECK, DEMO, GATEWAY, INIT, SERVE
+from bankd.cli.commands.nodes import BEGIN, CHECK, DEMO, GATEWAY, INIT, SERVE
 from bankd.cli.commands.services import HEALTHCHECK, UNIT
 from bankd.cli.commands.web import WEB
 from bankd.errors import ConfigInvalid, Exit, FileUnusable, NodeError, OutOfMemory
@@ -163,7 +163,7 @@ ON_WINDOWS: Final = (INIT, CERT, TOKEN, HEALTHCHECK, RESTORE, VERIFY, CHECK_HIST
 
 TASKS: Final = {
     "run": (SERVE, WEB, GATEWAY, DEMO),
-    "set up": (INIT, CHECK, CERT, TOKEN, UNIT, HEALTHCHECK),
+    "set up": (INIT, CHECK, CERT, TOKEN, UNIT, BEGIN, HEALTHCHECK),
     "check and recover data": (VERIFY, INSPECT, RESTORE, RECOVER, FORCE_NEW_CLUSTER),
     "other": (SIM, CHECK_HISTORY, VERSION),
 }

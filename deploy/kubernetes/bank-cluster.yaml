@@ -23,6 +23,8 @@ data:
     ]
     # For further nodes: with more replicas, bank-3 asks these, and `bankctl cluster add-node bank-3` adds it.
     join = ["bank-0.nodes.bank.svc:7401", "bank-1.nodes.bank.svc:7401", "bank-2.nodes.bank.svc:7401"]
+    # A pod with an empty volume waits: for `bankd begin` on the first day, and later to be added or replaced.
+    manual_begin = true
 
     [listen]
     address = "0.0.0.0:7401"
@@ -80,7 +82,8 @@ metadata:
 spec:
   replicas: 3
   serviceName: nodes
-  # All at once: a node is ready when there is a leader, for which two must run. Updates still restart one after the other.
+  # All at once: a node is ready when there is a leader, and `bankd begin` needs all three before that.
+  # Updates still restart one after the other.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: bank-cluster}

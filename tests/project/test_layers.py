@@ -37,7 +37,18 @@ ROW_OF = {name: row for row, names in enumerate(LAYERS) for name in names.split(
 FOLDERS = {
     "bankd.cli": ("main", "commands", "demo", "provision"),
     "bankd.server": ("node", "gateway", "grpc", "http2", "monitoring", "turns", "auth", "process"),
-    "bankd.server.node": ("grpc", "serve", "folder", "monitor", "tasks", "replica_driver", "peers", "admission", "io"),
+    "bankd.server.node": (
+        "grpc",
+        "serve",
+        "waiting",
+        "folder",
+        "monitor",
+        "tasks",
+        "replica_driver",
+        "peers",
+        "admission",
+        "io",
+    ),
     "bankd.storage": ("archive", "replica", "snapshots", "history", "log", "files"),
     "bankd.client": ("payments", "spending", "sending", "drivers", "core"),  # All of these use `toolkit`.
     "bankd.core.ledger": ("core", "reads", "state"),

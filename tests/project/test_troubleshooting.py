@@ -34,7 +34,7 @@ from bankd.types import NodeId
 from tests import ROOT
 from tests.bankctl.harness import Terminal
 from tests.faults.processes.harness.pages import fits, outputs, section_of
-from tests.project.troubled_cluster import cluster
+from tests.project.troubled_cluster import another_directory, cluster
 from tests.recovery.configs import MEMBERS, config_of
 from tests.recovery.damage import flip
 
@@ -64,7 +64,7 @@ class Told(CommandContext):
         return self
 
     def statuses(self, timeout_s):
-        return [(MEMBERS[node.node_id], node) for node in self.nodes]
+        return list(zip(MEMBERS.values(), self.nodes, strict=True))
 
     def list_accounts(self, limit, read, timeout_s):
         return self
@@ -80,7 +80,10 @@ def printed(command, nodes):
 def test_health_and_status_on_the_page_are_what_is_printed():
     healthy = printed(partial(health, wait=False), cluster(wiped=False))
     assert [fits(shown, healthy) for shown in outputs(PAGE, "bankctl cluster health")] == [True, True]
-    assert fits(*outputs(PAGE, "bankctl cluster status"), printed(status, cluster(wiped=True)))
+    why = f"{MEMBERS['n3']}: n3 has no data, and waits because another node refuses it: {another_directory('n3')}"
+    waiting = errors.Unavailable(errors.Refusal(errors.Code.UNAVAILABLE, "WAITS_TO_JOIN", why, retryable=True))
+    shown = printed(status, [*cluster(wiped=True)[:2], waiting])
+    assert fits(*outputs(PAGE, "bankctl cluster status"), shown), shown
 
 
 # What a node says that does not start

@@ -59,7 +59,8 @@ class Answer:
 def audit(context: CommandContext, *, ended_holds: bool) -> Exit:
     view = ask_nodes(context)
     index, sums = sum_each_currency(context, view)
-    answers = in_threads(partial(ask, context, index, context.at_most_s(LOOK_UP_S)), view.nodes)
+    nodes = [node for node in view.nodes if not waits_to_be_added(node)]
+    answers = in_threads(partial(ask, context, index, context.at_most_s(LOOK_UP_S)), nodes)
     right = common_digest(answers)
     rows = [row_of(answer, right) for answer in answers]
     wrong = [one for one in sums if one.balance]
@@ -72,11 +73,18 @@ def audit(context: CommandContext, *, ended_holds: bool) -> Exit:
     passed = passed and not (holds and holds.fault_count)
     head = verdict(context, view.latest_status.cluster, index, rows, sums, passed)
     context.printer.listing(Listing("nodes", NODES, rows, head=with_holds(head, holds) if holds else head))
+    for node in filter(waits_to_be_added, view.nodes):
+        context.printer.note(f"{node.name} is not a member yet, and was not checked")
     for fault in holds.faults if holds else ():
         context.printer.warn(fault)
     for one in wrong:
         context.printer.warn(f"{sum_in_words(one)} at index {index}, and must add up to 0")
     return Exit.OK if passed else Exit.UNHEALTHY
+
+
+def waits_to_be_added(node: NodeView) -> bool:
+    """Whether the node is no member, and says so itself. A member without data fails the audit."""
+    return node.member is None and (node.is_waiting or (node.status is not None and node.status.role == "observer"))
 
 
 def check_holds(context: CommandContext, view: ClusterView, *, ended_holds: bool) -> Findings | None:

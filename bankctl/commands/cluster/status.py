@@ -222,7 +222,7 @@ def node_row(view: ClusterView, node: NodeView) -> Row:
 
 def role_of(node: NodeView) -> str:
     if node.status is None:
-        return "unreachable"
+        return "waiting" if node.is_waiting else "unreachable"
     if node.outside:
         return "outside"
     return "refilling" if node.refilling else node.status.role

@@ -115,6 +115,12 @@ class ClusterSection:
         "Then the node waits until `bankctl cluster add-node` adds it.",
         default="[]",
     )
+    manual_begin: bool = setting(
+        kinds.FLAG,
+        "Whether only `bankd begin` begins the bank. A node without data then waits for that command, or to be added or "
+        "replaced. Set it on every node in production, so that lost or unmounted volumes never become a second, empty bank.",
+        default="false",
+    )
 
 
 @attrs.frozen

@@ -161,12 +161,21 @@ def declare_init(parser: Parser) -> None:
     )
     parser.flags.add_argument("--tls", action="store_true", help="require TLS and tokens on loopback, too")
     parser.flags.add_argument("--cluster", metavar="NAME", default="main", help="name of the cluster; default: main")
+    parser.flags.add_argument(
+        "--manual-begin", action="store_true", help="for production: the nodes wait until you run bankd begin"
+    )
 
 
 def init(options: argparse.Namespace) -> int:
     from bankd.cli.provision.init import run
 
-    return run(options.file, addresses=options.addresses, cluster=options.cluster, tls=options.tls)
+    return run(
+        options.file,
+        addresses=options.addresses,
+        cluster=options.cluster,
+        tls=options.tls,
+        manual_begin=options.manual_begin,
+    )
 
 
 INIT: Final = Command(
@@ -175,6 +184,33 @@ INIT: Final = Command(
     ("bankd init", "bankd init --address 10.0.0.1,10.0.0.2,10.0.0.3"),
     declare_init,
     init,
+)
+
+
+def begin(options: argparse.Namespace) -> int:
+    config = load_node(options)
+    warn_of_unused_overrides(options, UNUSED_BY_NODES)
+    from bankd.cli.provision.begin import run
+
+    return run(config)
+
+
+BEGIN: Final = Command(
+    "begin",
+    "Begin a new, empty bank on nodes that wait for it.",
+    ("bankd begin n1.toml", "bankd begin bankd.toml --set node.id=n2"),
+    partial(declare_config, or_folder=True),
+    begin,
+    details="""\
+It is for nodes with cluster.manual_begin. Start all first members, and run it
+once, beside one of them, with that node's configuration. The others follow.
+If that node stops before they do, run it again beside one that still waits.
+It needs no token, only access to the data directory.
+
+It refuses if a node knows of a bank, or if an address of cluster.bootstrap or
+cluster.join does not answer within 15 seconds. It changes nothing if the node
+has data. It cannot tell a new bank from one that has lost all these nodes, so
+never put it into a script that runs at each start.""",
 )
 
 

@@ -26,11 +26,11 @@ CALLERS: Final = "tokens.toml"  # the default file of `bankd token`
 Members = Mapping[str, str]  # addresses, by the id of the node
 
 
-def run(file: str | None, *, addresses: Sequence[str], cluster: str, tls: bool) -> int:
+def run(file: str | None, *, addresses: Sequence[str], cluster: str, tls: bool, manual_begin: bool) -> int:
     """Write the files, and print what to do next.
 
     Raises:
-      UsageError: the cluster's name or the addresses are invalid, or `tls` is set without addresses.
+      UsageError: the cluster's name or the addresses are invalid, or a flag that needs addresses has none.
       FileUnusable: a file exists, or cannot be written.
     """
     try:
@@ -40,6 +40,8 @@ def run(file: str | None, *, addresses: Sequence[str], cluster: str, tls: bool) 
     members = read_members(addresses)
     if tls and not members:
         raise UsageError("--tls needs the addresses of the nodes (add --address)")
+    if manual_begin and not members:
+        raise UsageError("--manual-begin needs the addresses of the nodes (add --address)")
     has_tls = tls or not all(map(is_loopback, members.values()))
     values: dict[str, dict[str, object]] = {file or FILE: {}}
     if members:
@@ -47,9 +49,15 @@ def run(file: str | None, *, addresses: Sequence[str], cluster: str, tls: bool) 
         if file is not None and len(members) > 1:
             raise UsageError(f"{file} is one file, and each node gets its own: {', '.join(names)} (leave {file} out)")
         values = {name: node_values(node, members, has_tls=has_tls) for name, node in zip(names, members, strict=True)}
-    shared = {"cluster.name": cluster, "listen.http_hosts": ["localhost"]}
+    shared = {"cluster.name": cluster, "listen.http_hosts": ["localhost"], "cluster.manual_begin": manual_begin or None}
     write_new_files({name: annotated_file(shared | own) for name, own in values.items()})
-    show_outcome("\n".join(next_steps(list(values), list(members), cluster, has_tls=has_tls)))
+    steps = list(next_steps(list(values), list(members), cluster, has_tls=has_tls))
+    if manual_begin:
+        steps += [
+            "When all nodes run, begin the bank beside n1:",
+            f"  {shell_command('bankd begin', next(iter(values)))}",
+        ]
+    show_outcome("\n".join(steps))
     return Exit.OK
 
 

@@ -68,6 +68,7 @@ TABLE = [
     ("bankd cert node n2", "certs/ca.pem", ANY_FILE | {"cut": "ca.pem holds no whole", "endless": "limit of"}),
     ("bankd cert node n2", "certs/ca.key", {"missing": "where the key of the CA is", "cut": "ca.key holds no whole"}),
     ("bankd recover n1.toml --token-file token", "token", ANY_FILE | {"empty": "no token", "endless": "limit of"}),
+    ("bankd begin n1.toml", "data", {"unsearchable": DENIED}),
     ("bankd check-history token", "token", ANY_FILE | {"empty": "holds no call"}),
     ("bankd sim --plan token", "token", ANY_FILE | {"grown": "is not UTF-8"}),
     ("bankd verify backups/b.state", "backups/b.state", BACKUP | {"last byte cut": "was cut short"}),

@@ -44,6 +44,7 @@ bankd restore bank.snap bankd.toml {{addresses}}
 bankd verify bank
 bankd inspect wal bank
 bankd inspect meta bank
+bankd begin bank
 bankd inspect snapshot bank.snap
 bankd force-new-cluster bankd.toml --dry-run {{addresses}}"""
 FAILING = ("bankd recover bankd.toml {addresses}", "bankd healthcheck bankd.toml {addresses}", "bankd unit none.toml")

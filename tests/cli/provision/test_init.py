@@ -90,6 +90,7 @@ def test_nodes_on_loopback_require_tls_and_tokens_on_request() -> None:
         (f"--address {','.join(f'10.0.0.{n}' for n in range(1, 11))}", "USAGE: --address: 10 nodes are too many (a cl"),
         (f"--address {REMOTE} bank.toml", "USAGE: bank.toml is one file, and each node gets its own: n1.toml, n2.toml"),
         ("--tls", "USAGE: --tls needs the addresses of the nodes (add --address)"),
+        ("--manual-begin", "USAGE: --manual-begin needs the addresses of the nodes (add --address)"),
         ("--cluster a,b", 'USAGE: --cluster: "a,b" is not a name'),
         (f"--address {REMOTE}", "FILE_UNUSABLE: n2.toml exists and was not changed (choose another name)"),
     ],

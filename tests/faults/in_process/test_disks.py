@@ -102,6 +102,7 @@ async def test_voter_with_an_empty_disk_is_kept_out_until_its_directory_is_put_b
     files = disk.copy()
     disk.wipe()
     await faults.lose_power(*(node_id for node_id in cluster.node_ids if node_id != wiped))
+    await cluster.start(wiped)  # No other node answers, so it makes a directory.
     await cluster.start()
     assert isinstance(await client.move("a", "b", 1), Moved)
     leader = await cluster.wait_leader()

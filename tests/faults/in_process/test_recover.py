@@ -39,7 +39,9 @@ async def test_wiped_node_comes_back_by_one_command_however_often_that_is_interr
     file = host.config
     host.disk.wipe()
     if was_started:
+        faults.partition(lost)  # Otherwise it would wait, and make no directory.
         await cluster.start(lost)
+        faults.heal()
         await trio.sleep(ELECTION_TIMEOUT_S)
         await host.shut_down()
     for moment_s, end in ((0.3, host.kill), (0.2, host.shut_down), (1.2, host.kill), (1.8, host.kill)):

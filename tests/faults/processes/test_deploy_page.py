@@ -140,8 +140,9 @@ def test_three_machines_get_a_cluster_with_tls_metrics_and_alerts(machines):
     for block in blocks_of("Three machines")[1:]:  # the first one installs the program here, and builds the package
         type_all(machines, block)
     type_on_each(machines, *blocks_of("Install"))
-    start, connect = blocks_of("Start")
+    start, begin, connect = blocks_of("Start")
     type_on_each(machines, start)
+    type_all(machines, begin)
     type_all(machines, connect)
     for block in blocks_of("Metrics and alerts"):
         type_all(machines, block)

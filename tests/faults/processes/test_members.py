@@ -5,6 +5,7 @@ import pytest
 from bankd.errors import Exit
 from bankd.local import LocalCluster
 from bankd.types import NodeId
+from tests.bankctl.harness import bankctl
 from tests.faults.processes.harness.clusters import SETTINGS, judged, make_leader, start_missing
 from tests.faults.processes.harness.load import ACCOUNTS
 from tests.waiting import GIVE_UP_S, wait_until
@@ -79,3 +80,11 @@ def test_cluster_grows_to_five_is_replaced_node_by_node_and_shrinks_to_three_und
         status = admin.node_status()
         assert sorted(member.node_id for member in status.members if member.voter) == sorted(alone.nodes)
         assert len(alone.nodes) == 3
+
+
+def test_audit_skips_a_node_that_waits_to_be_added(alone):
+    alone.start()
+    newcomer = alone.join(N2)
+    ran = bankctl("--endpoints", f"{newcomer.address},{alone.addresses[N1]}", "audit")
+    assert ran.exit is Exit.OK, ran.out
+    assert "1 of 1 nodes add up to 0 and agree: PASS" in ran.out

@@ -36,7 +36,7 @@ from bankd.server.node.grpc.call import RetriedCall, WriteGroups, late_error
 from bankd.server.node.grpc.caller import Caller, NodeAnswer
 from bankd.server.node.io.fair_queue import SLICE_S
 from bankd.server.node.io.sender import AutoResetEvent
-from bankd.server.node.monitor.health import STARTING, Health
+from bankd.server.node.monitor.health import Health
 from bankd.server.node.replica_driver.node import Node
 from bankd.wire.bundles import BUNDLED_BYTES_MAX
 from bankd.wire.client_codec import without_repeats
@@ -180,7 +180,7 @@ class NodeCalls:
     def _why_no_write(self) -> Refusal | None:
         """Return why a write would not reach a leader now, or None."""
         if self._node is None:
-            return STARTING
+            return self._health.absence
         has_leader = self._node.replica.leads or ((link := self._node.leader_link) is not None and link.connected)
         return None if has_leader else refusals.not_leader(None)
 
@@ -202,7 +202,7 @@ class NodeCalls:
         caller = None if node is None else self._callers.get(call.caller) or self._make_caller(node, *call.caller)
         call.begin_try()
         if caller is None:
-            self._refused(call, STARTING if node is None else TOKEN_NEEDED, now_s)
+            self._refused(call, self._health.absence if node is None else TOKEN_NEEDED, now_s)
             return
         if call.method in WRITES:
             self._groups.join(call)
@@ -239,7 +239,7 @@ class NodeCalls:
             for call in list(self._calls.values()):
                 if call.is_sent:
                     call.lose_try()
-                    self._refused(call, STARTING, self._clock())
+                    self._refused(call, self._health.absence, self._clock())
 
     def _make_caller(self, node: Node, token: str, host: str, writes: bool) -> Caller | None:
         """Make a caller, or return None for an unknown token. Anyone can make up tokens, so none of those is kept.

@@ -31,13 +31,19 @@ class Health:
     """The health of the process.
 
     `node` is None while the process starts, which may take minutes, and while the node restarts within it.
-    `is_stopping` says that the process was asked to end.
+    `is_stopping` says that the process was asked to end. `waiting` says what a node without data waits for.
     """
 
     _config: Config
     node: Node | None = None
     is_stopping: bool = False
     long_steps: LongSteps = attrs.field(factory=LongSteps)
+    waiting: Refusal | None = None
+
+    @property
+    def absence(self) -> Refusal:
+        """The answer to a call while there is no `node`."""
+        return self.waiting or STARTING
 
     def why_stuck(self) -> str:
         """Return why only a restart can help, or "" if the process works."""
@@ -55,7 +61,7 @@ class Health:
         """Return why clients should use another node, or ""."""
         node = self.node
         if node is None:
-            return "the node reads its data"
+            return "the node reads its data" if self.waiting is None else self.waiting.message
         raft, link = node.replica.raft, node.leader_link
         if node.draining or self.is_stopping:
             return "the node shuts down"

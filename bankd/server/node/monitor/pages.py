@@ -25,7 +25,7 @@ from bankd.server.node.admission.access import Access
 from bankd.server.node.io.encryption import Encryption
 from bankd.server.node.io.error_text import peer_host
 from bankd.server.node.monitor.dashboard import Dashboard, static_pages
-from bankd.server.node.monitor.health import STARTING, Health
+from bankd.server.node.monitor.health import Health
 from bankd.server.node.monitor.metrics import node_metrics
 from bankd.server.node.monitor.status_page import status_object
 from bankd.server.node.replica_driver.view import mesh_status, node_status
@@ -40,11 +40,11 @@ def node_pages(
 ) -> Mapping[str, Page]:
     def status(request: Request) -> Response:
         if health.node is None:
-            return refuse(STARTING)
+            return refuse(health.absence)
         return json_response(status_object(node_status(health.node), mesh_status(health.node)))
 
     def events(request: Request) -> Response:
-        return refuse(STARTING) if health.node is None else Response(dashboard.follow(), "text/event-stream")
+        return refuse(health.absence) if health.node is None else Response(dashboard.follow(), "text/event-stream")
 
     def metrics() -> Iterable[Metric]:
         node = health.node

@@ -1,0 +1,74 @@
+"""Let the waiting nodes of a new cluster begin their bank: `bankd begin`.
+
+The command puts the file BEGIN into the data directory of one waiting node, and that node decides
+(server/node/waiting.py). So no connection can begin a bank, and the command needs no token: it needs the right to
+write into that directory. The node deletes the file in each round, so a command that is killed leaves no permission
+behind.
+"""
+
+import time
+from pathlib import Path
+from typing import ClassVar, Final
+
+from bankd.base.config import Config
+from bankd.base.terminal.output import show_outcome
+from bankd.base.terminal.parser import UsageError
+from bankd.client import SyncBankClient
+from bankd.errors import BankError, Exit, NodeError
+from bankd.recovery.recover import ca_of
+from bankd.storage.files.file_names import BEGIN, LOCK, META
+
+PATIENCE_S: Final = 15.0  # for nodes that are just starting
+ANSWER_S: Final = 1.0
+PAUSE_S: Final = 0.1
+
+
+class NotBegun(NodeError):
+    """The node has not begun a bank. The message says what it waits for."""
+
+    reason: ClassVar[str] = "NOT_BEGUN"
+    exit_code: ClassVar[Exit] = Exit.UNAVAILABLE
+
+
+def run(config: Config) -> int:
+    """Tell the node to begin, and wait until it has data.
+
+    Raises:
+      UsageError: the node is not a first member.
+      NotBegun: the node does not run, the bank exists, or another node does not answer.
+    """
+    name, path = config.node.id, Path(config.node.data_dir)
+    if name not in config.cluster.bootstrap:
+        raise UsageError(f"{name} is not in cluster.bootstrap (run this command beside a node that is)")
+    if (path / META).exists():
+        show_outcome(f"{name} has data already. Nothing was changed.")
+        return Exit.OK
+    try:
+        why = _tell_node(config, path)
+    finally:
+        (path / BEGIN).unlink(missing_ok=True)
+    if not (path / LOCK).exists():
+        raise NotBegun(f"no node runs with the data directory {path} (start {name}, and use its configuration)")
+    if not (path / META).exists():
+        raise NotBegun(str(why))
+    show_outcome(f"{name} is in cluster {config.cluster.name} now\nnext: bankctl cluster health --wait")
+    return Exit.OK
+
+
+def _tell_node(config: Config, path: Path) -> BankError | None:
+    """Renew the file until the node has data, or the time is over. Return its last refusal.
+
+    No refusal is final: a node that has heard of a bank may be about to join one that another command has just begun.
+    """
+    give_up_at = time.monotonic() + PATIENCE_S
+    why: BankError | None = None
+    with SyncBankClient([config.listen.advertise], cluster=config.cluster.name, ca=ca_of(config)) as client:
+        while not (path / META).exists() and time.monotonic() < give_up_at:
+            if (path / LOCK).exists():
+                (path / BEGIN).touch()
+            time.sleep(PAUSE_S)
+            try:
+                client.cluster.node_status(config.listen.advertise, timeout_s=ANSWER_S)
+            except BankError as error:
+                why = error
+    return why

@@ -1,0 +1,231 @@
+"""Decide whether a node without data begins a bank, joins one, or waits.
+
+An empty data directory may be new, or may have replaced a lost one. So a first member asks every address of its file.
+It begins at once only if no answer shows an earlier bank. That cannot help while the other nodes are down. With
+`cluster.manual_begin` a node therefore always waits, until one of these happens:
+
+    a node that knows a leader accepts it     it joins that bank, which can then add it
+    a person runs `bankd begin` beside it     it begins the bank, if every address answers and none knows a bank
+    another first member has just begun       the same, so the person acts on one node only
+
+A waiting node holds the lock of its directory, and writes nothing there. It listens, and refuses every Hello with the
+words for what it waits for. So no client binds to it, and no peer counts it.
+
+Limits:
+- A bank whose running members are at none of the addresses is noticed only if one of them dials this node.
+- A first member that began, and has run cut off from the others ever since, looks as if it had just begun.
+"""
+
+import logging
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final
+
+import trio
+from trio_util import move_on_when
+
+from bankd.base.cluster_view import WAITING_REASONS, WAITS_TO_BEGIN, WAITS_TO_JOIN
+from bankd.base.config import Config
+from bankd.errors import Code, DiskFailed, HandshakeRefused, ProtocolError, Refusal
+from bankd.server.node.io.encryption import Encryption
+from bankd.server.node.io.environment import Environment
+from bankd.server.node.io.handshake import receive_first_frames
+from bankd.server.node.io.tls_stream import do_now
+from bankd.server.node.io.transport import Transport
+from bankd.server.node.monitor.health import Health
+from bankd.server.node.peers.joining import ANSWER_S, PAUSE_S, Answer, admission_by, ask, hello_of_empty_node
+from bankd.server.process.service_manager import STARTED
+from bankd.storage.files.file_names import BEGIN
+from bankd.storage.replica.start import Admission, as_joining, cluster_id_of
+from bankd.wire.frames import FrameDecoder, FrameKind, encode_frame
+from bankd.wire.hello import (
+    FIRST_CONFIGURATION,
+    NODE_ID_REUSED,
+    NODE_ID_TAKEN,
+    PROGRAM_TOO_OLD,
+    Hello,
+    PeerRole,
+    decode_hello,
+)
+from bankd.wire.methods import Method
+from bankd.wire.refusal_codec import encode_refusal
+
+log = logging.getLogger("bankd.node.joining")
+
+# Only a node with data refuses for these reasons. Others, such as those of TLS, say nothing about a bank.
+REFUSALS_OF_A_BANK: Final = frozenset({NODE_ID_REUSED, NODE_ID_TAKEN, PROGRAM_TOO_OLD, "WRONG_CLUSTER"})
+FIRST_ANSWER_S: Final = 1.5  # A silent address must delay a first start by less than 2 s, also on a busy machine.
+LISTEN_S_MIN: Final = 3.0  # Members of a running bank dial each second, so they have had time to call.
+HELLO_S_MAX: Final = 5.0
+CONNECTIONS_MAX: Final = 64  # at a time; each lasts for one Hello
+QUOTED_CHARS_MAX: Final = 300  # of another node's refusal, so that ours fits into a first frame
+
+
+class EmptyNode:
+    """A node that has no data directory yet. After `decide`, it has an `admission`, or it `may_begin`."""
+
+    def __init__(self, config: Config, environment: Environment, encryption: Encryption, health: Health) -> None:
+        self.admission: Admission | None = None
+        self.may_begin = False
+        self._config, self._environment, self._encryption, self._health = config, environment, encryption, health
+        self._path = Path(config.node.data_dir)
+        self._ours = hello_of_empty_node(config, environment)
+        self._new_bank_id = cluster_id_of(config.cluster.name, list(config.cluster.bootstrap))
+        self._is_first_member = config.node.id in config.cluster.bootstrap
+        self._answers: dict[str, Answer] = {}  # of the last round, by address
+        self._connections = 0
+        # These two outlast a round, because a bank does not end when its nodes stop answering.
+        self._sign_of_bank = ""
+        self._had_directory = False
+
+    async def decide(self, shutdown: trio.Event) -> None:
+        """Return when the node has an admission or may begin, or when `shutdown` is set.
+
+        Raises:
+          NodeError: possibly in a group: the directory or the address cannot be used.
+        """
+        with closing(self._environment.disk.lock(self._path)):
+            async with move_on_when(shutdown.wait):
+                await self._ask_all(FIRST_ANSWER_S)
+                if self._config.cluster.manual_begin or any(map(self._forbids_first_start, self._answers.values())):
+                    await self._listen_and_wait()
+                else:
+                    self.may_begin = True
+
+    async def _listen_and_wait(self) -> None:
+        listeners = await self._environment.listen(self._config.listen.address)
+        self._report()
+        self._environment.service_manager.notify(STARTED)  # `systemctl start` must return before the person can act.
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(trio.serve_listeners, self._refuse, listeners)
+                await self._wait()
+                nursery.cancel_scope.cancel()
+        finally:
+            self._health.waiting = None
+
+    async def _wait(self) -> None:
+        has_listened_at_s = trio.current_time() + LISTEN_S_MIN
+        while True:
+            self.admission = self._find_admission()
+            is_told = self._take_marker() and trio.current_time() >= has_listened_at_s
+            is_following = any(map(_has_just_begun, self._answers.values()))
+            self.may_begin = (is_told or is_following) and self._is_first_member and not self._obstacle()
+            if self.admission is not None or self.may_begin:
+                return
+            self._report()
+            await trio.sleep(PAUSE_S)
+            await self._ask_all(ANSWER_S)
+
+    def _take_marker(self) -> bool:
+        """Return whether `bankd begin` has left its file, and delete it: the permission holds for one round."""
+        disk = self._environment.disk
+        if BEGIN in disk.listdir(self._path):
+            with suppress(DiskFailed):  # The command has just given up, and deleted the file.
+                disk.unlink(self._path / BEGIN)
+                return True
+        return False
+
+    # What the other nodes say
+
+    async def _ask_all(self, limit_s: float) -> None:
+        async def ask_one(address: str) -> None:
+            self._answers[address] = answer = await ask(address, self._ours, self._environment, limit_s)
+            if isinstance(answer, Hello):
+                self._note_hello(answer)
+            elif isinstance(answer, Refusal) and answer.reason in REFUSALS_OF_A_BANK and not self._had_directory:
+                self._sign_of_bank = f"because another node refuses it: {answer.message[:QUOTED_CHARS_MAX]}"
+                self._had_directory = answer.reason == NODE_ID_REUSED
+
+        async with trio.open_nursery() as nursery:
+            for address in as_joining(self._config).cluster.join:
+                if address != self._config.listen.advertise:
+                    nursery.start_soon(ask_one, address)
+
+    def _note_hello(self, theirs: Hello) -> None:
+        """Remember it if a node's bank is past its beginning, or is another one than this node would begin."""
+        is_in_use = theirs.leader_id or theirs.refilling or theirs.configuration_index > FIRST_CONFIGURATION
+        if theirs.cluster_id and (is_in_use or theirs.cluster_id != self._new_bank_id):
+            self._sign_of_bank = self._sign_of_bank or (
+                f"to be added by a leader of the bank that {theirs.node_id[:QUOTED_CHARS_MAX]!r} has "
+                "(cluster.bootstrap or cluster.join must name a running member)"
+            )
+
+    def _forbids_first_start(self, answer: Answer) -> bool:
+        """Whether this answer keeps a node without `cluster.manual_begin` from beginning.
+
+        A bank that lists the node and has never met it does not: its first members start in any order.
+        """
+        if isinstance(answer, Refusal):
+            return answer.reason in REFUSALS_OF_A_BANK | WAITING_REASONS
+        if isinstance(answer, str):
+            return False
+        is_unlisted = answer.configuration_index > 0 and not answer.address_of(self._ours.node_id)
+        return is_unlisted or answer.cluster_id != self._new_bank_id
+
+    def _find_admission(self) -> Admission | None:
+        for address, answer in sorted(self._answers.items()):
+            # Without a leader, a member with an old log could be elected by the votes of empty nodes that it never met.
+            if not isinstance(answer, Hello) or not answer.leader_id:
+                continue
+            # A leader that never met the lost directory would count this one in its place, with its votes forgotten.
+            if not (self._had_directory and answer.address_of(self._ours.node_id)):
+                return admission_by(address, self._ours, answer)
+        return None
+
+    def _obstacle(self) -> str:
+        """Return why no bank may begin now, in words that follow "waits", or ""."""
+        if self._sign_of_bank:
+            return self._sign_of_bank
+        for address, answer in sorted(self._answers.items()):
+            if isinstance(answer, str):
+                return f"for {address}, which may have the bank and does not answer: {answer}"
+            if isinstance(answer, Refusal) and answer.reason == WAITS_TO_JOIN:
+                return f"for the bank that the node at {address} has heard of"
+            if isinstance(answer, Refusal) and answer.reason != WAITS_TO_BEGIN:
+                return f"for {address}, which refuses it: {answer.message[:QUOTED_CHARS_MAX]}"
+        return ""
+
+    # What this node says
+
+    def _report(self) -> None:
+        """Say what the node waits for: in its health, to those who connect, and in the log if it has changed."""
+        person = "for `bankd begin` if the bank is new, or else for a restore"
+        what = self._obstacle() or (person if self._is_first_member else "for a leader that can add it")
+        reason = WAITS_TO_JOIN if self._sign_of_bank else WAITS_TO_BEGIN
+        waiting = Refusal(
+            Code.UNAVAILABLE, reason, f"{self._ours.node_id} has no data, and waits {what}", retryable=True
+        )
+        if waiting != self._health.waiting:
+            log.warning("waits_without_data node=%s why=%r", self._ours.node_id, waiting.message)
+        self._health.waiting = waiting
+
+    async def _refuse(self, stream: Transport) -> None:
+        """Answer one connection's Hello with what the node waits for."""
+        self._connections += 1
+        try:
+            async with stream:
+                if self._connections <= CONNECTIONS_MAX:
+                    with trio.move_on_after(HELLO_S_MAX):
+                        await self._refuse_hello(stream)
+        except* (OSError, trio.BrokenResourceError, trio.ClosedResourceError, ProtocolError, HandshakeRefused):
+            pass  # The other side logs why it could not connect.
+        finally:
+            self._connections -= 1
+
+    async def _refuse_hello(self, plain: Transport) -> None:
+        accepted = await self._encryption.accept(plain, do_now)
+        if not (frames := await receive_first_frames(accepted.stream, FrameDecoder(), accepted.received)):
+            return
+        theirs = decode_hello(frames[0])
+        refusal = self._encryption.check_hello(accepted.stream, theirs)
+        if refusal is None and theirs.role is not PeerRole.CLIENT and theirs.cluster == self._ours.cluster:
+            self._note_hello(theirs)
+            self._report()
+        refusal = refusal or self._health.absence
+        await accepted.stream.send_all(encode_frame(FrameKind.ERROR, Method.NONE, 0, encode_refusal(refusal)))
+
+
+def _has_just_begun(answer: Answer) -> bool:
+    """Whether the process that answers has begun the bank itself. After a restart, it may have missed years."""
+    return isinstance(answer, Hello) and answer.configuration_index == FIRST_CONFIGURATION and answer.boots == 1

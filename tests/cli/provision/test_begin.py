@@ -1,0 +1,63 @@
+"""`bankd begin` and its setting. faults/processes/test_kubernetes_page.py has them in a cluster."""
+
+import socket
+from pathlib import Path
+
+import pytest
+
+from bankd.base.config import load_config
+from bankd.cli.main import main
+from bankd.errors import Exit
+from bankd.local import Process, free_ports
+from tests.waiting import GIVE_UP_S
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("bankd.cli.provision.begin.PATIENCE_S", 0.0)
+    addresses = ",".join(f"127.0.0.1:{port}" for port in free_ports(2))
+    assert main(["init", "--manual-begin", "--address", addresses]) == Exit.OK
+    return capsys.readouterr().out
+
+
+def test_init_sets_the_key_in_each_file_only_on_request_and_names_the_command(files):
+    assert files.endswith("  bankd begin n1.toml\n")
+    assert main(["init"]) == Exit.OK
+    keys = [load_config(f"{name}.toml", environ={}).config.cluster.manual_begin for name in ("n1", "n2", "bankd")]
+    assert keys == [True, True, False]
+    assert "\n#manual_begin = false\n" in Path("bankd.toml").read_text(), "an older release can read the file"
+
+
+def test_command_makes_no_directory_where_no_node_runs(capsys):
+    assert main(["begin", "n1.toml"]) == Exit.UNAVAILABLE
+    assert f"NOT_BEGUN: no node runs with the data directory {Path.cwd()}/data/n1" in capsys.readouterr().err
+    assert not Path("data").exists()
+
+
+def test_command_is_for_a_first_member(capsys):
+    overrides = ["--set", "node.id=n3", "--set", "cluster.join=127.0.0.1:1"]
+    assert main(["begin", "n1.toml", *overrides]) == Exit.USAGE
+    assert "n3 is not in cluster.bootstrap" in capsys.readouterr().err
+
+
+@pytest.mark.processes
+@pytest.mark.tools
+def test_systemd_is_told_that_a_waiting_node_has_started_so_that_the_command_can_follow(tmp_path, monkeypatch):
+    monkeypatch.setattr("bankd.cli.provision.begin.PATIENCE_S", GIVE_UP_S)
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    folder = tmp_path / "bank"
+    folder.mkdir()
+    words = [str(folder), "--set", f"listen.address={address}", "--set", "cluster.manual_begin=true"]
+    node = Process("n1", ["serve", *words], folder, tmp_path / "log", address, ("env", f"NOTIFY_SOCKET={tmp_path}/s"))
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind("s")
+        systemd.settimeout(GIVE_UP_S)
+        node.start()
+        try:
+            assert systemd.recv(100) == b"READY=1"
+            assert not (folder / "META").exists()
+            assert main(["begin", *words]) == Exit.OK
+            assert (folder / "META").exists()
+        finally:
+            node.kill()
