@@ -313,7 +313,7 @@ async def _run(client: Client, call: ClientCall[T], endpoint: str | None, timeou
     limit_s = client._options.limit_s(timeout_s)
     if endpoint is None:
         return await client._driver.run(call, limit_s)
-    async with client._driver.pinned_to(endpoint) as driver:
+    async with client._driver.pinned_to(endpoint, any_bank=True) as driver:
         return await driver.run(call, limit_s)
 
 

@@ -69,8 +69,8 @@ class SteppingDriver:
     async def __aexit__(self, *_: object) -> None:
         self.__exit__()
 
-    def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY) -> "SteppingDriver":
-        return SteppingDriver(self._cluster, self._options.pinned_to(address, retry=retry), self._blocks)
+    def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY, *, any_bank: bool = False) -> "SteppingDriver":
+        return SteppingDriver(self._cluster, self._options.pinned_to(address, retry, any_bank=any_bank), self._blocks)
 
     def another(self) -> "SteppingDriver":
         return SteppingDriver(self._cluster, self._options, self._blocks, is_watch=True)

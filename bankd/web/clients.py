@@ -14,7 +14,6 @@ import os
 import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 import anyio
@@ -24,7 +23,7 @@ from anyio.lowlevel import RunVar
 from starlette.requests import Request
 
 from bankd.client import BankClient
-from bankd.client.toolkit.caller_clients import with_token
+from bankd.client.toolkit.caller_clients import unbound, with_token
 from bankd.client.toolkit.options import TIMEOUT_S, FilePath, parse_url
 from bankd.client.toolkit.tokens import Token
 from bankd.embedded import MEMORY, is_url, make_node, make_shared_node
@@ -107,7 +106,7 @@ class Clients:
                 raise ValueError("ca is for a server, and this bank is a folder (leave it out, or give a URL)")
             self._node = _node_of(where, anonymous, options, create)
             options = {**options, "endpoints": self._node.address, "local_node": self._node}
-        self._new_client = partial(with_token, BankClient(**options))
+        self._template = BankClient(**options)  # All clients that are made from it stay with one bank.
         # A client belongs to one event loop, and the test client of Starlette may run each request in a new one.
         self._pools = RunVar[_Pool]("pool")
 
@@ -154,9 +153,10 @@ class Clients:
         return False
 
     async def aclose(self) -> None:
-        """Close the clients, and release the folder. The next request opens them again."""
+        """Close the clients, and release the folder. The next request opens them again, as after a restart."""
         pool = self._pool()
         self._pools.set(_Pool())
+        self._template = unbound(self._template)
         for caller in [*pool.callers.values(), *filter(None, [pool.without_token])]:
             await caller.client.aclose()
         if self._node is not None:
@@ -177,7 +177,7 @@ class Clients:
                         await anyio.to_thread.run_sync(self._node.open)
                     except NodeError as error:
                         raise Unavailable(Refusal(Code.UNAVAILABLE, error.reason, str(error), True)) from error
-                client = self._new_client()
+                client = with_token(self._template)
                 await client.open()
                 pool.without_token = _Caller(client)
             return pool.without_token
@@ -197,7 +197,7 @@ class Clients:
 
     async def _try(self, pool: _Pool, token: Token) -> _Caller:
         try:
-            client = self._new_client(token=token)
+            client = with_token(self._template, token)
         except ValueError as error:  # The token would travel to another machine in plain text.
             raise NotAllowed(Refusal(Code.UNAUTHENTICATED, "TOKEN_NEEDS_TLS", str(error))) from None
         await client.open()

@@ -177,6 +177,7 @@ class FakeServer:
         self.node_id = node_id
         self.cluster = cluster
         self.cluster_id = cluster_id
+        self.bank_number = 0  # for its Hello; nodes up to 0.8.0 say none
         self.requests = []  # method and body of each, in order of arrival
         self.tx_id_counts = Counter()  # how often each write's id was received
         self.batch_rows = []  # of each SubmitTransfers
@@ -340,6 +341,7 @@ class FakeServer:
             leader_id=NodeId(leader_id),
             leader_address=self.bank.addresses.get(leader_id, ""),
             endpoints=tuple(Endpoint(NodeId(name), address) for name, address in sorted(self.bank.addresses.items())),
+            bank=self.bank_number,
         )
         theirs = decode_hello(frame)
         self.tokens.append(theirs.credentials)

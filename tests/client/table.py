@@ -106,23 +106,22 @@ class Table:
         self.carry_out()
         return self.opened[-1]
 
-    def greet(self, *, node_id=None, leader=("", ""), members=(), cluster_id=0, features=0):
+    def greet(self, **hello):
         """The connection asked for last stands, and the node says Hello."""
         connection = self.opening()
         self.core.connected(connection)
         assert [frame.kind for frame in self.frames(connection)] == [FrameKind.HELLO]
-        self.say_hello(
-            connection, node_id=node_id, leader=leader, members=members, cluster_id=cluster_id, features=features
-        )
+        self.say_hello(connection, **hello)
         return connection
 
-    def say_hello(self, connection, *, node_id=None, leader=("", ""), members=(), cluster_id=0, features=0):
+    def say_hello(self, connection, *, node_id=None, leader=("", ""), members=(), cluster_id=0, features=0, bank=0):
         hello = Hello(
             PeerRole.PEER,
             cluster="main",
             cluster_id=ClusterId(cluster_id),
             node_id=NodeId(node_id or connection.address.partition(":")[0]),
             features=features,
+            bank=bank,
             leader_id=NodeId(leader[0]),
             leader_address=leader[1],
             endpoints=tuple(Endpoint(NodeId(address.partition(":")[0]), address) for address in members),

@@ -11,9 +11,12 @@ from django.db import connections
 
 from bankd import legs
 from bankd.client.toolkit.blocking import run_blocking
+from bankd.client.toolkit.options import ONE_TRY
 from bankd.errors import BankError, Code, Refusal
 from bankd.sql import Pending
 from bankd.sql.core import background, checking, mirror, worker
+from bankd.wire.hello import NO_BANK
+from tests.client.fake_server import FakeServer
 from tests.sql.apps import DjangoApp, logged, on, on_each_adapter, once
 from tests.waiting import wait_until
 
@@ -164,3 +167,17 @@ def test_long_check_takes_turns_with_the_sending_and_misses_nothing(app, ledger,
     app.outbox.run(stop=SimpleNamespace(is_set=lambda: len(waits) == 4, wait=waits.append))
     assert waits[:3] == [0, 0, 0]
     assert "3 only_in_bank (a, b, c)" in caplog.text
+
+
+@on("blocking-sqlite")
+@pytest.mark.parametrize(("number", "reason"), [(6, "WRONG_CLUSTER"), (NO_BANK, "NO_ACCOUNTS")])
+def test_entry_stays_pending_while_another_bank_answers(app, number, reason):
+    with FakeServer() as node:
+        node.bank_number = 5
+        app.client = app.open_bank(f"bank://{node.address}", retry=ONE_TRY)
+        app.client.list_accounts()
+        app.client.close()
+        node.bank_number = number
+        with app.client, pytest.raises(Pending) as raised:
+            app.pay("a")
+    assert (raised.value.__cause__.reason, app.states(), node.tx_id_counts) == (reason, {"a": "pending"}, {})

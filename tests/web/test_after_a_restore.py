@@ -69,3 +69,15 @@ def test_a_web_server_answers_503_and_asks_for_its_restart():
             status, answer = api.post("transfers", "k", PAYMENT)
             assert (status, answer["reason"], answer["retryable"]) == (503, "WRONG_CLUSTER", True)
             assert "if the bank was restored, restart" in answer["detail"]
+
+
+def test_a_new_caller_stays_with_the_bank_until_the_web_server_is_restarted():
+    with FakeServer() as node:
+        app, node.bank_number = create_app(f"bank://{node.address}", anonymous="write"), 5
+        for api in api_of(app):
+            api.get("accounts", token="alice")
+            node.bank_number = 6
+            status, answer = api.post("transfers", "k", PAYMENT, token="bob")
+            assert (status, answer["reason"], node.tx_id_counts) == (503, "WRONG_CLUSTER", {})
+        for api in api_of(app):
+            api.get("accounts", token="bob")

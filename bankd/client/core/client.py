@@ -50,13 +50,11 @@ from bankd.client.core.call_errors import (
 from bankd.client.core.coalescer import Coalescer, rows_after
 from bankd.client.core.connection import PING_AFTER_S, Connection, ConnectionState
 from bankd.client.core.connector import Action, Connector
-from bankd.client.core.known_cluster import KnownCluster
 from bankd.client.core.outages import LEADERLESS
 from bankd.client.core.pending import AnyPending, ClientCall, Pending, Request
 from bankd.client.retry import Backoff
 from bankd.client.toolkit.options import ClientOptions
 from bankd.errors import BankError, Code, HandshakeRefused, ProtocolError, Refusal, TlsFailed
-from bankd.types import ClusterId
 from bankd.wire.frames import FLAG_HOPPED, Frame, FrameKind
 from bankd.wire.hello import decode_hello
 from bankd.wire.refusal_codec import decode_refusal, to_error
@@ -73,20 +71,17 @@ CANCELLED: Final = Refusal(Code.CANCELLED, "CANCELLED", "the caller stopped wait
 class ClientCore:
     """The calls and connections of one client.
 
-    Times are seconds of any clock that never steps back. `random_bytes(n)` returns n unpredictable bytes. A client with
-    several cores gives all of them the same `known`.
+    Times are seconds of any clock that never steps back. `random_bytes(n)` returns n unpredictable bytes.
     """
 
-    def __init__(
-        self, options: ClientOptions, *, random_bytes: Callable[[int], bytes], known: KnownCluster | None = None
-    ) -> None:
+    def __init__(self, options: ClientOptions, *, random_bytes: Callable[[int], bytes]) -> None:
         self.finished: list[AnyPending] = []
         self.wake_at = inf
         self._flight_max = options.max_in_flight
         self._in_flight = 0
         self._backoff = Backoff(options.retry, random_bytes)
         self._spans = _make_spans()
-        self._connector = Connector(options, self._backoff, known, traced=self._spans is not None)
+        self._connector = Connector(options, self._backoff, traced=self._spans is not None)
         self._outages = options.outages
         self._local_node = options.local_node
         self._shared_folder = options.shared_folder
@@ -100,11 +95,6 @@ class ClientCore:
     @property
     def known_addresses(self) -> tuple[str, ...]:
         return self._connector.known_addresses
-
-    @property
-    def cluster_id(self) -> ClusterId:
-        """The id of the cluster whose node answered first, or 0 until one has."""
-        return self._connector.cluster_id
 
     @property
     def current_address(self) -> str:
@@ -204,6 +194,7 @@ class ClientCore:
             or not self._connector.is_proven
             or self._connector.search.is_running
             or not connection.is_quiet
+            or connection.has_no_accounts
         ):
             return None
         return connection
@@ -339,6 +330,7 @@ class ClientCore:
     def _admit(self, item: Request | AnyRow, pending: Pending[T], now: float) -> None:
         self._in_flight += 1
         pending.admitted = True
+        self._connector.leave_if_empty()
         connection = self._connector.current
         if isinstance(item, BatchRow):
             self._coalescer.rows.append(item)
@@ -418,7 +410,7 @@ class ClientCore:
                 self._connector.drain(connection)
                 self._ensure_connection(now)
             case FrameKind.HELLO:
-                self._connector.update_members(decode_hello(frame))
+                self._connector.hello_changed(connection, decode_hello(frame))
             case FrameKind.PING:
                 connection.pong(frame)
             case FrameKind.PONG:

@@ -80,6 +80,7 @@ class Connection:
         self.node_id = ""
         self.software = ""  # of the node, such as "bankd 0.1.0"
         self.features = NO_FEATURES  # that the node announces
+        self.has_no_accounts = False  # as the node's last Hello says
         self.calls: dict[int, Request] = {}
         self.is_resolving = False  # set by the driver while it looks up the host's name
         self.has_more_addresses = False  # set by the driver while it tries one of several addresses of the host

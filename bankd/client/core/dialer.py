@@ -14,7 +14,6 @@ import attrs
 
 from bankd.base.text.address import is_loopback
 from bankd.client.core.connection import CONNECT_S_MAX, Connection, ConnectionState
-from bankd.client.core.known_cluster import KnownCluster
 from bankd.client.toolkit.options import ClientOptions
 from bankd.errors import Code, NotAllowed, Refusal
 
@@ -25,12 +24,12 @@ HEAD_START_S_MIN: Final = 0.04
 class Dialer:
     """Makes the `Connection` objects of one connector. With `traced` they send the traces of calls."""
 
-    def __init__(self, options: ClientOptions, known: KnownCluster, *, traced: bool) -> None:
+    def __init__(self, options: ClientOptions, *, traced: bool) -> None:
         self.timeout_s = options.timeout_s  # of the latest call
         self._token = options.token
         self._credentials = options.credentials
         self._outages = options.outages
-        self._known = known
+        self._known = options.known
         self._traced = traced
 
     def may_dial(self, address: str) -> bool:

@@ -22,7 +22,6 @@ from types import TracebackType
 from typing import Any, Final, Self, TypeVar
 
 import anyio
-import attrs
 from anyio.abc import ByteStream, SocketStream, TaskGroup, UNIXSocketStream
 
 from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace, result_of, send_batches
@@ -38,7 +37,6 @@ from bankd.client.drivers.name_lookup import NameLookup, look_up
 from bankd.client.retry import RetryPolicy
 from bankd.client.toolkit.options import ONE_TRY, ClientOptions, split_address
 from bankd.errors import Unavailable
-from bankd.types import ClusterId
 
 T = TypeVar("T")
 Together = Callable[[Callable[[], None]], None]
@@ -128,8 +126,7 @@ class AioDriver:
             )
         if self._process not in (0, getpid()):
             _inherited.append((self._loop, self._host, self._task_group, self._channels))
-        options = attrs.evolve(self._options, cluster_id=self._core.cluster_id)
-        self._core = ClientCore(options, random_bytes=self._environment.random_bytes)
+        self._core = ClientCore(self._options, random_bytes=self._environment.random_bytes)
         self._channels = {}
         self._lookups = {}
         self._fault = None
@@ -169,22 +166,17 @@ class AioDriver:
     def _is_open(self) -> bool:
         return self._ended is not None and not self._ended.is_set() and self._process == getpid()
 
-    def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY) -> "AioDriver":
+    def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY, *, any_bank: bool = False) -> "AioDriver":
         """Return a driver that speaks only to the node at `address`. It is not open yet."""
-        return AioDriver(self._options.pinned_to(address, self._core.cluster_id, retry), self._environment)
+        return AioDriver(self._options.pinned_to(address, retry, any_bank=any_bank), self._environment)
 
     def another(self) -> "AioDriver":
         """Return a driver with its own connection to the same cluster. It is not open yet."""
         self._running()
-        return AioDriver(attrs.evolve(self._options, cluster_id=self._core.cluster_id), self._environment)
+        return AioDriver(self._options, self._environment)
 
     def known_addresses(self) -> tuple[str, ...]:
         return self._core.known_addresses
-
-    @property
-    def cluster_id(self) -> ClusterId:
-        """The id of the cluster whose node answered first, or 0 until one has."""
-        return self._core.cluster_id
 
     @property
     def current_address(self) -> str:

@@ -24,7 +24,9 @@ class Driver(Protocol):
 
     def known_addresses(self) -> tuple[str, ...]: ...
 
-    def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY) -> "AbstractAsyncContextManager[Driver]":
+    def pinned_to(
+        self, address: str, retry: RetryPolicy = ONE_TRY, *, any_bank: bool = False
+    ) -> "AbstractAsyncContextManager[Driver]":
         """Return a driver that speaks only to the node at `address`, which must belong to the same cluster."""
 
     def another(self) -> "AbstractAsyncContextManager[Driver]":

@@ -24,7 +24,6 @@ from bankd.client.core.call_errors import describe, outcome_unknown
 from bankd.client.core.client import ClientCore
 from bankd.client.core.connection import PING_AFTER_S, Connection, encode_call
 from bankd.client.core.connector import OpenConnection
-from bankd.client.core.known_cluster import KnownCluster
 from bankd.client.core.pending import ClientCall, Pending
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.name_lookup import NameLookup, look_up
@@ -60,8 +59,8 @@ class _RunningCall(Generic[T]):
 class Sockets:
     """A core and its sockets. None is opened before the first call, so until then a fork copies none."""
 
-    def __init__(self, options: ClientOptions, known: KnownCluster | None = None) -> None:
-        self.core = ClientCore(options, random_bytes=urandom, known=known)
+    def __init__(self, options: ClientOptions) -> None:
+        self.core = ClientCore(options, random_bytes=urandom)
         self.lock = threading.RLock()  # This kind of lock knows which thread holds it.
         self.is_lent = False  # The holder runs the iterator given to transfer_many, which may make calls here.
         self.is_closing = False

@@ -15,13 +15,10 @@ from os import getpid, urandom
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar
 
-import attrs
-
 from bankd.base.system.signal_errors import SuppressOwn, raise_if_from_signal_handler
 from bankd.client.core.batches import USUAL_PACE, Batch, BatchRow, Pace, send_batches
 from bankd.client.core.call_errors import lock_timeout
 from bankd.client.core.ids import IdSource
-from bankd.client.core.known_cluster import KnownCluster
 from bankd.client.core.pending import ClientCall
 from bankd.client.drivers.clocks import real_monotonic
 from bankd.client.drivers.sockets import Sockets
@@ -60,23 +57,18 @@ class Pool:
     """
 
     def __init__(self, options: ClientOptions) -> None:
-        self.known = KnownCluster(options)
         self.is_closed = False
         # Ids have their own lock, so that making one never waits for another thread's call. It is reentrant because a
         # signal handler that makes a transfer may interrupt its holder.
         self.ids_lock = threading.RLock()
         self._options = options
         self._numbers = range(min(options.max_in_flight, CONNECTIONS_MAX))
-        self._members = {0: Sockets(options, self.known)}
+        self._members = {0: Sockets(options)}
         self._waiting: deque[threading.Lock] = deque()  # Each thread waits until its lock is released.
 
     @property
     def known_addresses(self) -> tuple[str, ...]:
-        return tuple(dict.fromkeys([*self._members[0].core.known_addresses, *self.known.members.addresses]))
-
-    def reopened(self) -> "Pool":
-        """Return a new pool for the same client. It accepts only the cluster that this one has spoken to."""
-        return Pool(attrs.evolve(self._options, cluster_id=self.known.cluster_id))
+        return tuple(dict.fromkeys([*self._members[0].core.known_addresses, *self._options.known.members.addresses]))
 
     def acquire(self, reservation: Reservation, give_up_at: float) -> None:
         """Lock sockets for a call. The caller must release `reservation.lock`, and then call `give_back`.
@@ -130,7 +122,7 @@ class Pool:
         return False
 
     def _add(self, number: int) -> Sockets:
-        sockets = self._members.setdefault(number, Sockets(self._options, self.known))  # Another thread may be first.
+        sockets = self._members.setdefault(number, Sockets(self._options))  # Another thread may be first.
         if self.is_closed:  # `close` may not have seen them.
             _close(sockets)
         return sockets
@@ -186,18 +178,17 @@ class SyncDriver:
 
     def open(self) -> None:
         """Make the driver usable again after `close`."""
-        ours = self._ours()
-        if ours.is_closed:
-            self._pools[getpid()] = ours.reopened()
+        if self._ours().is_closed:
+            self._pools[getpid()] = Pool(self._options)
 
     def close(self) -> None:
         self._ours().close()
 
-    def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY) -> "SyncDriver":
-        return SyncDriver(self._options.pinned_to(address, self._ours().known.cluster_id, retry))
+    def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY, *, any_bank: bool = False) -> "SyncDriver":
+        return SyncDriver(self._options.pinned_to(address, retry, any_bank=any_bank))
 
     def another(self) -> "SyncDriver":
-        return SyncDriver(attrs.evolve(self._options, cluster_id=self._ours().known.cluster_id))
+        return SyncDriver(self._options)
 
     def make_id(self) -> str:
         with self._ours().ids_lock:
@@ -288,7 +279,7 @@ class SyncDriver:
         process = getpid()
         for parent, theirs in list(self._pools.items()):
             if parent != process:
-                reopened = theirs.reopened()
+                reopened = Pool(self._options)
                 if theirs.is_closed:
                     reopened.close()
                 self._pools.setdefault(process, reopened)

@@ -6,11 +6,12 @@ from copy import copy
 import attrs
 
 from bankd.client.aio import BankClient
+from bankd.client.toolkit.options import new_known_cluster
 from bankd.client.toolkit.tokens import hidden
 
 
 def with_token(client: BankClient, token: str | Callable[[], str] = "") -> BankClient:
-    """Return a client with another token, not open yet. The two share what they learn about outages.
+    """Return a client with another token, not open yet. The two share what they learn about their bank.
 
     Raises:
       ValueError: the token is invalid, or would travel to another machine without TLS.
@@ -18,4 +19,11 @@ def with_token(client: BankClient, token: str | Callable[[], str] = "") -> BankC
     token = hidden(token)
     other = copy(client)
     other._set_up(attrs.evolve(client._options, token=token))
+    return other
+
+
+def unbound(client: BankClient) -> BankClient:
+    """Return a client with the same options that has met no bank yet. It is not open yet."""
+    other = copy(client)
+    other._set_up(attrs.evolve(client._options, known=new_known_cluster(client._options)))
     return other

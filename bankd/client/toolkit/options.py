@@ -12,12 +12,13 @@ from bankd.base.text import address
 from bankd.base.text.address import join_address
 from bankd.base.text.units import SECONDS_PER_UNIT, parse_quantity
 from bankd.client.core.arguments import read_mode
+from bankd.client.core.known_cluster import KnownCluster
 from bankd.client.core.outages import Outages
 from bankd.client.retry import RetryPolicy
 from bankd.client.toolkit.arguments import check_id_prefix, seconds
 from bankd.client.toolkit.tokens import Token, hidden
 from bankd.errors import CertificateUnusable, Refusal, without_tokens
-from bankd.types import LINEARIZABLE, ClusterId, ReadMode
+from bankd.types import LINEARIZABLE, ReadMode
 
 FilePath = str | PathLike[str]
 
@@ -120,6 +121,11 @@ def _new_outages(options: "ClientOptions") -> Outages:
     return Outages(is_logged=options.local_node is None or options.shared_folder is not None)
 
 
+def new_known_cluster(options: "ClientOptions") -> KnownCluster:
+    """Return the knowledge of a client that has met no node yet."""
+    return KnownCluster(options.cluster or "", is_local=options.local_node is not None)
+
+
 def _wall_clock(options: "ClientOptions") -> Callable[[], int]:
     return time_ns if options.local_node is None else options.local_node.clock_ns
 
@@ -163,8 +169,8 @@ def split_address(text: str) -> tuple[str, int]:
 class ClientOptions:
     """The checked arguments of both clients, and what a client adds when it makes another one.
 
-    `follow_leader` is false for a client that must speak only to the node that it was given. If `cluster_id` is 0, the
-    client accepts the cluster whose node answers first.
+    `follow_leader` is false for a client that must speak only to the node that it was given. All clients that are made
+    from these options share `known`, so the first bank that one of them meets binds them all.
 
     Raises:
       ValueError: an endpoint, a limit, a certificate or the id prefix is invalid.
@@ -182,12 +188,12 @@ class ClientOptions:
     token: Token = attrs.field(default=Token(""), converter=hidden)
     local_node: LocalNode | None = None
     follow_leader: bool = True
-    cluster_id: ClusterId = ClusterId(0)
     credentials: "Credentials | None" = attrs.field(default=attrs.Factory(_load_credentials, takes_self=True))
     clock_ns: Callable[[], int] = attrs.field(default=attrs.Factory(_wall_clock, takes_self=True))
     id_prefix: str = attrs.field(default="", converter=check_id_prefix)
     shared_folder: SharedFolder | None = attrs.field(init=False, default=attrs.Factory(_shared_folder, takes_self=True))
     outages: Outages = attrs.field(default=attrs.Factory(_new_outages, takes_self=True), repr=False)
+    known: KnownCluster = attrs.field(default=attrs.Factory(new_known_cluster, takes_self=True), repr=False)
 
     def __attrs_post_init__(self) -> None:
         self.token.check()
@@ -198,16 +204,16 @@ class ClientOptions:
         """Return the timeout of a call: its own if it has one, and otherwise the client's."""
         return self.timeout_s if timeout_s is None else _time_limit(timeout_s)
 
-    def pinned_to(
-        self, address: str, cluster_id: ClusterId = ClusterId(0), retry: RetryPolicy = ONE_TRY
-    ) -> "ClientOptions":
-        """Return these options for a client that speaks only to the node at `address`. By default it tries once."""
+    def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY, *, any_bank: bool = False) -> "ClientOptions":
+        """Return these options for a client that speaks only to the node at `address`. By default it tries once.
+
+        `any_bank` is for questions about the node itself, which a node without accounts must answer, too.
+        """
         if self.shared_folder is not None:  # Its host reports an address at which another bank may listen.
             address = self.shared_folder.address
         outages = Outages(is_logged=False)  # The failure of one node is no outage of the bank.
-        return attrs.evolve(
-            self, endpoints=address, retry=retry, follow_leader=False, cluster_id=cluster_id, outages=outages
-        )
+        known = self.known.without_number() if any_bank else self.known
+        return attrs.evolve(self, endpoints=address, retry=retry, follow_leader=False, outages=outages, known=known)
 
 
 # URLs

@@ -284,7 +284,7 @@ class CallerConnections:
         if shared.current_address and options.credentials is not None:
             # That node is mostly the leader, and trying it first wastes no time on a node that is down.
             endpoints = (shared.current_address, *endpoints)
-        return attrs.evolve(options, endpoints=endpoints, token=token, cluster_id=shared.cluster_id)
+        return attrs.evolve(options, endpoints=endpoints, token=token)
 
     def _note_refusal(self, token: str, error: BaseException) -> None:
         if isinstance(error, NotAllowed) and error.code is Code.UNAUTHENTICATED:

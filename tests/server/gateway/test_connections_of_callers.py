@@ -157,3 +157,13 @@ def test_standing_of_a_token_is_what_a_node_says_about_it_before_any_call(node):
             assert made.find_standing("") is Standing.HAS_RIGHTS
 
     trio.run(scenario)
+
+
+def test_new_caller_stays_with_the_bank_that_another_caller_has_used(node, callers):
+    node.bank_number = 5
+    callers.balance("alice")
+    node.bank_number = 6
+    for token in "bob", "":
+        with pytest.raises(grpc.RpcError, match="two banks are called"):
+            callers.begin_transfer(token, "toll").result()
+    assert not node.tx_id_counts
