@@ -47,6 +47,7 @@ from bankd.storage.files.file_names import DAMAGED_SUFFIX, HISTORY, NEXT, WAL
 from bankd.storage.files.identity import Identity
 from bankd.storage.install_data_dir import finish_replacement, replaced_path
 from bankd.storage.log.damaged_log import find_end_of_log_set_aside
+from bankd.storage.peer_starts import PeerStarts
 from bankd.storage.replica.history_reads import HistoryFiles
 from bankd.storage.replica.start import wal_options
 from bankd.storage.snapshots.format import SnapshotHeader
@@ -191,7 +192,8 @@ def require_lost_quorum(survivor: Survivor, config: Config) -> None:
 def _answering(survivor: Survivor, config: Config) -> frozenset[NodeId]:
     """Return the other members that run. A node that says it is refilling does not count: it cannot vote."""
     identity = survivor.identity
-    known = [*config.cluster.bootstrap.items(), *survivor.addresses.items()]  # After a move, the log's are out of date.
+    moved = PeerStarts(OsDisk(), Path(config.node.data_dir)).addresses  # After a move, the log's are out of date.
+    known = [*config.cluster.bootstrap.items(), *survivor.addresses.items(), *moved.items()]
     others = {address: name for name, address in known if name != identity.node_id}
     with SyncBankClient([*dict.fromkeys([*others, *config.cluster.join])], cluster=identity.cluster) as client:
         answers = client.cluster.statuses(timeout_s=ANSWER_S)

@@ -78,7 +78,8 @@ def check_peers(data_dir: Path) -> FileCheck[frozenset[NodeId]]:
 
     def decode(data: bytes, _: Path) -> tuple[frozenset[NodeId], list[str]]:
         try:
-            return frozenset(decode_peers(data[:PEERS_BYTES_MAX])), []
+            starts, _addresses = decode_peers(data[:PEERS_BYTES_MAX])
+            return frozenset(starts), []
         except ValueError as error:
             return frozenset(), [str(error)]
 

@@ -237,6 +237,13 @@ def test_member_that_has_moved_is_asked_at_its_configured_address(tmp_path, sett
         refused(config, SurvivorUnusable, "the cluster still has a majority: n1 and n2")
 
 
+def test_member_that_has_moved_is_asked_where_it_answered_last(tmp_path):
+    with FakeServer(FakeBank(), node_id="n2", cluster_id=CLUSTER_ID) as other:
+        with_members(tmp_path / "data" / "n1", "n1", "n2", "n3")
+        PeerStarts(OsDisk(), tmp_path / "data" / "n1").note({"n2": Start(1, 1, 1)}, {"n2": other.address})
+        refused(survivor_config(tmp_path), SurvivorUnusable, "the cluster still has a majority: n1 and n2")
+
+
 def test_others_are_a_majority_unless_they_are_to_be_refilled_themselves(tmp_path):
     with FakeServer(FakeBank(), node_id="n2", cluster_id=CLUSTER_ID) as other:
         with_members(tmp_path / "data" / "n1", "n1", "n2", "n3", address=other.address)

@@ -127,6 +127,10 @@ class Mesh:
         if claim != before:
             self._local.set_claim(claim)
 
+    def add_seed(self, address: str) -> None:
+        """Expect a member at this address, too."""
+        self._discovery.add_seed(address)
+
     def leave(self, now_ns: int) -> None:
         """Announce that this node leaves. The next `ready` has messages for some members, who tell the rest.
 

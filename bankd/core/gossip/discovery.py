@@ -41,6 +41,9 @@ class Discovery:
         self._periods_left = 0
         self._round_robin = count()
 
+    def add_seed(self, address: str) -> None:
+        self._seeds.setdefault(address)
+
     def begin_period(self) -> None:
         self._periods_left -= 1
         is_urgent = not self._state.live_count or self._local.is_joining

@@ -242,9 +242,12 @@ async def test_gossip_messages_of_another_cluster_or_an_earlier_data_directory_c
     assert cluster.node(reader).mesh.members[N4].claim.directory_id == before.directory_id
 
 
-async def test_node_at_the_address_of_a_member_that_is_down_keeps_its_links(cluster, caplog):
+@pytest.mark.faults
+@pytest.mark.parametrize("spelling", ["n3:1", "alias:1"])
+async def test_node_at_the_address_of_a_member_that_is_down_keeps_its_links(cluster, caplog, spelling):
     await cluster.hosts["n3"].kill()
-    await move(cluster, "n2", cluster.hosts["n3"].config.listen.address)
+    await move(cluster, "n2", spelling)
+    cluster.network.listeners[cluster.hosts["n3"].config.listen.address] = cluster.network.listeners[spelling]
     await trio.sleep(5)
     with caplog.at_level("INFO", "bankd.node.links"):
         caplog.clear()
@@ -252,4 +255,17 @@ async def test_node_at_the_address_of_a_member_that_is_down_keeps_its_links(clus
     assert "peer_connected" not in caplog.text
     assert {cluster.node(name).replica.raft.leader_id for name in ("n1", "n2")} in ({"n1"}, {"n2"})
     await move(cluster, "n2")
+    await cluster.start("n3")
+
+
+@pytest.mark.faults
+async def test_members_that_have_all_moved_find_each_other_after_a_power_failure(cluster, faults):
+    """Each file has only the new address of its own node."""
+    for moved in cluster.node_ids:
+        await move(cluster, moved)
+        await trio.sleep(1)
+    await faults.lose_power(*cluster.node_ids)
+    await cluster.start("n1", "n2")
+    await cluster.wait_leader()
+    await cluster.wait_until(lambda: "n2" in cluster.node("n1").mesh.members)
     await cluster.start("n3")

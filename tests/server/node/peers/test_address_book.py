@@ -1,9 +1,11 @@
 """Where members are thought to be, and which word counts."""
 
+import pytest
+
 from bankd.server.node.peers.address_book import AddressBook
 from bankd.types import Start
 from bankd.wire.hello import Hello, PeerRole
-from tests.server.node.peers.helpers import A, B, new_known_peers
+from tests.server.node.peers.helpers import A, B, a_disk, new_known_peers, write
 
 N2, N9 = "n2", "n9"
 
@@ -29,6 +31,29 @@ def test_address_that_answered_last_comes_first():
     assert book.addresses_of(N2) == ("new:1", "newer:1", "old:1")
     book.record_advertised(N2, A, "newest:1")
     assert book.addresses_of(N2) == ("new:1", "newest:1", "old:1")
+
+
+@pytest.mark.parametrize(
+    ("reached", "in_file", "expected"),
+    [
+        (["new:1"], "old:1", ("new:1", "old:1")),
+        (["new:1"], "corrected:1", ("corrected:1", "new:1", "old:1")),
+        (["new:1", "newer:1"], "old:1", ("newer:1", "old:1")),
+        (["new:1", "old:1"], "old:1", ("old:1",)),
+    ],
+)
+def test_address_that_answered_last_is_known_after_a_restart(reached, in_file, expected):
+    disk = a_disk()
+    before = AddressBook({N2: "old:1"}, new_known_peers(disk))
+    before.set_members({N2: "old:1"}, {})
+    before.known_peers.record_start(N2, Start(A, 1, 1))
+    for address in reached:
+        before.record_reached(N2, address)
+        write(before.known_peers)
+    disk.lose_power(lambda: False)
+    after = AddressBook({N2: in_file}, new_known_peers(disk))
+    after.set_members({N2: "old:1"}, {})
+    assert after.addresses_of(N2) == expected
 
 
 def test_older_configuration_does_not_displace_the_address_that_works():

@@ -10,16 +10,10 @@ from bankd.storage.peer_starts import PeerStarts
 from bankd.storage.replica.jobs import run_steps
 from bankd.types import Start
 from bankd.wire.hello import Hello, PeerRole
-from tests.server.node.peers.helpers import DATA, A, B, a_disk, new_known_peers
+from tests.server.node.peers.helpers import DATA, A, B, a_disk, new_known_peers, write
 
 N2, N3 = "n2", "n3"
 OURS = Hello(PeerRole.PEER, node_id="n1", boots=4)
-
-
-def write(known):
-    """Do the waiting jobs."""
-    while (work := known.jobs.next_work()) is not None:
-        run_steps(work)
 
 
 def older_copy(boots):
