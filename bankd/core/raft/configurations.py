@@ -19,7 +19,7 @@ import attrs
 
 from bankd.core.raft.messages import Configuration, Entry, EntryType
 from bankd.errors import ProtocolError
-from bankd.types import LogIndex, NodeId
+from bankd.types import DirectoryId, LogIndex, NodeId
 
 Addresses = Mapping[NodeId, str]
 
@@ -106,6 +106,17 @@ class Configurations:
         return max(
             [entry.index for entry in self._entries if node_id in entry.configuration.members], default=LogIndex(0)
         )
+
+    def added_index(self, node_id: NodeId, directory_id: DirectoryId) -> LogIndex:
+        """Return the index of a committed configuration that has this voter with this data directory, or 0.
+
+        A new node becomes a voter only after its addition as a learner is committed. So the oldest configuration that
+        has the directory is committed, even if this node has restarted and does not know its commit index yet.
+        """
+        newest, member = self.newest.configuration, (node_id, directory_id)
+        if node_id not in newest.voters | newest.voters_outgoing or member not in newest.directory_ids:
+            return LogIndex(0)
+        return next(entry.index for entry in self._entries if member in entry.configuration.directory_ids)
 
     def encode(self, configuration: Configuration, addresses: Addresses) -> bytes:
         return self.codec.encode(configuration, addresses)

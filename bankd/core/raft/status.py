@@ -87,6 +87,17 @@ class RaftStatus:
         return self._state.configurations.newest.index
 
     @property
+    def added_index(self) -> LogIndex:
+        """The index of a committed configuration that has this node's data directory, if the node joined and votes.
+
+        It is 0 for a first member, because emptied first members can begin a second cluster with the same id.
+        """
+        state = self._state
+        if state.joined_with is None:
+            return LogIndex(0)
+        return state.configurations.added_index(state.node_id, state.joined_with)
+
+    @property
     def configuration_codec(self) -> ConfigurationCodec:
         return self._state.configurations.codec
 

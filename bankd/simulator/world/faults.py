@@ -113,9 +113,11 @@ class Faults:
                 self._flip_bit(node, Stream(self._plan.seed, f"rot {node.name} {at_ns}"))
             case OlderCopy(at_ns=at_ns):
                 self._queue.at(at_ns, _replace_files, node, node.disk.copy(), for_ns)
-            case Wipe():
+            case Wipe(joins=joins):
                 node.end("killed", power=False, for_ns=for_ns)
                 node.disk.wipe()
+                if joins:
+                    node.join_from_now_on()
             case Upgrade():
                 node.install(CLUSTER_VERSION_NEWEST, for_ns)
             case Downgrade():

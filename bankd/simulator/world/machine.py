@@ -246,6 +246,12 @@ class Machine:
         founders = [NodeId(address.partition(":")[0]) for address in cluster.join]
         return Admission(cluster_id_of(cluster.name, founders), DirectoryId(self._new_u64() or 1))
 
+    def join_from_now_on(self) -> None:
+        """Make the first members the seeds of a founder, so that it does not begin the cluster again."""
+        cluster = self.config.cluster
+        seeds = cluster.join or tuple(cluster.bootstrap.values())
+        self.config = attrs.evolve(self.config, cluster=attrs.evolve(cluster, bootstrap={}, join=seeds))
+
     def end(self, why: str, *, power: bool, for_ns: int) -> None:
         """End the process, if one runs, and start the next one after `for_ns` at the earliest."""
         self._loss = None

@@ -64,6 +64,7 @@ class Peers:
             refilling=raft.is_refilling,
             copied=self._copied and raft.is_refilling,
             configuration_index=raft.configuration_index,
+            added_index=raft.added_index,
             cluster_version_max=self._replica.versions.newest,
             cluster_version=raft.committed_version,
         )

@@ -3,7 +3,7 @@
 import pytest
 
 from bankd.core.raft.core import ChangeRefused
-from bankd.core.raft.messages import Configuration, Entry, EntryType, HeartbeatResponse, VoteResponse
+from bankd.core.raft.messages import AppendRequest, Configuration, Entry, EntryType, HeartbeatResponse, VoteResponse
 from bankd.core.raft.progress import InflightWindow, Progress
 from bankd.core.raft.ready import Removed
 from bankd.wire.entries import decode_configuration, encode_configuration
@@ -141,3 +141,32 @@ def test_configuration_of_the_first_version_has_the_bytes_of_old_programs():
     body = encode_configuration(THREE, {})
     assert CODEC.keep_version(body, 1) is body
     assert CODEC.keep_version(body, 2) == body + b"\x28\x02"
+
+
+def with_directory(directory_id, voters, learners=()):
+    return Configuration(frozenset(voters), learners=frozenset(learners), directory_ids=frozenset({(N1, directory_id)}))
+
+
+RECOVERY = [  # of n1, which had the directory 6, and has 7 now
+    with_directory(6, {N1, N2, N3}),
+    with_directory(6, {N2, N3}),
+    with_directory(7, {N2, N3}, {N1}),
+    with_directory(7, {N1, N2, N3}),
+]
+
+
+@pytest.mark.parametrize(
+    ("entries", "joined_with", "expected"),
+    [
+        (1, 7, 0),  # Its name still means the former member.
+        (2, 7, 0),
+        (3, 7, 0),  # Its addition may not be committed.
+        (4, 7, 3),
+        (4, None, 0),
+    ],
+)
+def test_recovered_node_names_its_addition_once_it_is_a_voter(entries, joined_with, expected):  # D09
+    raft = node(joined_with=joined_with)
+    log = tuple(config(index, one) for index, one in enumerate(RECOVERY[:entries], 1))
+    raft.step(AppendRequest(sender=N2, to=N1, term=log[0].term, prev_index=0, prev_term=0, entries=log, commit_index=0))
+    assert (raft.configuration_index, raft.added_index) == (entries, expected)

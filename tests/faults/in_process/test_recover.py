@@ -53,3 +53,23 @@ async def test_wiped_node_comes_back_by_one_command_however_often_that_is_interr
     await cluster.start(lost)
     await faults.kill(other)
     assert await works(client, "b"), "it votes"
+
+
+@pytest.mark.faults
+@pytest.mark.world(nodes=5)
+async def test_node_that_was_down_during_a_recover_follows_the_recovered_leader(cluster, client, faults):  # D09
+    assert await works(client, "a")
+    await faults.kill("n5")
+    await faults.kill("n1")
+    host = cluster.hosts["n1"]
+    host.disk.wipe()
+    await cluster.wait_leader()
+    await recover(cluster, host, host.config, was_started=False)
+    await cluster.start("n1")
+    await trio.sleep(ELECTION_TIMEOUT_S)
+    await client.bank.cluster.transfer_leader("n1")
+    await cluster.start("n5")
+    await faults.kill("n3")
+    await faults.kill("n4")
+    assert await works(client, "b")
+    assert cluster.leaders() == ["n1"]

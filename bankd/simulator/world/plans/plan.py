@@ -195,7 +195,12 @@ class OlderCopy(NodeFault):
 
 @attrs.frozen
 class Wipe(NodeFault):
-    """The process is killed, and starts again with an empty data directory."""
+    """The process is killed, and starts again with an empty data directory.
+
+    With `joins`, a founder starts as a node that joins from then on, as under `bankd recover`.
+    """
+
+    joins: bool = False
 
 
 @attrs.frozen
