@@ -96,6 +96,9 @@ hellos = st.builds(
     nonces=st.lists(u64, max_size=16).map(tuple),
     refilling=st.booleans(),
     copied=st.booleans(),
+    bank=u64,
+    dialled_node_id=text,
+    added_index=u64,
     cluster_version_max=st.integers(1, 2**32 - 1),
     cluster_version=st.integers(1, 2**32 - 1),
 )

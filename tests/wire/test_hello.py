@@ -11,6 +11,7 @@ from bankd.wire.frames import HELLO_BYTES_MAX, FrameDecoder, FrameKind, encode_f
 from bankd.wire.hello import (
     BOOTS_MAX,
     MAGIC,
+    NO_BANK,
     Endpoint,
     Hello,
     PeerRole,
@@ -167,6 +168,45 @@ def test_number_of_starts_is_believed_only_if_it_can_be_true(copied, told, belie
     ours = attrs.evolve(N2, boots=5, nonces=(77, 74), refilling=True, copied=copied)
     assert boots_in_refusal(refusal, ours) == (told if believed else None)
     assert boots_in_refusal(attrs.evolve(refusal, reason="WRONG_NODE"), ours) is None
+
+
+@pytest.mark.parametrize(
+    ("client", "node", "node_cluster_id", "expected"),
+    [
+        (5, 5, 7, None),
+        (5, 0, 7, None),  # an older node
+        (0, 6, 7, None),  # an older client
+        (0, NO_BANK, 7, None),
+        (NO_BANK, 6, 7, None),
+        (NO_BANK, NO_BANK, 7, None),
+        (5, 6, 7, "WRONG_CLUSTER"),
+        (5, 5, 8, "WRONG_CLUSTER"),  # A restore keeps the number.
+        (5, NO_BANK, 7, "NO_ACCOUNTS"),
+        (5, NO_BANK, 8, "NO_ACCOUNTS"),  # An emptied node has the id from before a restore.
+    ],
+)
+def test_both_sides_compare_the_number_of_the_bank(client, node, node_cluster_id, expected):
+    client = attrs.evolve(CLIENT, cluster_id=7, bank=client)
+    node = attrs.evolve(N1, cluster_id=node_cluster_id, bank=node)
+    for refusal in check_hello(client, node), check_hello(node, client):
+        assert reason(refusal) == expected
+        assert refusal is None or refusal.retryable == (expected == "NO_ACCOUNTS")
+
+
+def test_node_without_accounts_is_accepted_by_its_peers():
+    assert check_hello(attrs.evolve(N1, bank=5), attrs.evolve(N2, bank=NO_BANK)) is None
+
+
+@pytest.mark.parametrize(("added_index", "expected"), [(0, "NODE_ID_REUSED"), (9, "NODE_ID_REUSED"), (10, None)])
+def test_another_directory_is_accepted_only_if_it_was_added_after_our_configuration(added_index, expected):  # D09
+    ours = attrs.evolve(N1, configuration_index=9)
+    theirs = attrs.evolve(N2, configuration_index=20, added_index=added_index)
+    assert reason(check_hello(ours, theirs, known=Start(0xB2))) == expected
+
+
+@pytest.mark.parametrize(("dialled", "expected"), [("n1", None), ("", None), ("n3", "WRONG_NODE")])
+def test_node_refuses_a_dialer_that_wants_another_member(dialled, expected):
+    assert reason(check_hello(N1, attrs.evolve(N2, dialled_node_id=dialled))) == expected
 
 
 def test_dialer_refuses_another_node_than_the_expected_one():
