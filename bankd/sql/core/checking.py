@@ -10,11 +10,12 @@ from typing import Any, Final
 
 from bankd.client.toolkit.argument_types import Conditions
 from bankd.client.toolkit.rows import transaction_id
-from bankd.core.labels import OUTBOX_LABEL
+from bankd.core.labels import OUTBOX_LABEL, THEN_LABEL
 from bankd.sql.core.database import BATCH_ROWS, S
 from bankd.sql.core.entries import State
 from bankd.sql.core.results import Findings
 from bankd.sql.core.sender import PAID_AFTER_ALL, Sender
+from bankd.sql.core.unhandled import unhandled_ids
 from bankd.types import INDEX_STEP, LegKind, TransferStatus
 
 STUCK_AFTER_NS: Final = 60 * 10**9  # well beyond an election, and the restart of a worker
@@ -28,7 +29,8 @@ async def findings(sender: Sender[S]) -> Findings:
         lost += await entries.ids_done_between(low, high)
     lost += await entries.ids_in(State.LOST)
     stuck = await entries.ids_in(State.PENDING, time.time_ns() - STUCK_AFTER_NS) + await entries.ids_in(State.CONFLICT)
-    return Findings(tuple(lost), tuple(await entries.ids_in(State.UNKNOWN)), tuple(stuck))
+    unknown = await entries.ids_in(State.UNKNOWN)
+    return Findings(tuple(lost), tuple(unknown), tuple(stuck), tuple(await unhandled_ids(sender)))
 
 
 async def lost_ranges(sender: Sender[S]) -> list[tuple[int, int]]:
@@ -81,11 +83,13 @@ async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], b
         page = await sender.bank.list_transfers(limit=BATCH_ROWS, page_token=token, **conditions)
         if page.transfers:
             tx_ids = list(dict.fromkeys(map(transaction_id, page.transfers)))
+            handlers = {transaction_id(row): name for row in page.transfers if (name := row.labels.get(THEN_LABEL))}
             reached = {"tx_id": tx_ids[-1], "time_ns": page.transfers[-1].time_ns}
             async with sender.entries.transaction() as session:
                 if not await database.advance_checkpoint(session, checkpoint_name, checkpoint, reached):
                     return False
                 await sender.entries.note_paid(session, tx_ids, PAID_AFTER_ALL)
+                await sender.entries.note_suspects(session, handlers)
             checkpoint = reached
         if not (token := page.next_page_token):
             return True

@@ -9,6 +9,7 @@ from typing import Final, Generic
 
 import attrs
 
+from bankd.sql.core import requests
 from bankd.sql.core.background import log
 from bankd.sql.core.database import Handler, S, to_json
 from bankd.sql.core.entries import Entry, State
@@ -31,7 +32,8 @@ class Handlers(Generic[S]):
 
     by_name: dict[str, dict[State, Handler]] = attrs.field(factory=dict)
     running: dict[S, Handling] = attrs.field(factory=dict)
-    _warned: set[str] = attrs.field(factory=set)  # names of handlers
+    _warned: set[str] = attrs.field(factory=set)  # names of handlers that have added an unrelated id
+    _unnamed: set[str] = attrs.field(factory=set)  # names of handlers that did not fit into the labels
 
     def known(self, name: str) -> str:
         """Return which outcomes of this name have a handler, as a pending entry stores that."""
@@ -42,6 +44,19 @@ class Handlers(Generic[S]):
         present = self.by_name.get(entry.handler, {})
         needed = json.loads(entry.outcome) if entry.outcome else [] if present or not entry.handler else [State.DONE]
         return [f"on_{state}({entry.handler!r})" for state in needed if state not in present]
+
+    def named_in(self, request: str, name: str) -> str:
+        """Return the request with the label of its `on_done` handler. Warn, once for each name, if it has no room."""
+        if State.DONE not in self.by_name.get(name, {}):
+            return request
+        if (named := requests.naming(request, name)) == request and name not in self._unnamed:
+            self._unnamed.add(name)
+            log.warning(
+                "the labels of an entry leave no room to name its handler %r. After a restore of the database, the "
+                "repair cannot tell that it has one: pass fewer or shorter labels",
+                name,
+            )
+        return named
 
     def derive_id(self, session: S) -> str:
         """Return the id of an entry that is added without one."""

@@ -45,16 +45,19 @@ class Findings:
       only_in_bank: payments of this outbox that the database has lost. `adopt` or `dismiss` each one.
       stuck: entries that have been pending for over a minute, and entries whose id the bank has with other arguments.
         `send` raises the cause.
+      unhandled: payments that are recorded without the `on_done` handler that their label `bankd.then` names. `adopt`
+        each one with that handler, refund or release some of it, or `dismiss` it.
     """
 
     only_in_sql: tuple[str, ...] = ()
     only_in_bank: tuple[str, ...] = ()
     stuck: tuple[str, ...] = ()
+    unhandled: tuple[str, ...] = ()
 
     @property
     def ok(self) -> bool:
         """Whether nothing was found."""
-        return not (self.only_in_sql or self.only_in_bank or self.stuck)
+        return not (self.only_in_sql or self.only_in_bank or self.stuck or self.unhandled)
 
     def __bool__(self) -> bool:
         """Return True, with a RuntimeWarning if something was found."""

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.project.compatibility.program import TODAY, unpack
+from tests.project.compatibility.program import release_0_8_0 as release_0_8_0
 
 pytestmark = pytest.mark.clusters
 
@@ -57,3 +58,44 @@ def test_each_release_finishes_the_entries_of_the_other_once(tmp_path):
         ended = program.run("-c", f"{SHOP}{steps}bank.close()", cwd=tmp_path)
         assert ended.returncode == 0, ended.stderr
     assert ended.stdout == "39 CANCELLED adopted new-pending old-call old-done old-pending open\n"
+
+
+BEFORE_THE_LABEL = """
+import shutil
+
+bank.submit([legs.open("ann", floor=-100), legs.open("bob")])
+add("kept")
+shutil.copy("shop.db", "backup.db")
+add("lost")
+add("lost-call", calls.reverse_transaction("lost", amount=1))
+assert outbox.flush()
+shutil.copy("backup.db", "shop.db")
+"""
+WITH_THE_LABEL = """
+import shutil
+
+assert not add("kept") and add("lost") and add("lost-call", calls.reverse_transaction("lost", amount=1))
+assert outbox.flush() and outbox.check().ok
+add("new")
+shutil.copy("shop.db", "backup.db")
+add("new-lost")
+assert outbox.flush()
+shutil.copy("backup.db", "shop.db")
+"""
+ROLLED_BACK = """
+assert not add("new") and outbox.send("new").repeated
+outbox.adopt("new-lost")
+assert outbox.check().ok
+"""
+UPGRADED_AGAIN = """
+with Session() as session:
+    print(bank.get_balance("bob").balance, *session.scalars(notes.select()), outbox.check(from_start=True))
+"""
+
+
+def test_retry_is_no_conflict_although_only_one_release_names_the_handler(tmp_path, release_0_8_0):
+    old = release_0_8_0
+    for program, steps in (old, BEFORE_THE_LABEL), (TODAY, WITH_THE_LABEL), (old, ROLLED_BACK), (TODAY, UPGRADED_AGAIN):
+        ended = program.run("-c", f"{SHOP}{steps}bank.close()", cwd=tmp_path)
+        assert ended.returncode == 0, ended.stderr
+    assert ended.stdout == "39 kept lost lost-call new 1 unhandled (new-lost)\n"

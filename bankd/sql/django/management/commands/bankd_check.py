@@ -12,7 +12,7 @@ CHECK_FAILED: Final = 8  # the exit code, as in bankctl
 
 
 class Command(BankCommand):
-    help = "List the payments that only the database or only the bank has, and stuck entries. Exits with 8 for any."
+    help = "List the payments that only one store has, stuck entries, and unhandled payments. Exits with 8 for any."
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("--prefix", default="", help="the prefix of your accounts, if you are a tenant")

@@ -1,0 +1,62 @@
+"""Find the recorded payments whose handler has not run.
+
+A payment names its `on_done` handler in a label. After a restore of the database, `adopt` or a changed `add` can record
+the payment without that handler. The order is then paid but not delivered, so `check` must go on listing it.
+
+The entry and the bank say whether that is so. But a check cannot ask about every entry, so each suspect has a row in
+`bankd_checkpoints`. Older releases ignore these rows, and a check from the start writes the missing ones.
+"""
+
+import attrs
+
+from bankd.client import Transaction, Transfer
+from bankd.core.labels import THEN_LABEL
+from bankd.sql.core.bank import Bank
+from bankd.sql.core.database import S
+from bankd.sql.core.entries import DISMISSED_HANDLER, Entry, State
+from bankd.sql.core.sender import Sender
+from bankd.types import LegKind
+
+
+async def unhandled_ids(sender: Sender[S]) -> list[str]:
+    """Return the ids of the unhandled payments, oldest first, and forget the suspects that are resolved."""
+    tx_ids = []
+    for entry in await sender.entries.suspects():
+        if (payment := await sender.surviving_payment(entry)) is None:
+            continue  # It is listed for `resend`, and afterwards here again.
+        if await _is_unhandled(sender.bank, entry, payment):
+            tx_ids.append(entry.tx_id)
+        else:
+            await sender.entries.forget_suspect(entry.tx_id)
+    return tx_ids
+
+
+async def dismiss(sender: Sender[S], tx_id: str) -> bool:
+    """Give up the handler of an unhandled payment. Return False if the id is no such payment. Raises Pending."""
+    with sender.as_pending(tx_id):
+        entry = await sender.entries.find(tx_id)
+        payment = await sender.surviving_payment(entry) if entry is not None and entry.state == State.DONE else None
+        if entry is None or payment is None or not await _is_unhandled(sender.bank, entry, payment):
+            return False
+        async with sender.entries.limited_transaction() as session:
+            return await sender.entries.set_content(session, entry, attrs.evolve(entry, handler=DISMISSED_HANDLER))
+
+
+async def _is_unhandled(bank: Bank, entry: Entry, payment: Transaction) -> bool:
+    if THEN_LABEL not in payment.labels or entry.handler in (payment.labels[THEN_LABEL], DISMISSED_HANDLER):
+        return False
+    return not any([await _is_given_back(bank, leg) for leg in payment.legs])
+
+
+async def _is_given_back(bank: Bank, leg: Transfer) -> bool:
+    """Whether some of a leg was refunded or released. An expiry does not count, because no person has decided it."""
+    if leg.kind is not LegKind.HOLD:
+        return leg.reversed > 0
+    for row in (await bank.hold(leg.tx_id)).rows:
+        if row.kind is LegKind.RELEASE:
+            return True
+        if row.kind is LegKind.CAPTURE:  # The rows of a hold do not show their refunds.
+            capturing = await bank.transaction(row.tx_id)
+            if any(own.reversed for own in capturing.legs if own.tx_id == row.tx_id):
+                return True
+    return False
