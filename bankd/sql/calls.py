@@ -5,7 +5,8 @@
 Each function takes the arguments of the client's method with the same name, and sends nothing. The first sender of the
 entry works out the legs, and commits them before it sends them. So every retry sends the same legs.
 
-If the call builds on another entry, as a refund does on its payment, give both entries the same key.
+A refund or a settlement waits for the entry that it names. If a handler has yet to add that entry, give the call the
+key of the handler's entry.
 """
 
 from collections.abc import Mapping

@@ -1,0 +1,54 @@
+"""Choose which pending entry goes next.
+
+An entry waits for two kinds of entries:
+
+- The first pending entry of each of its keys. These are older, so they form no cycle.
+- The pending entries that it *names*: the payment of a refund, or the reservation of a settlement. Without that wait,
+  a refund would be refused as "not found", and the customer would be charged afterwards.
+
+A named entry may be younger than the refund, as the capture that a handler adds is. If they share a key, each waits for
+the other. The name wins, and the named entry overtakes the key's queue. In a cycle of names alone, the last name is
+ignored. The bank then refuses that entry, and the others follow.
+"""
+
+from bankd.sql.core import requests
+from bankd.sql.core.database import S
+from bankd.sql.core.entries import Entries, Entry, Situation, State
+
+
+async def next_to_send(entries: Entries[S], session: S, tx_id: str) -> Situation:
+    """Return the entry that must end next before this one can, which may be the entry itself."""
+    waiting: set[str] = set()
+    situation = await _follow_names(entries, session, tx_id, waiting)
+    assert situation is not None, "no entry is waiting yet"
+    while (ahead := await _first_ahead(entries, session, situation, waiting)) is not None:
+        situation = ahead
+    return situation
+
+
+async def pending_named(entries: Entries[S], session: S, entry: Entry) -> list[str]:
+    """Return the ids of the pending entries that an entry names."""
+    return await entries.pending_among(session, requests.named_ids(entry)) if entry.state == State.PENDING else []
+
+
+async def _first_ahead(entries: Entries[S], session: S, situation: Situation, waiting: set[str]) -> Situation | None:
+    """Return what an entry waits for because of its keys. Skip each entry that in turn waits for one of `waiting`."""
+    for tx_id in situation.ahead:
+        if tx_id not in waiting and (ahead := await _follow_names(entries, session, tx_id, waiting)) is not None:
+            return ahead
+    return None
+
+
+async def _follow_names(entries: Entries[S], session: S, tx_id: str, waiting: set[str]) -> Situation | None:
+    """Return the end of a chain of names, and add the chain to `waiting`. Return None if it leads into `waiting`."""
+    chain: set[str] = set()
+    while True:
+        chain.add(tx_id)
+        situation = await entries.situation(session, tx_id)
+        named = [other for other in await pending_named(entries, session, situation.entry) if other not in chain]
+        if not named:
+            waiting |= chain
+            return situation
+        if not waiting.isdisjoint(named):
+            return None
+        tx_id = named[0]

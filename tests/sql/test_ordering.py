@@ -1,0 +1,107 @@
+"""A refund or a settlement waits for the entry that it names."""
+
+from contextlib import suppress
+from itertools import permutations, product
+
+import pytest
+
+from bankd import Prefix, errors, legs
+from bankd.sql import Pending, calls
+from tests.sql.apps import balances_of, move, once, reason_of
+
+HOLD = [legs.hold("ann", "bob", 30)]
+
+
+def handled(app):
+    """Register the handlers "log", and return the list of what they get."""
+    outcomes = []
+    app.on("done", "log", lambda session, tx, data: outcomes.append(tx.tx_id))
+    app.on("refused", "log", lambda session, error, data: outcomes.append(error.reason))
+    return outcomes
+
+
+def begin(app):
+    with app.begin("k"):
+        pass
+
+
+def test_cancelled_order_is_refunded_although_its_capture_is_queued_behind_the_refund(app, ledger):
+    def capture(session, tx, data):
+        app.add(session, [legs.capture("order", source="ann", target="bob")], tx_id="order:paid", then="log")
+
+    outcomes = handled(app)
+    app.on("done", "order", capture)
+    app.promise("order", HOLD, then="order", key="k")
+    app.promise("refund", calls.reverse_transaction("order:paid"), then="log", key="k")
+    app.promise("order-again", 100, then="log", key="k")
+    begin(app)
+    assert (outcomes, balances_of(ledger)["bob"]) == (["order:paid", "refund", "order-again"], 100)
+
+
+@once
+@pytest.mark.parametrize("key", [None, "k"])
+@pytest.mark.parametrize("start", ["a", "named", "flush", "begin"])
+@pytest.mark.parametrize(
+    ("named", "naming", "paid"),
+    [
+        (30, calls.reverse_transaction("named", amount=10, payer="ann"), 20),
+        (calls.reserve(Prefix("an"), "bob", 30), calls.settle("named", 20), 20),
+        (HOLD, calls.settle("named", 40, beyond_hold=True), 40),
+        (move("ann", "bob", 15) * 2, move("bob", "ann", 10, reverses="named#2"), 20),
+        (HOLD, [legs.capture("named", 20, source="ann", target="bob")], 20),
+        (HOLD, [legs.release("named", source="ann", target="bob")], 0),
+    ],
+    ids=["refund", "settle", "beyond hold", "reversing leg", "capture", "release"],
+)
+def test_named_entry_goes_first_whichever_call_sends_them(app, ledger, named, naming, paid, start, key):
+    outcomes = handled(app)
+    app.promise("a", naming, then="log", key="k")
+    app.promise("named", named, then="log", key=key)
+    {"flush": app.outbox.flush, "begin": lambda: begin(app)}.get(start, lambda: app.outbox.send(start))()
+    assert app.outbox.send("a").ok
+    assert (outcomes, balances_of(ledger)["bob"]) == (["named", "a"], paid)
+
+
+@once
+def test_refund_waits_for_the_handler_of_its_payment(app, ledger):
+    app.on("done", "broken", lambda session, tx, data: 1 / 0)
+    app.promise("sale", then="broken")
+    app.promise("refund", calls.reverse_transaction("sale"))
+    assert [reason_of(Pending, app.outbox.send, "refund") for _ in range(2)] == ["NOT_RECORDED"] * 2
+    app.outbox.dismiss("sale")
+    assert (app.outbox.send("refund").ok, balances_of(ledger)["ann"]) == (True, 100)
+
+
+@once
+@pytest.mark.parametrize("key", [None, "k"])
+def test_entries_that_name_each_other_or_themselves_are_refused_and_free_their_key(app, ledger, key):
+    outcomes = handled(app)
+    for tx_id, named in {"a": "b", "b": "c", "c": "a", "self": "self"}.items():
+        app.promise(tx_id, calls.reverse_transaction(named), then="log", key=key)
+    app.promise("last", then="log", key=key)
+    assert app.outbox.flush(key)
+    assert (len(outcomes), outcomes[0], outcomes[-1]) == (5, "TRANSFER_NOT_FOUND", "last")
+    assert balances_of(ledger)["bob"] == 10
+
+
+@once
+@pytest.mark.seeds
+def test_no_queue_lets_a_refund_overtake_and_the_other_entries_of_a_key_keep_their_order(app, ledger):
+    """Every order of four entries, with two sets of keys, and with each entry as the one that a caller sends."""
+    outcomes, empty = handled(app), app.dump()
+    ledger.update_account("ann", floor=-10_000)
+    key_sets = [(["k"],) * 4, (["j"], ["k"], [], ["j", "k"])]
+    for number, (order, keys, start) in enumerate(product(permutations(range(4)), key_sets, range(4))):
+        app.restore(empty)
+        outcomes.clear()
+        ids = sale, first, second, _ = [f"{name}{number}" for name in ("sale", "first", "second", "other")]
+        payments = [2, *[calls.reverse_transaction(sale, amount=1)] * 2, 1]
+        for place in order:
+            app.promise(ids[place], payments[place], then="log", key=keys[place])
+        with suppress(errors.TransferNotFound):
+            app.outbox.send(ids[start])
+        assert app.outbox.flush()
+        assert sorted(outcomes) == sorted(ids), (order, keys, start)
+        assert outcomes.index(sale) < min(outcomes.index(first), outcomes.index(second))
+        if keys is key_sets[0]:
+            assert [tx_id for tx_id in outcomes if tx_id != sale] == [ids[place] for place in order if place]
