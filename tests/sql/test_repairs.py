@@ -551,3 +551,25 @@ def test_run_logs_a_handler_that_hangs(app, ledger, monkeypatch, caplog):
     app.promise("a", then="hang")
     with app.running(app.outbox):
         wait_until("it is logged", lambda: "stuck: it has been finishing a " in caplog.text)
+
+
+@once
+@pytest.mark.parametrize("has_lost_payment", [False, True])
+def test_lost_refusals_and_cancellations_are_not_paid_after_a_later_restore_of_the_database(
+    app, ledger, restored, has_lost_payment
+):
+    payments = {"cancelled": 30, "cancelled call": calls.spend(Prefix("an"), "bob", 5), "refused": move("cy", "bob", 5)}
+    for tx_id, payment in {**payments, "refused call": calls.spend(Prefix("c"), "bob", 5)}.items():
+        app.promise(tx_id, payment)
+    dump = app.dump()
+    assert all([app.outbox.cancel("cancelled"), app.outbox.cancel("cancelled call"), app.outbox.flush()])
+    if has_lost_payment:
+        app.pay("ordered again", 30, then=None)
+    app.query("UPDATE bankd_outbox SET ended_ns = 1 WHERE state = 'refused'")  # No clock of the application counts.
+    app.client = restored
+    assert [app.outbox.resend(), app.outbox.resend()] == [int(has_lost_payment), 0]
+    restored.transfer("ann", "cy", 10)
+    app.restore(dump)
+    assert app.outbox.flush()
+    assert app.notes() == ["CANCELLED", "CANCELLED", "INSUFFICIENT_FUNDS", "INSUFFICIENT_FUNDS"]
+    assert balances_of(restored)["bob"] == (30 if has_lost_payment else 0)
