@@ -1,10 +1,12 @@
 """The manual's table for a restored database, against every chain of three entries and every moment of the backup."""
 
+from contextlib import suppress
 from itertools import product
 
 import pytest
 
 from bankd import legs
+from bankd.errors import InsufficientFunds
 from bankd.sql import Findings
 from tests.sql.apps import balances_of, once
 
@@ -32,9 +34,10 @@ def test_each_payment_is_delivered_once_and_in_order(app, ledger, is_paid, last_
         dumps = [app.dump()]
         with app.transaction() as session:
             add(session, 0)
-        for _ in IDS:
+        for tx_id in IDS:
             dumps.append(app.dump())
-            app.outbox.flush()
+            with suppress(InsufficientFunds):
+                app.outbox.send(tx_id)
         return dumps
 
     def state():

@@ -24,6 +24,7 @@ class Handling:
     entry: Entry
     state: State
     has_derived_id: bool = False
+    added: list[str] = attrs.field(factory=list)  # the ids of its follow-ups
 
 
 @attrs.define(eq=False)

@@ -15,9 +15,9 @@ from bankd.errors import BankError, NotAllowed, TransferRefused
 from bankd.sql.core import requests
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import to_json
-from bankd.sql.core.entries import Situation
+from bankd.sql.core.entries import Entry, Situation
 from bankd.sql.core.results import failure
-from bankd.types import BALANCE_MAX, LABELS_BYTES_MAX, MEMO_BYTES_MAX
+from bankd.types import BALANCE_MAX, ID_PREFIX_BYTES_MAX, LABELS_BYTES_MAX, MEMO_BYTES_MAX
 
 TOMBSTONE_LABEL: Final = "bankd.cancelled"
 ERROR_LABEL: Final = "bankd.error"  # the error of a refused call, whose message is in the memo
@@ -42,6 +42,23 @@ async def submit(bank: Bank, situation: Situation, error: BankError | None = Non
         except NotAllowed:  # A tenant may check only its own accounts.
             if account == accounts[-1]:
                 raise
+
+
+async def lacking_id_prefix(bank: Bank, handled: Entry, tx_id: str) -> str:
+    """Return the prefix that the caller's ids must have if `tx_id` lacks it, or else "". Nothing is written.
+
+    Only the bank knows a token's id prefix. Its denial of a dry run names the prefix, once the accounts are allowed.
+    """
+    if tx_id.startswith(handled.tx_id[:ID_PREFIX_BYTES_MAX]):  # The bank has accepted the handled id.
+        return ""
+    for account in await _accounts_near(bank, Situation(handled, (), handled)):
+        try:
+            await bank.dry_run([TransactionRequest([legs.check(account, balance_min=BALANCE_MAX)], tx_id)])
+            break
+        except NotAllowed as denial:
+            if prefix := denial.metadata.get("id_prefix"):
+                return prefix if await bank.get_transaction(tx_id) is None else ""  # An admin may have sent it.
+    return ""
 
 
 def error_in(transaction: Transaction | None) -> BankError | None:
@@ -70,11 +87,11 @@ def _label_for(error: BankError) -> str:
 
 async def _accounts_near(bank: Bank, situation: Situation) -> list[str]:
     """Return accounts of which a tenant probably may check one. They need not exist."""
-    named: list[str]
-    if requests.has_legs(situation.entry):
-        named = [name for leg in requests.decode(situation.entry).legs for name in (leg.source, leg.target)]
+    entry = situation.entry  # If it was adopted, it may have no request.
+    if entry.request and requests.has_legs(entry):
+        named = [name for leg in requests.decode(entry).legs for name in (leg.source, leg.target)]
     else:
-        call, last = requests.call_of(situation.entry), situation.last_payment
+        call, last = requests.call_of(entry) if entry.request else {}, situation.last_payment
         named = [call.get("prefix", ""), call.get("target", "")]
         for tx_id in (call.get("original"), call.get("reservation"), last and last.tx_id):
             if tx_id and (related := await bank.get_transaction(tx_id)) is not None:

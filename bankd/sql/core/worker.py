@@ -13,7 +13,7 @@ from bankd.sql.core import requests
 from bankd.sql.core.background import is_permanent, log
 from bankd.sql.core.checking import findings, scan_bank
 from bankd.sql.core.database import BATCH_ROWS, S
-from bankd.sql.core.entries import Entry
+from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.results import Pending
 from bankd.sql.core.sender import Sender
 
@@ -22,6 +22,7 @@ HEAD_START_NS: Final = 10**9  # The process that has added an entry usually send
 PAUSE_S_MAX: Final = 300.0  # A failing entry is retried after 1, 2, 4 and so on seconds, up to this.
 CHECK_INTERVAL_S: Final = 60.0
 FETCH_NS: Final = 60 * 10**9  # for a caller to fetch a refusal that another sender has recorded
+ROUNDS_MAX: Final = 10  # of one `flush`; handlers or other processes may add entries forever
 WATCH_S: Final = 30.0  # Work that is seen at two looks in a row is logged as stuck.
 
 # Begins each transaction of `run`, and ends with it. An entry whose row is locked then fails, and the next is tried.
@@ -31,6 +32,33 @@ LIMITS: Final = {
         'statement_timeout', coalesce(nullif(current_setting('statement_timeout'), '0'), '60s'), true)""",
     "sqlite": "SELECT 1",
 }
+
+
+async def flush_with_follow_ups(sender: Sender[S], keys: frozenset[str] | None) -> bool:
+    """Finish the entries of these keys, or all, and then their follow-ups. Return whether none is pending.
+
+    What an `on_refused` handler adds is left for the next call. It is often another attempt, which would fail now, too.
+    """
+    left = await _left(sender, keys)
+    for _ in range(ROUNDS_MAX):
+        if not left or any(sender.follow_ups.get(tx_id) == State.REFUSED for tx_id in left):
+            break
+        if keys is not None:
+            for tx_id in left:
+                await sender.finish(tx_id)
+        elif await flush(sender, is_due=lambda entry: True):
+            return False
+        left = await _left(sender, keys)
+    return not left
+
+
+async def _left(sender: Sender[S], keys: frozenset[str] | None) -> list[str]:
+    """Return some of the pending entries that a `flush` must finish. The list is empty only if there are none."""
+    if keys is None:
+        return [entry.tx_id for entry in await sender.entries.pending_after(0)]
+    async with sender.entries.transaction() as session:
+        last = await sender.entries.last_pending(session, keys)
+        return last + await sender.entries.pending_among(session, sender.follow_ups)
 
 
 async def flush(
