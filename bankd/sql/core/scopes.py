@@ -3,7 +3,7 @@
 The outbox never works in the request's own session, where an entry is visible before its commit. But a handler or a
 block of `begin` may use the scoped session, and those changes must commit with the outbox's transaction.
 
-This file and pools.py have all patches to SQLAlchemy's objects.
+This file, pools.py and replicas.py have all patches to SQLAlchemy's objects.
 """
 
 import asyncio
