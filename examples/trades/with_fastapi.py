@@ -54,7 +54,7 @@ async def current_player(db: Db, token: Annotated[str, Header()]) -> Player:
 @app.put("/items/{item_id}/trades/{key}")
 async def trade(item_id: str, key: str, db: Db, player: Annotated[Player, Depends(current_player)]) -> dict[str, str]:
     buyer = player.account
-    tx_id = f"trade:{buyer}:{key}"
+    tx_id = f"trade:{buyer}:{key}"  # The id comes from the trade, so a retry pays nothing, even after a restore.
     await db.commit()  # This frees the request's connection and its locks. Do not use `db` or `player` below.
     try:
         async with outbox.begin(f"item:{item_id}") as session:

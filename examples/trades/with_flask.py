@@ -38,7 +38,7 @@ def current_player() -> Player:
 @app.put("/items/<item_id>/trades/<key>")
 def trade(item_id: str, key: str) -> tuple[dict[str, str], int]:
     buyer = current_player().account  # After the commit, reading the player would begin a new transaction.
-    tx_id = f"trade:{buyer}:{key}"
+    tx_id = f"trade:{buyer}:{key}"  # The id comes from the trade, so a retry pays nothing, even after a restore.
     db.session.commit()  # This frees the request's connection and its locks.
     try:
         with outbox.begin(f"item:{item_id}") as session:

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from bankd import open_bank
+from bankd import errors, open_bank
 from bankd.sql import Pending
 from tests import ROOT
 from tests.project.manual.examples import python_of, run_checked
@@ -119,7 +119,7 @@ def test_game_has_each_paid_item_after_both_kinds_of_restore(tmp_path, monkeypat
         run_checked(sale + after, game, capsys)
         with game["Session"].begin() as session:
             fee = [game["legs"].transfer("ann", "shop", 1)]
-            game["outbox"].add(session, fee, tx_id="trade:1:fee", reference="sword")
+            game["outbox"].add(session, fee, tx_id="trade:9f3c:fee", reference="sword")
         game["outbox"].flush()
         expected = state()
         assert expected[0] == {"sword": "bob"}
@@ -133,23 +133,61 @@ def test_game_has_each_paid_item_after_both_kinds_of_restore(tmp_path, monkeypat
             restored.create_account(account, initial_balance=100)
         game["bank"] = restored
         with pytest.raises(Pending, match="call resend"):
-            game["trade"]("trade:1", "bob", "sword", 50)
+            game["trade"]("9f3c", "bob", "sword", 50)
         assert game["outbox"].resend() == 4
-        assert game["trade"]("trade:1", "bob", "sword", 50).repeated
+        assert game["trade"]("9f3c", "bob", "sword", 50).repeated
         assert (state(), game["outbox"].check().ok) == (expected, True)
     game["engine"].dispose()
 
 
+def test_repair_stops_at_a_handler_that_it_does_not_know_and_renewal_is_paid_once(tmp_path, monkeypatch):
+    def renew():
+        with pytest.raises(errors.InsufficientFunds):
+            game["renew"]("7c9e", "cy", "2027-01", 1)
+        game["bank"].transfer("bob", "cy", 20, tx_id="top-up")
+        game["renew"]("7c9e", "cy", "2027-01", 2)
+
+    monkeypatch.chdir(tmp_path)
+    exec(python_of(GUIDE), game := {"__name__": __name__})
+    with game["bank"] as bank:
+        bank.create_account("cy")
+        shutil.copy("game.db", "backup.db")
+        renew()
+        bank.transfer("ann", "bob", 1, tx_id="trade:gift", labels={"bankd.outbox": "game", "bankd.then": "gift"})
+        game["engine"].dispose()
+        shutil.copy("backup.db", "game.db")
+        with pytest.raises(LookupError, match="trade:gift needs the handler 'gift'"):
+            exec(REPAIR, game)
+        renew()
+        assert (bank.get_balance("cy").balance, game["outbox"].check().only_in_bank) == (10, ("trade:gift",))
+    game["engine"].dispose()
+
+
+@pytest.mark.tools
+@pytest.mark.seeds
+@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("example", ["game", "shop", "flask", "fastapi", "credits"])
+def test_repair_delivers_each_paid_order_of_an_example_after_random_restores(tmp_path, monkeypatch, example, seed):
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    command = [sys.executable, "-m", "tests.sql.restoring", example, str(seed)]
+    steps = subprocess.check_output(command, cwd=tmp_path, text=True, timeout=600).split()
+    assert {"bank", "database", "both", "crash"} <= set(steps)
+
+
+def write_project(folder):
+    """Write the guide's Django project, without a bank."""
+    settings, ledger = map(python_of, DJANGO_GUIDE.split("`shop.ledger`"))
+    (folder / "shop").mkdir()
+    (folder / "settings.py").write_text(f"{settings}{DATABASES}\nROOT_URLCONF = 'urls'")
+    (folder / "urls.py").write_text("from shop.ledger import buy\nurlpatterns = []")
+    (folder / "shop/__init__.py").touch()
+    (folder / "shop/models.py").write_text(MODELS)
+    (folder / "shop/ledger.py").write_text(ledger)
+
+
 @pytest.fixture
 def project(tmp_path, monkeypatch):
-    """The guide's Django project, without a bank."""
-    settings, ledger = map(python_of, DJANGO_GUIDE.split("`shop.ledger`"))
-    (tmp_path / "shop").mkdir()
-    (tmp_path / "settings.py").write_text(f"{settings}{DATABASES}\nROOT_URLCONF = 'urls'")
-    (tmp_path / "urls.py").write_text("from shop.ledger import buy\nurlpatterns = []")
-    (tmp_path / "shop/__init__.py").touch()
-    (tmp_path / "shop/models.py").write_text(MODELS)
-    (tmp_path / "shop/ledger.py").write_text(ledger)
+    write_project(tmp_path)
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
     monkeypatch.delenv("PYTEST_VERSION")
 

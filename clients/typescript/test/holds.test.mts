@@ -147,11 +147,11 @@ test('beyondHold takes the excess from the sources in their order, within their 
     await bank.createAccount(plan, { initialBalance: 10n });
     await bank.createAccount(paid, { initialBalance: 100n });
     const from = [cap === undefined ? plan : { account: plan, atMost: cap }, paid];
-    const job = await bank.reserve({ from, to: 'fees', amount: 8n, expiresInMs: expires ? 1 : 3_600_000, labels: { job: '7' } });
+    const job = await bank.reserve({ from, to: 'fees', amount: 8n, expiresInMs: expires ? 1 : 3_600_000, labels: { job: '7', 'bankd.outbox': 'shop', 'bankd.then': 'job' } });
     while (expires && (await bank.getHold(`${job.txId}#1`))!.state === 'open');
     const request = { amount, force, beyondHold: true, txId };
     const done = await bank.settle(job, request);
-    assert.equal(done.labels.job, expires && amount ? '7' : undefined);
+    assert.deepEqual({ ...done.labels }, expires && amount ? { job: '7' } : {});
     assert.equal(done.legs.at(-1)!.memo, expires && amount && !force ? `charge after the expiry of ${job.txId}#1` : '');
     assert.deepEqual([(await figures(plan))[0], (await figures(paid))[0]], expected);
     await bank.transfer({ from: 'fees', to: plan, amount: 1n });
