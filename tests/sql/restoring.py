@@ -234,17 +234,10 @@ class Credits(Example):
 
 
 def repair(example, has_restored_bank):
-    """Follow the numbered steps. Return False if they end at a payment that the operator must make by hand."""
-    try:
-        if has_restored_bank or example.outbox.check().only_in_sql:
-            example.outbox.resend()
-    except errors.BankError as error:
-        if "adopted without its legs" not in str(error):
-            raise
-        assert error.metadata["client_tx_id"] in example.outbox.check().only_in_sql
-        return False
+    """Follow the numbered steps."""
+    if has_restored_bank or example.outbox.check().only_in_sql:
+        example.outbox.resend()
     exec(example.repair, {"outbox": example.outbox, "bank": example.bank})
-    return True
 
 
 def run(example, random):
@@ -259,11 +252,12 @@ def run(example, random):
             example.connect(folder)
         if kind != "bank":
             copy_database(random.choice(database_backups), DATABASE)
-        # Older backups belong to a history that has been given up. The manual's last step replaces them.
+            database_backups.clear()  # After a restore of the bank alone, the older ones must still be safe.
         bank_backups.clear()
-        database_backups.clear()
 
     def back_up():
+        if not bank_backups:
+            example.bank.backup.wait()  # A new archive has no moment before its first snapshot.
         bank_backups.append((example.archive, example.bank.list_accounts(limit=1).index))
         copy_database(DATABASE, name := next(names))
         database_backups.append(name)
@@ -285,8 +279,7 @@ def run(example, random):
         else:
             before = {row.tx_id for row in example.paid("")}
             restore(step)
-            if not repair(example, step != "database"):
-                return steps
+            repair(example, step != "database")
             assert (example.outbox.check().ok, [*example.undelivered()]) == (True, []), (number, step)
             assert step == "both" or before <= {row.tx_id for row in example.paid("")}, (number, step)
         back_up()

@@ -88,6 +88,7 @@ def _label_for(error: BankError) -> str:
 async def _accounts_near(bank: Bank, situation: Situation) -> list[str]:
     """Return accounts of which a tenant probably may check one. They need not exist."""
     entry = situation.entry  # If it was adopted, it may have no request.
+    named: list[str]
     if entry.request and requests.has_legs(entry):
         named = [name for leg in requests.decode(entry).legs for name in (leg.source, leg.target)]
     else:
