@@ -28,7 +28,7 @@ from bankd.sql.core.sender import Sender
 from tests import ROOT
 from tests.project.manual.examples import python_of
 from tests.sql.apps import Awaited, Killed
-from tests.sql.test_guide import GUIDE, REPAIR, write_project
+from tests.sql.manual import GUIDE, REPAIR, write_project
 
 DATABASE = "shop.db"
 PLAYERS = ("ann", "bob", "cy")

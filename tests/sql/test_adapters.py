@@ -178,7 +178,8 @@ def test_top_ten_newest_twenty_and_a_trade_scan_no_long_table(app, ledger):
         session.execute(balances.select().order_by(balances.c.balance.desc()).limit(10)).all()
         of_customer = (transfers.c.source == "a7") | (transfers.c.target == "a7")
         session.execute(transfers.select().where(of_customer).order_by(transfers.c.number.desc()).limit(20)).all()
-        app.add(session, PAYMENT, tx_id="a")
+        app.add(session, [legs.transfer("bob", "ann", 1, reverses="a")], tx_id="refund")
+        app.add(session, PAYMENT, tx_id="a", then="note")
     assert (app.outbox.flush(), app.outbox.check().ok) == (True, True)
     with app.observer.connect() as connection:
         explain = "EXPLAIN QUERY PLAN" if is_sqlite else "EXPLAIN"

@@ -10,18 +10,8 @@ from bankd import errors, open_bank
 from bankd.sql import Pending
 from tests import ROOT
 from tests.project.manual.examples import python_of, run_checked
+from tests.sql.manual import GUIDE, REPAIR, write_project
 
-GUIDE, DJANGO_GUIDE = (ROOT / "docs/guide/database.md").read_text().split("\n## Django\n")
-GUIDE += (ROOT / "docs/reference/outbox.md").read_text()
-REPAIR = python_of((ROOT / "docs/operate/outbox.md").read_text())
-DATABASES = 'DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}}'
-MODELS = """
-from django.db import models
-
-class Order(models.Model):
-    id = models.TextField(primary_key=True)
-    state = models.TextField()
-"""
 ORDERS = """
 import pytest  # Libraries import it in production, too.
 from contextlib import suppress
@@ -172,17 +162,6 @@ def test_repair_delivers_each_paid_order_of_an_example_after_random_restores(tmp
     command = [sys.executable, "-m", "tests.sql.restoring", example, str(seed)]
     steps = subprocess.check_output(command, cwd=tmp_path, text=True, timeout=600).split()
     assert {"bank", "database", "both", "crash"} <= set(steps)
-
-
-def write_project(folder):
-    """Write the guide's Django project, without a bank."""
-    settings, ledger = map(python_of, DJANGO_GUIDE.split("`shop.ledger`"))
-    (folder / "shop").mkdir()
-    (folder / "settings.py").write_text(f"{settings}{DATABASES}\nROOT_URLCONF = 'urls'")
-    (folder / "urls.py").write_text("from shop.ledger import buy\nurlpatterns = []")
-    (folder / "shop/__init__.py").touch()
-    (folder / "shop/models.py").write_text(MODELS)
-    (folder / "shop/ledger.py").write_text(ledger)
 
 
 @pytest.fixture
