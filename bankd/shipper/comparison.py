@@ -219,7 +219,7 @@ class ArchiveComparison:
         | 1   | a restore lies between the bank and the timeline    | no                                           |
         | 2   | the bank's log differs at the end                   | no                                           |
         | 3   | the bank's log has the end                          | yes                                          |
-        | 4   | the bank has no checkpoint, or damage hides the end | yes, because doubt counts for the bank       |
+        | 4   | the bank has no checkpoint, or damage hides the end | yes, unless it began with another file       |
         | 5   | the end has the last write of the checkpoint        | yes                                          |
         | 6   | the end has further writes                          | if the bank has written since the checkpoint |
         | 7   | the end lies before the checkpoint                  | if the bank left it there: objects are lost  |
@@ -230,12 +230,23 @@ class ArchiveComparison:
         if relation in HAD_STATE:  # 3
             return True
         if checkpoint is None or end.last_write == UNKNOWN_DIGEST:  # 4
-            return True
+            return not self._is_of_other_file(end)
         if end.last_write == checkpoint.last_write:  # 5
             return True
         if end.index > checkpoint.index:  # 6
             return self.now.last_write != checkpoint.last_write
         return timeline is self._timeline_left  # 7
+
+    def _is_of_other_file(self, end: Point) -> bool:
+        """Return whether a timeline has only restored writes, and other ones than this bank was restored with.
+
+        The bank may have its stamp all the same, because a newer file has all writes of an older one.
+        """
+        if self.restored is None or self.left_at is not None or end.last_write == UNKNOWN_DIGEST:
+            return False
+        if end.stamp is None or not end.stamp.is_last:
+            return False
+        return generation_of(end.stamp.index) < self.generation and end.last_write != self.restored.last_write
 
     def _best_of(self, fitting: list[Timeline]) -> Timeline | None:
         """Prefer proof to a guess, a kept timeline to a replaced one, and then the longest."""

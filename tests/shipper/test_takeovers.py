@@ -119,3 +119,15 @@ def test_a_cluster_that_a_restore_has_given_up_stores_no_first_base():
         serve a; run a; copy a b; serve b; restore_file c a; serve c; run a; pay b; lose_notes b; open_slowly b; crash b
         lose_notes b; run c; open b; wait b -> BankReplaced.* send there what only this bank has paid; heads -> ac.""")
     assert [bool(timeline.bases) for timeline in told.world.timelines()] == [True, False, True]
+
+
+@stories(
+    a_file_with_a_write_that_a_keep_gave_up="""
+        run a; restore_file b a; run a; restore_file c aa; keep b; open b; close b; forget c; forget c; forget c
+        open c -> BankReplaced; heads -> a.""",
+    a_rewind_beside_a_gap_without_a_base="""
+        run a; run a; restore b a; run a; forget a; forget a; open_slowly a; idle 5; crash a
+        open b; wait b -> ArchiveForked""",
+)
+def test_a_forgotten_restore_does_not_take_over(story):
+    tell(story)
