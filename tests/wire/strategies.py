@@ -99,6 +99,7 @@ hellos = st.builds(
     bank=u64,
     dialled_node_id=text,
     added_index=u64,
+    directory_ids=st.lists(u64, max_size=9).map(tuple),
     cluster_version_max=st.integers(1, 2**32 - 1),
     cluster_version=st.integers(1, 2**32 - 1),
 )

@@ -197,11 +197,9 @@ def test_node_without_accounts_is_accepted_by_its_peers():
     assert check_hello(attrs.evolve(N1, bank=5), attrs.evolve(N2, bank=NO_BANK)) is None
 
 
-@pytest.mark.parametrize(("added_index", "expected"), [(0, "NODE_ID_REUSED"), (9, "NODE_ID_REUSED"), (10, None)])
-def test_another_directory_is_accepted_only_if_it_was_added_after_our_configuration(added_index, expected):  # D09
-    ours = attrs.evolve(N1, configuration_index=9)
-    theirs = attrs.evolve(N2, configuration_index=20, added_index=added_index)
-    assert reason(check_hello(ours, theirs, known=Start(0xB2))) == expected
+def test_another_directory_is_refused_whatever_it_says_about_itself():  # D09
+    theirs = attrs.evolve(N2, configuration_index=20, added_index=10, directory_ids=(0xA2,))
+    assert reason(check_hello(N1, theirs, known=Start(0xB2))) == "NODE_ID_REUSED"
 
 
 @pytest.mark.parametrize(("dialled", "expected"), [("n1", None), ("", None), ("n3", "WRONG_NODE")])

@@ -90,7 +90,7 @@ class RaftStatus:
     def added_index(self) -> LogIndex:
         """The index of a committed configuration that has this node's data directory, if the node joined and votes.
 
-        It is 0 for a first member, because emptied first members can begin a second cluster with the same id.
+        It is 0 for a directory that has begun a cluster, because that may be a second one with the same id.
         """
         state = self._state
         if state.joined_with is None:

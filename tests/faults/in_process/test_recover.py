@@ -7,7 +7,8 @@ import trio
 
 from bankd.recovery.recover import serve_until_member
 from bankd.storage.replica.start import as_joining
-from bankd.testing.in_process.world import ELECTION_TIMEOUT_S
+from bankd.testing.in_process.world import ELECTION_TIMEOUT_S, Settings
+from tests.faults.in_process.harness.world import World, run
 from tests.faults.in_process.steps import works
 
 
@@ -73,3 +74,34 @@ async def test_node_that_was_down_during_a_recover_follows_the_recovered_leader(
     await faults.kill("n4")
     assert await works(client, "b")
     assert cluster.leaders() == ["n1"]
+
+
+@pytest.mark.faults
+def test_last_survivor_does_not_follow_a_node_that_was_recovered_in_a_second_bank():  # D09
+    async def scenario(world):
+        await world.start()
+        await world.wait_leader()
+        async with world.client() as client:
+            assert await works(client, "real")
+        await trio.sleep(ELECTION_TIMEOUT_S)
+        *lost, survivor = world.node_ids
+        for name in world.node_ids:
+            await world.crash(name)
+        for name in lost:
+            world.hosts[name].disk.wipe()
+        await world.start(*lost)
+        await world.wait_leader()
+        await world.crash("n1")
+        (host := world.hosts["n1"]).disk.wipe()
+        await trio.sleep(5 * ELECTION_TIMEOUT_S)
+        await recover(world, host, host.config, was_started=False)
+        await world.start("n1")
+        await trio.sleep(2 * ELECTION_TIMEOUT_S)
+        async with world.client(*lost) as client:
+            assert await works(client, "second")
+            await client.bank.cluster.transfer_leader("n1")
+        await world.start(survivor)
+        await trio.sleep(15 * ELECTION_TIMEOUT_S)
+        assert [world.node(name).replica.raft.leader_id for name in (survivor, "n1")] == [None, "n1"]
+
+    run(World(Settings(nodes=5, seed=1)), scenario)

@@ -94,3 +94,28 @@ def test_node_with_an_old_program_is_refused_for_that_unless_it_was_removed():
     removed = Hello(PeerRole.PEER, "main", 7, N9, 9, configuration_index=3)
     refusals = [book.check_hello(ours, theirs) for theirs in (member, removed)]
     assert [refusal and refusal.reason for refusal in refusals] == ["PROGRAM_TOO_OLD", "REMOVED"]
+
+
+@pytest.mark.parametrize(
+    ("added_index", "witness", "is_accepted"),
+    [
+        (10, ("n3", 0x33), True),
+        (9, ("n3", 0x33), False),  # It may still be catching up.
+        (0, ("n3", 0x33), False),
+        (10, ("n3", 0x34), False),  # The witness has another directory itself.
+        (10, ("n9", 0x99), False),  # The witness is no member.
+    ],
+)
+def test_new_directory_needs_a_later_configuration_and_a_known_member_as_witness(
+    added_index, witness, is_accepted
+):  # D09
+    book = AddressBook({}, new_known_peers())
+    book.set_members({N2: "n2:1", "n3": "n3:1"}, {N2: A, "n3": 0x33})
+    ours = Hello(PeerRole.PEER, "main", 7, "n1", 0x11, configuration_index=9)
+    recovered = Hello(
+        PeerRole.PEER, "main", 7, N2, B, configuration_index=20, added_index=added_index, directory_ids=(B,)
+    )
+    assert book.check_hello(ours, recovered).reason == "NODE_ID_REUSED"
+    book.check_hello(ours, Hello(PeerRole.PEER, "main", 7, *witness, configuration_index=20, directory_ids=(B,)))
+    assert (book.check_hello(ours, recovered) is None) is is_accepted
+    assert (book.check_dialled(N2, ours, recovered) is None) is is_accepted
