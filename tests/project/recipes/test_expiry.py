@@ -2,7 +2,7 @@
 
 import re
 from contextlib import suppress
-from datetime import timedelta
+from datetime import UTC, datetime, time, timedelta
 from functools import partial
 from types import SimpleNamespace
 
@@ -135,7 +135,7 @@ def test_the_notice_has_only_the_credit_that_ends_first(bank):
 
 
 def test_a_reminder_names_a_whole_day_and_counts_credit_that_is_reserved(bank):
-    give(bank, {"ann:a": (12_00, day(3) + 9 * HOUR)})
+    give(bank, {"ann:a": (12_00, datetime.combine(day(3), time(9), UTC))})
     bank.hold("credit:ann:a", "revenue", 11_50)
     texts = []
     programs(bank)["remind"](bank.clock.now, lambda key, customer, text: texts.append(text))
