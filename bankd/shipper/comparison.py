@@ -230,23 +230,23 @@ class ArchiveComparison:
         if relation in HAD_STATE:  # 3
             return True
         if checkpoint is None or end.last_write == UNKNOWN_DIGEST:  # 4
-            return not self._is_of_other_file(end)
+            return not self._is_of_other_file(timeline)
         if end.last_write == checkpoint.last_write:  # 5
             return True
         if end.index > checkpoint.index:  # 6
             return self.now.last_write != checkpoint.last_write
         return timeline is self._timeline_left  # 7
 
-    def _is_of_other_file(self, end: Point) -> bool:
+    def _is_of_other_file(self, timeline: Timeline) -> bool:
         """Return whether a timeline has only restored writes, and other ones than this bank was restored with.
 
         The bank may have its stamp all the same, because a newer file has all writes of an older one.
         """
-        if self.restored is None or self.left_at is not None or end.last_write == UNKNOWN_DIGEST:
+        restored, origin, stamp = self.restored, timeline.origin, timeline.end.stamp
+        if restored is None or self.left_at is not None or origin is None or stamp is None or not stamp.is_last:
             return False
-        if end.stamp is None or not end.stamp.is_last:
-            return False
-        return generation_of(end.stamp.index) < self.generation and end.last_write != self.restored.last_write
+        has_same_file = restored.last_write in (origin.start.digest, origin.start.last_write)
+        return generation_of(stamp.index) < self.generation and not has_same_file
 
     def _best_of(self, fitting: list[Timeline]) -> Timeline | None:
         """Prefer proof to a guess, a kept timeline to a replaced one, and then the longest."""

@@ -33,6 +33,12 @@ def test_a_bank_that_has_forgotten_its_digests_and_lacks_the_stamp_is_not_the_ba
         run a; pay a; copy a b; repeat b; forget b; open b; close b; run a; heads -> aaa.""",
     after_a_keep_against_a_copy_with_its_unshipped_write="""
         run a; pay a; restore_file b aa; open b; close b; keep 1; run a; heads -> aaa.""",
+    from_a_file_that_ends_with_a_repeat="""
+        open a; pay a; repeat a; close a; restore_file b a; open b; close b; lose_notes b; pay b
+        forget b; forget b; forget b; open b; close b; heads -> ab.""",
+    after_a_rewind_by_version_0_8_beside_a_dead_bank="""
+        run a; run a; restore b a; forget a; forget a; open_slowly a; pay a; ship a; crash a; open b; close b
+        as_version_0_8; lose FORKS; run b; heads -> ab.""",
     with_a_damaged_last_object=f"{KILLED}; rot_last log; lose_notes a; {FORGET}; run a; heads -> aaaa.",
     without_stamps=f"no_stamps; run a; pay a; {FORGET}; run a; heads -> aaa.",
     without_stamps_and_with_damage=f"no_stamps; {KILLED}; rot_last log; {FORGET}; run a; heads -> aaaa.",
