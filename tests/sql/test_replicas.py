@@ -232,3 +232,23 @@ def test_outbox_does_not_start_if_django_has_changed_its_routers(bank, monkeypat
         monkeypatch.setattr(type(router), "routers", replacement)
     with pytest.raises(ValueError, match=r"has changed `router\.routers`"):
         for_django.Outbox(bank, name="shop")
+
+
+def test_statement_that_names_a_second_database_by_its_options_goes_there(tmp_path, bank):
+    own, other = (sa.create_engine(f"sqlite:///{tmp_path}/{name}.db") for name in ("own", "other"))
+    for engine in own, other:
+        METADATA.create_all(engine)
+
+    class Routing(Session):
+        def get_bind(self, mapper=None, clause=None, **options):
+            return other if clause is not None and clause.get_execution_options().get("db") == "eu" else own
+
+    notes = METADATA.tables["notes"]
+    with Outbox(bank, sessionmaker(class_=Routing), name="shop").begin("k") as session:
+        for write in sa.text("INSERT INTO notes VALUES ('a')"), notes.insert().values(note="b"):
+            session.execute(write.execution_options(db="eu"))
+        for read in sa.text("SELECT note FROM notes"), sa.select(notes.c.note):
+            assert session.scalars(read.execution_options(db="eu")).all() == ["a", "b"]
+            assert session.scalars(read).all() == []
+    for engine in own, other:
+        engine.dispose()

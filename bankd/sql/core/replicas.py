@@ -37,11 +37,12 @@ def read_own_writes(session: Session) -> None:
         schemas = connection.get_execution_options().get("schema_translate_map") or {}
         return sa.inspect(connection).has_table(table.name, schemas.get(table.schema, table.schema))
 
-    def is_written_to_own(mapper: Any, tables: Sequence[sa.TableClause], options: dict[str, Any]) -> bool:
-        if mapper is None:
-            options = {**options, "clause": tables[0].update() if tables else None}
+    def is_written_to_own(mapper: Any, clause: Any, tables: Sequence[sa.TableClause], options: dict[str, Any]) -> bool:
+        if tables:  # A program may choose the database by the options of a statement.
+            given = clause.get_execution_options() if isinstance(clause, sa.Executable) else {}
+            clause = tables[0].update().execution_options(**given)
         try:
-            return bind_of_a_write(session, get_usual_bind, mapper, **options) is own_bind()
+            return bind_of_a_write(session, get_usual_bind, mapper, clause=clause, **options) is own_bind()
         except Exception:  # This is how a program forbids writes to a model.
             return False
 
@@ -49,10 +50,11 @@ def read_own_writes(session: Session) -> None:
         if mapper is None and clause is None and not options:
             return own_bind()
         usual = get_usual_bind(mapper=mapper, clause=clause, **options)
-        if usual is own_bind() or options.get("bind") is not None:
+        if usual is own_bind() or options.get("bind") is not None or getattr(clause, "is_dml", False):
             return usual
         tables = _tables_of(mapper, clause)
-        return own_bind() if is_written_to_own(mapper, tables, options) and all(map(has_table, tables)) else usual
+        is_own = is_written_to_own(mapper, clause, tables, options) and all(map(has_table, tables))
+        return own_bind() if is_own else usual
 
     session.get_bind = get_bind  # type: ignore[method-assign]
 
