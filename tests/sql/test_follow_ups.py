@@ -47,6 +47,16 @@ def test_flush_is_false_if_a_follow_up_fails_or_follow_ups_never_end(app, ledger
 
 
 @once
+def test_entry_that_fails_keeps_flush_from_no_follow_up_of_another(app, ledger):
+    tries = []
+    app.on("done", "broken", lambda session, tx, data: tries.append(1) / 0)
+    app.on("done", "order", lambda session, tx, data: app.add(session, move("bob", "cy", 1)))
+    app.promise("broken", 1, then="broken")
+    app.promise("order", 1, then="order")
+    assert (app.outbox.flush(), balances_of(ledger)["cy"], len(tries)) == (False, 1, 1)
+
+
+@once
 @pytest.mark.parametrize(("key", "next_key"), [(None, None), ("k", "k"), ("k", None)])
 def test_flush_leaves_the_next_attempt_for_its_next_call_and_says_so(app, ledger, key, next_key):
     charge = move("cy", "bob", 5)

@@ -39,15 +39,15 @@ async def flush_with_follow_ups(sender: Sender[S], keys: frozenset[str] | None) 
 
     What an `on_refused` handler adds is left for the next call. It is often another attempt, which would fail now, too.
     """
-    left = await _left(sender, keys)
+    left, stuck = await _left(sender, keys), set[str]()
     for _ in range(ROUNDS_MAX):
-        if not left or any(sender.follow_ups.get(tx_id) == State.REFUSED for tx_id in left):
+        if stuck.issuperset(left) or any(sender.follow_ups.get(tx_id) == State.REFUSED for tx_id in left):
             break
         if keys is not None:
             for tx_id in left:
                 await sender.finish(tx_id)
-        elif await flush(sender, is_due=lambda entry: True):
-            return False
+        else:
+            stuck |= await flush(sender, is_due=lambda entry: entry.tx_id not in stuck)
         left = await _left(sender, keys)
     return not left
 
