@@ -14,7 +14,6 @@ A caller proves its name by its token, or by a client certificate for bankd://CL
 only the certificate counts. The file holds no secret: a token is 32 random bytes, and cannot be computed from its hash.
 """
 
-import json
 import re
 import tomllib
 from base64 import urlsafe_b64encode
@@ -95,7 +94,7 @@ class Callers:
         for name, caller in sorted(self.by_name.items()):
             lists = [sorted(set(getattr(caller.rights, key))) for key in _LISTS]
             rows.append([name, caller.rights.role.value, sorted(caller.tokens), *lists])
-        return sha256(json.dumps(rows).encode()).hexdigest()[:FINGERPRINT_CHARS]
+        return sha256(ascii(rows).encode()).hexdigest()[:FINGERPRINT_CHARS]
 
 
 def parse_callers(text: str, path: str) -> Callers:
