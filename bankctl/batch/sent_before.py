@@ -47,7 +47,11 @@ class Difference(Enum):
 
 @attrs.frozen
 class Spelling:
-    """The rows of a file in one of the ways to write them, and the ids that follow from it."""
+    """The rows of a file in one of the ways to write them, and the ids that follow from it.
+
+    The same payments can get different ids in CSV and in JSON. For a payment of 100 yen, CSV hashes 10000 hundredths,
+    and JSON hashes 100 minor units. The memo @ann is hashed as '@ann if the CSV file has that apostrophe.
+    """
 
     rows: Sequence[Payment]
     ids: Ids
@@ -104,19 +108,19 @@ def spelling_on_record(
         return own
 
     # 100 yen in JSON hash like 1 yen in CSV, so recorded ids may belong to another file. Taking them would leave this
-    # file unpaid. One row in such a currency tells the files apart.
-    telling = next((place for place, row in enumerate(payments) if not row.tx_id and not has_two_decimals(row)), None)
+    # file unpaid. So one row in such a currency is compared with its record, whose amount tells the two files apart.
+    sample = next((place for place, row in enumerate(payments) if not row.tx_id and not has_two_decimals(row)), None)
     asked: set[str] = set()
     for spelling in (own, *others):
         asked |= spelling.ids.of_first()
-        if telling is not None:
-            asked.add(spelling.ids.of_row(telling))
+        if sample is not None:
+            asked.add(spelling.ids.of_row(sample))
     recorded = ledger.transfers(asked)
 
     for spelling in (own, *others):
         is_begun = any(tx_id in recorded for tx_id in spelling.ids.of_first())
-        is_other_file = telling is not None and has_other_amount(
-            recorded.get(spelling.ids.of_row(telling)), payments[telling]
+        is_other_file = sample is not None and has_other_amount(
+            recorded.get(spelling.ids.of_row(sample)), payments[sample]
         )
         if is_begun and not is_other_file:
             return spelling

@@ -68,10 +68,18 @@ class SnapshotPolicy:
 
         `marks` are as of before an entry, the others as of after it.
         """
-        without_holds, factor = [size // self.rows + 1 for size in (counts.accounts, counts.accounts + open_holds)]
-        entries, transfers, requests, accounts = self._steps
-        steps = (entries * factor, transfers * max(without_holds, min(factor, 2)), requests * factor, accounts)
-        return any(count // step > (mark - 1) // step for mark, count, step in zip(marks, counts, steps, strict=True))
+        steps = self._steps
+        # More accounts and holds make a snapshot larger. So only one in so many is taken.
+        one_in = (counts.accounts + open_holds) // self.rows + 1
+        one_in_by_accounts = counts.accounts // self.rows + 1
+        # Holds may delay only the snapshot in the middle of a history file, which is every second one.
+        one_in_for_transfers = max(one_in_by_accounts, min(one_in, 2))
+        return (
+            _has_passed_multiple(marks.entries, counts.entries, steps.entries * one_in)
+            or _has_passed_multiple(marks.transfers, counts.transfers, steps.transfers * one_in_for_transfers)
+            or _has_passed_multiple(marks.requests, counts.requests, steps.requests * one_in)
+            or _has_passed_multiple(marks.accounts, counts.accounts, steps.accounts)
+        )
 
     @property
     def _steps(self) -> Counts:
@@ -85,6 +93,11 @@ class SnapshotPolicy:
         """
         whole = self.entries * self.commands_bytes
         return whole - (index * self.commands_bytes + commands_bytes * self.entries) % whole
+
+
+def _has_passed_multiple(mark: int, count: int, step: int) -> bool:
+    """Return whether a multiple of `step` lies between `mark` and `count`, both included."""
+    return count // step > (mark - 1) // step
 
 
 NO_SNAPSHOTS: Final = SnapshotPolicy()  # except on request

@@ -13,7 +13,7 @@ from bankd.client.payments import row_source, search
 from bankd.embedded import open_bank
 from bankd.errors import TransferRefused
 from bankd.types import Currency
-from bankd.web.console import finding, notation, payment_list, transaction
+from bankd.web.console import finding, notation, old_addresses, transaction
 from bankd.web.console.amounts import Amount
 from bankd.web.console.days import split_day
 from tests.ages import AGES, aged
@@ -191,7 +191,7 @@ def test_saved_address_of_a_later_page_of_rows_opens_at_the_same_payment(web, ba
 
 @pytest.mark.parametrize(("few_rows", "text"), [(300, ""), (3, "shoes")])
 def test_saved_address_with_an_account_and_words_opens_at_the_same_payment(web, bank, monkeypatch, few_rows, text):
-    monkeypatch.setattr(payment_list, "_FEW_ROWS", few_rows)
+    monkeypatch.setattr(old_addresses, "_FEW_ROWS", few_rows)
     listed = {"kinds": ["transfer", "capture", "hold", "transaction"], "text": text, "newest_first": True}
     done = [row.tx_id for row in bank.list_transfers("ann", **listed).transfers].index("paid#2")
     token = bank.list_transfers("ann", limit=1, **listed).next_page_token
