@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import date
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from bankd.client import legs
@@ -18,7 +19,7 @@ from bankd.client.toolkit.arguments import money, whole
 from bankd.client.toolkit.options import BATCH_SIZE
 from bankd.client.toolkit.refunds import Refund
 from bankd.client.toolkit.rows import header_of
-from bankd.client.transaction_operations import TransactionOperations, id_to_refund
+from bankd.client.transaction_operations import TransactionOperations, WriteFields, id_to_refund
 from bankd.client.transaction_results import Transaction
 from bankd.errors import NotATransfer, TransferNotFound
 from bankd.types import LINEARIZABLE, LegKind, ReadMode
@@ -176,32 +177,13 @@ class BankOperations(Client, Protocol):
             if amount is not None:
                 raise await _with_advice(self, error, amount, left_s()) from None
             first = None
+        fields = WriteFields(tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, labels=labels)
         if first is None:
-            reversal = await TransactionOperations.reverse_transaction(
-                self,
-                original,
-                tx_id=tx_id,
-                memo=memo,
-                reference=reference,
-                value_date=value_date,
-                force=force,
-                labels=labels,
-                timeout_s=left_s(),
-            )
-            return header_of(reversal)
+            refund = partial(TransactionOperations.reverse_transaction, force=force, **fields)
+            return header_of(await refund(self, original, timeout_s=left_s()))
         amount = await _rest(self, first, tx_id, left_s) if amount is None else amount
         reversals.check_left(first, amount)
-        tx_id, source, target = id_or_new(self, tx_id), first.target, first.source
-        if value_date is None and not labels and force is False:  # a plain transfer, which older clusters accept, too
-            row = calls.transfer_row(
-                source, target, amount, tx_id, memo=memo, reference=reference, reverses=first.tx_id,
-                currency=first.currency,
-            )  # fmt: skip
-            done = await send_row(self, row, left_s())
-        else:
-            leg = legs.transfer(source, target, amount, currency=first.currency, reverses=first.tx_id, force=force)
-            alone = transaction_row([leg], tx_id, memo, reference, value_date, labels)
-            [done] = (await send_row(self, alone, left_s())).legs
+        done = await _send_reversal(self, first, amount, force, fields, left_s())
         if done.error is not None:
             raise reversals.with_limit(first, done, done.error)
         return done
@@ -299,6 +281,22 @@ class BankOperations(Client, Protocol):
         made = batches.batches(columns, batch_size, self._driver.make_ids)
         answers = await send_many(self, made, timeout_s, batches.PACE)
         return results.TransferResults([batch.transfers for batch in made], answers)
+
+
+async def _send_reversal(
+    client: Client, original: Transfer, amount: int, force: bool, fields: WriteFields, timeout_s: float
+) -> Transfer:
+    tx_id, source, target = id_or_new(client, fields["tx_id"]), original.target, original.source
+    memo, reference, value_date, labels = fields["memo"], fields["reference"], fields["value_date"], fields["labels"]
+    if value_date is None and not labels and force is False:  # a plain transfer, which older clusters accept, too
+        row = calls.transfer_row(
+            source, target, amount, tx_id, memo=memo, reference=reference, reverses=original.tx_id,
+            currency=original.currency,
+        )  # fmt: skip
+        return await send_row(client, row, timeout_s)
+    leg = legs.transfer(source, target, amount, currency=original.currency, reverses=original.tx_id, force=force)
+    alone = transaction_row([leg], tx_id, memo, reference, value_date, labels)
+    return (await send_row(client, alone, timeout_s)).legs[0]
 
 
 async def _with_advice(client: Client, error: NotATransfer, amount: int, timeout_s: float) -> NotATransfer:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import date
-from typing import Protocol
+from typing import Protocol, TypedDict
 
 import attrs
 
@@ -24,6 +24,16 @@ from bankd.client.transaction_results import ClosedPeriod, Transaction, Transact
 from bankd.core.ledger.commands import Leg
 from bankd.errors import Code, IdConflict, InvalidArgument, Refusal, TransferNotFound
 from bankd.types import LINEARIZABLE, Currency, ReadMode
+
+
+class WriteFields(TypedDict):
+    """The keywords that a reversal passes on to its write."""
+
+    tx_id: TextLike | None
+    memo: TextLike
+    reference: TextLike
+    value_date: date | str | None
+    labels: Mapping[str, TextLike] | None
 
 
 class TransactionOperations(Client, Protocol):
@@ -189,27 +199,9 @@ class TransactionOperations(Client, Protocol):
           OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
         left_s, refund = countdown(self, timeout_s), Refund.of(amount, pro_rata, currency, account, prefix, payer)
+        fields = WriteFields(tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, labels=labels)
         original = await id_to_refund(self, original, refund, tx_id, left_s)
-
-        async def send() -> Transaction:
-            steps = await reversing_legs(ClientLookups(self, left_s), original, refund, force, tx_id)
-            return await TransactionOperations.try_submit(
-                self,
-                steps,
-                tx_id=tx_id,
-                memo=memo,
-                reference=reference,
-                value_date=value_date,
-                labels=labels,
-                timeout_s=left_s(),
-            )
-
-        done = await send()
-        if isinstance(done.error, IdConflict):  # An earlier try may have been recorded since this one looked for it.
-            done = await send()
-        if done.error is not None:
-            raise done.error
-        return done
+        return await send_refund(self, original, refund, force, fields, left_s)
 
     async def add_currency(
         self,
@@ -293,6 +285,23 @@ async def id_to_refund(
     if tx_id is None or await TransactionOperations.get_transaction(client, tx_id, timeout_s=left_s()) is None:
         raise refund_advice.part_of_payment(whole, party, refund)
     return original_id
+
+
+async def send_refund(
+    client: Client, original: str, refund: Refund, force: bool, fields: WriteFields, left_s: Callable[[], float]
+) -> Transaction:
+    """Work out the legs of a refund, and send them. Raises as `reverse_transaction` does."""
+
+    async def send() -> Transaction:
+        steps = await reversing_legs(ClientLookups(client, left_s), original, refund, force, fields["tx_id"])
+        return await TransactionOperations.try_submit(client, steps, timeout_s=left_s(), **fields)
+
+    done = await send()
+    if isinstance(done.error, IdConflict):  # An earlier try may have been recorded since this one looked for it.
+        done = await send()
+    if done.error is not None:
+        raise done.error
+    return done
 
 
 async def reversing_legs(

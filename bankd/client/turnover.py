@@ -196,17 +196,9 @@ class TurnoverOperations(Client, Protocol):
           InvalidArgument: the groups are invalid, or `group` is none of them.
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
-        if month is None and since is None and until is None:
-            raise ValueError('a turnover needs a period: a month such as "2026-11", or since or until')
-        has_beginning = month is not None or since is not None
-        period = period_of(month, since if has_beginning else 0, until, time_zone(timezone), "a turnover")
-        by_value_date = one_of("by", by, ("time", "value-date")) == "value-date"
-        if by_value_date:
-            period.check_whole_days()
-        query = GetTurnover(
-            since=_boundary(period, period.since_ns, by_value_date) if has_beginning else None,
-            until=None if period.until_ns is None else _boundary(period, period.until_ns, by_value_date),
-            by_value_date=by_value_date,
+        period, has_beginning = _period(month, since, until, timezone), month is not None or since is not None
+        query = attrs.evolve(
+            _query_of(period, by, has_beginning),
             prefix=text("prefix", prefix),
             groups=() if groups is None else _groups(groups),
             group=None if group is None else text("group", group),
@@ -216,29 +208,57 @@ class TurnoverOperations(Client, Protocol):
         if query.lists_groups and (after or limit is not None):
             raise ValueError("after and limit select accounts, so with groups they need a group")
         days = _days(period, query) if daily else []
-        starts = [Boundary(moment("day", start_of_day(day, period.zone)), day.isoformat()) for day in days[1:]]
-        query = attrs.evolve(query, splits=tuple(starts))
-        most = None if limit is None else _positive("limit", limit)
+        query, most = _split(query, period, days), None if limit is None else _positive("limit", limit)
         page = await _read_pages(self, query, most, read_mode(read, None, LINEARIZABLE), timeout_s)
         if not (page.totals or page.lines or after):
             warn_of_wildcard(prefix)
-        lines = tuple([_line(line, days) for line in page.lines])
-        return Turnover(
-            accounts=() if query.lists_groups else lines,
-            groups=tuple([line for line in lines if line.name]) if query.lists_groups else (),
-            unmatched=tuple([line for line in lines if not line.name]),
-            unmatched_accounts=page.unmatched_accounts,
-            totals=tuple([_line(line, []) for line in page.totals]),
-            since_ns=period.since_ns,
-            until_ns=period.until_ns,
-            by=by,
-            index=page.index,
-            provisional=page.provisional,
-            closed=page.closed,
-            next_after=page.next_after,
-            timezone=period.zone,
-            late_openings=page.late_openings,
-        )
+        return _turnover_of(page, query, period, days)
+
+
+def _period(month: str | date | None, since: TimeLike | None, until: TimeLike | None, timezone: tzinfo | str) -> Period:
+    if month is None and since is None:
+        if until is None:
+            raise ValueError('a turnover needs a period: a month such as "2026-11", or since or until')
+        since = 0
+    return period_of(month, since, until, time_zone(timezone), "a turnover")
+
+
+def _query_of(period: Period, by: str, has_beginning: bool) -> GetTurnover:
+    """Return the query for all accounts in a period."""
+    by_value_date = one_of("by", by, ("time", "value-date")) == "value-date"
+    if by_value_date:
+        period.check_whole_days()
+    return GetTurnover(
+        since=_boundary(period, period.since_ns, by_value_date) if has_beginning else None,
+        until=None if period.until_ns is None else _boundary(period, period.until_ns, by_value_date),
+        by_value_date=by_value_date,
+    )
+
+
+def _split(query: GetTurnover, period: Period, days: list[date]) -> GetTurnover:
+    """Return the query that also asks for the change of each of these days."""
+    starts = [Boundary(moment("day", start_of_day(day, period.zone)), day.isoformat()) for day in days[1:]]
+    return attrs.evolve(query, splits=tuple(starts))
+
+
+def _turnover_of(page: TurnoverPage, query: GetTurnover, period: Period, days: list[date]) -> Turnover:
+    lines = tuple([_line(line, days) for line in page.lines])
+    return Turnover(
+        accounts=() if query.lists_groups else lines,
+        groups=tuple([line for line in lines if line.name]) if query.lists_groups else (),
+        unmatched=tuple([line for line in lines if not line.name]),
+        unmatched_accounts=page.unmatched_accounts,
+        totals=tuple([_line(line, []) for line in page.totals]),
+        since_ns=period.since_ns,
+        until_ns=period.until_ns,
+        by="value-date" if query.by_value_date else "time",
+        index=page.index,
+        provisional=page.provisional,
+        closed=page.closed,
+        next_after=page.next_after,
+        timezone=period.zone,
+        late_openings=page.late_openings,
+    )
 
 
 async def _read_pages(
