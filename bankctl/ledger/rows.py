@@ -33,8 +33,8 @@ from bankctl.session.command_context import CommandContext
 from bankd.base.text.times import rfc3339
 from bankd.base.text.units import format_money
 from bankd.client import NEVER, Account, Hold, Transfer
+from bankd.client.rules.rows import transaction_id
 from bankd.client.toolkit.arguments import moment
-from bankd.client.toolkit.rows import transaction_id
 from bankd.types import BALANCE_MAX, NO_END, PAYMENT_KINDS, LegKind
 
 HOLD_KINDS: Final = (LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE)

@@ -14,12 +14,12 @@ from bankd.client.core.openings import PACE, AccountRequest, openings
 from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
 from bankd.client.result_parts import NO_FIELDS
 from bankd.client.results import Account, AccountsPage, Balance
+from bankd.client.rules.rows import RunningSums
 from bankd.client.sending.writes import send_many, send_opening
 from bankd.client.toolkit.answers import NOT_SENT, warn_of_wildcard
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.toolkit.arguments import either, flag, moment, money, one_of, page_start, start_of_day, whole
 from bankd.client.toolkit.periods import time_zone
-from bankd.client.toolkit.rows import RunningSums
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import Sums, Transaction, TrialBalance
 from bankd.client.turnover import Turnover, TurnoverOperations

@@ -7,18 +7,19 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from bankd.client import legs
-from bankd.client.core import calls, refund_advice, reversals
+from bankd.client.core import calls
 from bankd.client.core.arguments import read_mode
 from bankd.client.core.transactions import transaction_row
 from bankd.client.operations import Client, countdown, id_or_new, run
 from bankd.client.payments.results import Payment
 from bankd.client.results import Transfer, TransferRequest
+from bankd.client.rules import refund_advice, reversals
+from bankd.client.rules.refunds import Refund
+from bankd.client.rules.rows import header_of
 from bankd.client.sending.writes import send_many, send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import money, whole
 from bankd.client.toolkit.options import BATCH_SIZE
-from bankd.client.toolkit.refunds import Refund
-from bankd.client.toolkit.rows import header_of
 from bankd.client.transaction_operations import TransactionOperations, WriteFields, id_to_refund
 from bankd.client.transaction_results import Transaction
 from bankd.errors import NotATransfer, TransferNotFound
@@ -308,7 +309,7 @@ async def _with_advice(client: Client, error: NotATransfer, amount: int, timeout
 
 
 async def _rest(client: Client, original: Transfer, tx_id: TextLike | None, left_s: Callable[[], float]) -> int:
-    """Return the amount that reverses all that is left of a transfer (core/reversals.py). Raises IdConflict."""
+    """Return the amount that reverses all that is left of a transfer (rules/reversals.py). Raises IdConflict."""
     sent = None
     if tx_id is not None:
         with suppress(TransferNotFound, NotATransfer):  # the id is free, or the ledger will find the conflict

@@ -8,18 +8,19 @@ from typing import Protocol, TypedDict
 import attrs
 
 from bankd.client import legs as make_leg
-from bankd.client.core import calls, refund_advice, reversals, transactions
+from bankd.client.core import calls, transactions
 from bankd.client.core.arguments import read_mode
 from bankd.client.operations import Client, countdown, id_of, id_or_new, mode_of, run
 from bankd.client.payments.results import Payment
 from bankd.client.results import Transfer
+from bankd.client.rules import refund_advice, reversals
+from bankd.client.rules.party import WHOLE_BANK, Party
+from bankd.client.rules.refunds import PayerLike, Refund, needs_pro_rata, select
 from bankd.client.sending.writes import send_many, send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import text
 from bankd.client.toolkit.lookups import ClientLookups, Lookups
 from bankd.client.toolkit.options import BATCH_SIZE
-from bankd.client.toolkit.party import WHOLE_BANK, Party
-from bankd.client.toolkit.refunds import PayerLike, Refund, needs_pro_rata, select
 from bankd.client.transaction_results import ClosedPeriod, Transaction, TransactionRequest
 from bankd.core.ledger.commands import Leg
 from bankd.errors import Code, IdConflict, InvalidArgument, Refusal, TransferNotFound
@@ -315,7 +316,7 @@ async def reversing_legs(
 
 
 async def _to_pay_back(lookups: Lookups, original: str, refund: Refund, tx_id: TextLike | None) -> reversals.Plan:
-    """Return the payments that a reversal pays back, each with its amount (core/reversals.py)."""
+    """Return the payments that a reversal pays back, each with its amount (rules/reversals.py)."""
     advice = "reverse {} as a whole, or use reverse for a leg that moved money, and release for a hold"
     part = select(await whole_transaction(lookups, original, advice), refund)
     sent = None if tx_id is None else await _recorded(lookups, text("tx_id", tx_id))

@@ -17,9 +17,9 @@ import attrs
 
 from bankd.client import Leg, Prefix, legs
 from bankd.client.core.arguments import EXPIRES_IN_DEFAULT, Never, lifetime
+from bankd.client.rules.refunds import PayerLike, Refund
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import flag, money, text
-from bankd.client.toolkit.refunds import PayerLike, Refund
 from bankd.sql.core.arguments import identifier
 from bankd.types import EXPIRES_IN_MS_DEFAULT
 

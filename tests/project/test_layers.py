@@ -50,7 +50,7 @@ FOLDERS = {
         "io",
     ),
     "bankd.storage": ("archive", "replica", "snapshots", "history", "log", "files"),
-    "bankd.client": ("payments", "spending", "sending", "drivers", "core"),  # All of these use `toolkit`.
+    "bankd.client": ("payments", "spending", "sending", "drivers", "core"),  # They use `toolkit` and `rules`.
     "bankd.core.ledger": ("core", "reads", "state"),
     "bankd.base": ("terminal", "config", "system", "text"),
     "bankd.simulator": ("campaign", "world", "history", "reference"),
@@ -78,7 +78,13 @@ ONLY = {
     "storage": f"{CORE_VALUES} base.system core.ledger core.raft.messages core.raft.ready pb",
     "storage.archive": f"{VALUES} base.extras base.system base.text core pb storage wire",
     "storage.replica": f"{VALUES} base core storage wire",
-    "client": f"{CORE_VALUES} base.system.inherited base.system.signal_errors base.text core.ledger wire",
+    "client": f"{CORE_VALUES} base.system.inherited base.system.signal_errors base.text client core.ledger wire",
+    # The rules know the client's values and texts, but nothing that makes a call.
+    "client.rules": f"{CORE_VALUES} base.text core.ledger wire.refusal_codec client.legs client.results "
+    "client.result_parts client.hold_results client.transaction_results client.payments.results "
+    "client.spending.sources client.core.arguments client.core.refusals client.toolkit.answers "
+    "client.toolkit.arguments client.toolkit.argument_types client.sending.explanations.add_note "
+    "client.sending.explanations.allowance",
     "server.auth": f"{CORE_VALUES} core.ledger core.replica.refusals wire.call_table wire.methods",
     "server.turns": f"{VALUES} core server.auth.limits wire",
     "server.http2": f"{VALUES} server.process.selector wire.tls",  # It knows no service.
@@ -115,7 +121,7 @@ PURE = (
     "simulator.reference simulator.world storage.archive.catalog storage.archive.pruning storage.archive.timelines "
     "shipper.buffer shipper.core shipper.joining shipper.source shipper.bases "
     "shipper.notes shipper.shipment shipper.comparison shipper.evidence shipper.health "
-    "shipper.verdict storage.archive.completeness storage.archive.together"
+    "shipper.verdict storage.archive.completeness storage.archive.together client.rules"
 )
 # Some pure parts lie above these, but must not import them: they reach the world, or know other libraries.
 NOT_FOR_THE_PURE = "base.system base.terminal base.text.textfile pb values.frameworks wire.tls wire.tracing"
@@ -125,6 +131,7 @@ PURE_MODULES = frozenset({
 })  # fmt: skip
 # The simulated disk knows paths as names. Results and the reference bank use the calendar of `datetime`, not its clock.
 ALSO_PURE = {
+    "client.rules": {"datetime"},
     "base.text.shell": {"sys"},  # for the name of the system
     "simulator.reference": {"copy", "datetime"},
     "simulator.world": {"pathlib", "datetime"},
@@ -254,7 +261,7 @@ def test_every_module_keeps_to_its_layer():
 @pytest.mark.parametrize(("package", "order"), FOLDERS.items())
 def test_folders_of_a_package_import_only_those_below_them(package, order):
     top = ROOT.joinpath(*package.split("."))
-    assert {file.parent.name for file in top.glob("*/__init__.py")} <= {*order, "toolkit"}, "add it to FOLDERS"
+    assert {file.parent.name for file in top.glob("*/__init__.py")} <= {*order, "toolkit", "rules"}, "add it to FOLDERS"
     parts = [f"{package}.{folder}" for folder in order]
     upward = [
         f"{module.path} imports {name}"
@@ -268,7 +275,7 @@ def test_folders_of_a_package_import_only_those_below_them(package, order):
 
 def test_our_programs_on_top_of_the_client_import_none_of_its_inner_modules():
     users = ("web", "books", "temporal", "money", "bankctl")
-    offered = [f"bankd.client.{name}" for name in ("toolkit", *bankd.client.__all__)]
+    offered = [f"bankd.client.{name}" for name in ("toolkit", "rules", *bankd.client.__all__)]
     inner = [
         f"{module.path} imports {name}"
         for module in modules()

@@ -38,8 +38,8 @@ from bankctl.printing.output import Format, Listing, Record
 from bankctl.session.command_context import HISTORY_S, LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankd.base.text.units import format_money
 from bankd.client import AccountsPage, BalanceSum, Sums, TrialBalance
+from bankd.client.rules.rows import RunningSums
 from bankd.client.toolkit.answers import late_openings_warning
-from bankd.client.toolkit.rows import RunningSums
 from bankd.errors import BankError, Code, Exit
 from bankd.types import DEFAULT_CURRENCY, OPENING_ACCOUNT, SPEND_UNTIL_MIN, ReadMode
 

@@ -18,8 +18,8 @@ from bankctl.printing.output import Listing
 from bankctl.session.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankd.base.text.money_text import parse_money
 from bankd.client import Payment, Transaction, Transfer, TransfersPage
+from bankd.client.rules.lines import PaymentConditions
 from bankd.client.toolkit.argument_types import Conditions
-from bankd.client.toolkit.payments import PaymentConditions
 from bankd.errors import BankError, Exit
 from bankd.types import PAYMENT_KINDS, Currency, LegKind, ReadMode
 

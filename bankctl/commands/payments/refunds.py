@@ -19,10 +19,10 @@ from bankd.base.text.money_text import parse_amount
 from bankd.base.text.shell import shell_command
 from bankd.base.text.units import format_money
 from bankd.client import Prefix, Transaction, Transfer
-from bankd.client.toolkit.price import paid_by
-from bankd.client.toolkit.refunds import SEE_GUIDE, Refund
-from bankd.client.toolkit.rows import hidden_waterfall_note
-from bankd.client.toolkit.totals import has_moved, is_charge
+from bankd.client.rules.price import paid_by
+from bankd.client.rules.refunds import SEE_GUIDE, Refund
+from bankd.client.rules.rows import hidden_waterfall_note
+from bankd.client.rules.totals import has_moved, is_charge
 from bankd.errors import Exit, InvalidArgument, InvalidReversal, TransferRefused
 from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, HoldState, LegKind
 

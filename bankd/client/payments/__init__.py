@@ -2,7 +2,7 @@
 
 | module | its job |
 |---|---|
-| `results` | defines a payment and a page; toolkit/party.py decides its legs, and toolkit/payments.py its figures |
+| `results` | defines a payment and a page; rules/party.py decides its legs, and rules/lines.py its figures |
 | `links` | relates a transaction to the holds that it captured and the payments that it refunded, for their texts |
 | `node_reads` | makes the calls of one list |
 | `row_cache` | reads rows and holds by id, and keeps them |

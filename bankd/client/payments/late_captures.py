@@ -16,8 +16,8 @@ import attrs
 from bankd.client.payments.links import is_capture_of
 from bankd.client.payments.node_reads import NodeReads
 from bankd.client.results import Transfer
+from bankd.client.rules.rows import charged_hold
 from bankd.client.toolkit.argument_types import Conditions
-from bankd.client.toolkit.rows import charged_hold
 from bankd.types import LegKind
 
 CALL_COST_ROWS: Final = 50  # A call takes about as long as so many rows of a page.

@@ -16,10 +16,10 @@ import attrs
 
 from bankd.client.result_parts import NO_FIELDS
 from bankd.client.results import Transfer
-from bankd.client.toolkit.party import Party
-from bankd.client.toolkit.payments import LISTED_KINDS, ShownTexts
-from bankd.client.toolkit.rows import transaction_id
-from bankd.client.toolkit.totals import figure, has_moved
+from bankd.client.rules.lines import LISTED_KINDS, ShownTexts
+from bankd.client.rules.party import Party
+from bankd.client.rules.rows import transaction_id
+from bankd.client.rules.totals import figure, has_moved
 from bankd.client.transaction_results import Transaction
 from bankd.types import LegKind
 

@@ -12,7 +12,7 @@ import attrs
 from bankd.client.core import calls
 from bankd.client.payments.node_reads import NodeReads
 from bankd.client.payments.selection import Selection
-from bankd.client.toolkit.party import Party
+from bankd.client.rules.party import Party
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 
 STEP_CALLS_MAX: Final = 20  # enough for the accounts of one customer

@@ -111,7 +111,7 @@ class PaymentOperations(Client, Protocol):
         """
         from bankd.client.payments.node_reads import NodeReads
         from bankd.client.payments.reader import PaymentReader
-        from bankd.client.toolkit.party import Party
+        from bankd.client.rules.party import Party
 
         mode, left_s = read_mode(read, at_least, LINEARIZABLE), countdown(self, timeout_s)
         name = "" if account is None else text("account", account)

@@ -31,10 +31,10 @@ from bankd.client.payments.node_reads import NodeReads
 from bankd.client.payments.results import Payment
 from bankd.client.payments.row_cache import Ids, RowCache, one_per_transaction, placed_ids
 from bankd.client.results import Transfer
-from bankd.client.toolkit.party import WHOLE_BANK, Party
-from bankd.client.toolkit.payments import ShownTexts, captures_of, fast_line, is_unrefunded_charge, make_lines
-from bankd.client.toolkit.rows import transaction_id
-from bankd.client.toolkit.totals import has_moved
+from bankd.client.rules.lines import ShownTexts, captures_of, fast_line, is_unrefunded_charge, make_lines
+from bankd.client.rules.party import WHOLE_BANK, Party
+from bankd.client.rules.rows import transaction_id
+from bankd.client.rules.totals import has_moved
 from bankd.types import HOLD_PARTS_MAX, HoldState, LegKind
 
 

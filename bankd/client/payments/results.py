@@ -12,9 +12,9 @@ from bankd.client.hold_results import Hold
 from bankd.client.pages import Page
 from bankd.client.result_parts import EXPONENT, NO_FIELDS, currency_json, without_none
 from bankd.client.results import Transfer
+from bankd.client.rules.party import Party
+from bankd.client.rules.rows import has_all_legs
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
-from bankd.client.toolkit.party import Party
-from bankd.client.toolkit.rows import has_all_legs
 from bankd.client.transaction_results import Transaction
 from bankd.types import ReadMode
 from bankd.values.json_result import Json, fields_json, json_result

@@ -16,8 +16,8 @@ from bankd.client.core.records import hold_of, transfer_of
 from bankd.client.hold_results import Hold
 from bankd.client.payments.node_reads import NodeReads
 from bankd.client.results import Transfer
-from bankd.client.toolkit.rows import transaction_id
-from bankd.client.toolkit.totals import has_moved
+from bankd.client.rules.rows import transaction_id
+from bankd.client.rules.totals import has_moved
 from bankd.core.ledger.commands import row_ids
 from bankd.core.ledger.queries import GET_HOLDS_MAX, GET_ROWS_MAX, GetRows
 from bankd.errors import HoldNotFound, TransferNotFound

@@ -31,9 +31,9 @@ from bankd.client.payments.reader import PaymentReader
 from bankd.client.payments.results import PaymentState
 from bankd.client.payments.selection import Selection
 from bankd.client.results import Transfer, TransfersPage
+from bankd.client.rules.lines import LISTED_KINDS
+from bankd.client.rules.rows import transaction_id
 from bankd.client.toolkit.argument_types import Conditions
-from bankd.client.toolkit.payments import LISTED_KINDS
-from bankd.client.toolkit.rows import transaction_id
 from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.types import PAYMENT_KINDS, LegKind
 

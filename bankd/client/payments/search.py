@@ -22,10 +22,10 @@ from bankd.client.payments.row_cache import in_batches
 from bankd.client.payments.row_source import RowSource
 from bankd.client.payments.selection import Selection, is_replaced_by_captures
 from bankd.client.results import Transfer, TransfersPage
+from bankd.client.rules.rows import transaction_id
 from bankd.client.toolkit.answers import warn_of_wildcard
 from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.arguments import page_start, whole
-from bankd.client.toolkit.rows import transaction_id
 from bankd.types import LEGS_MAX, LINEARIZABLE
 
 STEP_PAYMENTS: Final = 100  # A filtered list reads so many together, and then looks at the clock.

@@ -17,10 +17,7 @@ from bankd.client.payments.links import LinkedTransaction, refunded_ids
 from bankd.client.payments.results import Payment, PaymentConditions, PaymentState
 from bankd.client.result_parts import NO_FIELDS
 from bankd.client.results import Transfer
-from bankd.client.toolkit.argument_types import Conditions, TextLike
-from bankd.client.toolkit.arguments import flag, moment, money, one_of, text
-from bankd.client.toolkit.party import Party
-from bankd.client.toolkit.payments import (
+from bankd.client.rules.lines import (
     KINDS_BY_STATE,
     LISTED_KINDS,
     REFUSALS,
@@ -28,7 +25,10 @@ from bankd.client.toolkit.payments import (
     captures_of,
     holds_of,
 )
-from bankd.client.toolkit.totals import figure
+from bankd.client.rules.party import Party
+from bankd.client.rules.totals import figure
+from bankd.client.toolkit.argument_types import Conditions, TextLike
+from bankd.client.toolkit.arguments import flag, moment, money, one_of, text
 from bankd.client.transaction_results import Transaction
 from bankd.types import LegKind
 

@@ -13,9 +13,9 @@ from bankd.client.payments.results import Payment
 from bankd.client.payments.row_cache import RowCache
 from bankd.client.payments.undo_results import Reversal, UndoOutcome
 from bankd.client.results import Transfer
-from bankd.client.toolkit.payments import captures_of
-from bankd.client.toolkit.rows import transaction_id
-from bankd.client.toolkit.totals import figure, is_charge
+from bankd.client.rules.lines import captures_of
+from bankd.client.rules.rows import transaction_id
+from bankd.client.rules.totals import figure, is_charge
 from bankd.types import HoldState, LegKind
 from bankd.values.times import to_datetime
 

@@ -8,7 +8,7 @@ import attrs
 
 from bankd.client.payments.results import Payment
 from bankd.client.results import Transfer
-from bankd.client.toolkit.totals import add_up, totals_of
+from bankd.client.rules.totals import add_up, totals_of
 from bankd.client.transaction_results import Transaction, TransactionRequest
 from bankd.errors import BankError
 from bankd.values.json_result import Json, attributes_json, fields_json, json_result

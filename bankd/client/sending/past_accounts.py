@@ -12,7 +12,7 @@ import attrs
 from bankd.client.core import calls
 from bankd.client.operations import Client, run
 from bankd.client.results import Account, Transfer
-from bankd.client.toolkit.rows import transaction_id
+from bankd.client.rules.rows import transaction_id
 from bankd.core.ledger.queries import ListTransfers
 from bankd.errors import NotAllowed
 from bankd.types import AccountId, AtLeast, LegKind, LogIndex

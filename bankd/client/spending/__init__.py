@@ -1,1 +1,1 @@
-"""Spend from several accounts: the calls, the choice of sources by a prefix, and the settlement of a reservation."""
+"""Spend from several accounts: the calls, and the reads that they need. Their rules are in client/rules."""

@@ -13,12 +13,9 @@ from bankd.client.core.transactions import transaction_row
 from bankd.client.hold_results import Hold
 from bankd.client.legs import AtMost
 from bankd.client.operations import Client, countdown, id_or_new
-from bankd.client.sending.own_token import TOKEN_IN_WRITE
-from bankd.client.sending.writes import send_row
-from bankd.client.spending.excess import Charge, needs_plain_legs
-from bankd.client.spending.settlements import placed_holds, recorded_legs, settling_legs
-from bankd.client.spending.sources import (
-    Prefix,
+from bankd.client.rules.excess import Charge, needs_plain_legs
+from bankd.client.rules.settlements import placed_holds, recorded_legs
+from bankd.client.rules.sources import (
     check_id,
     choose,
     may_be_retry,
@@ -26,6 +23,10 @@ from bankd.client.spending.sources import (
     note_left_out,
     recorded_sources,
 )
+from bankd.client.sending.own_token import TOKEN_IN_WRITE
+from bankd.client.sending.writes import send_row
+from bankd.client.spending.settlements import settling_legs
+from bankd.client.spending.sources import Prefix
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import flag, money, text
 from bankd.client.toolkit.lookups import ClientLookups, Lookups

@@ -12,7 +12,7 @@ import attrs
 
 from bankd.client import Account, Hold, Transfer
 from bankd.client.core.refusals import may_be_in_chain
-from bankd.client.toolkit.rows import transaction_id
+from bankd.client.rules.rows import transaction_id
 from bankd.errors import VelocityExceeded
 from bankd.types import (
     CALLER_HOLDS_FEW,

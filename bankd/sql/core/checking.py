@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
+from bankd.client.rules.rows import transaction_id
 from bankd.client.toolkit.argument_types import Conditions
-from bankd.client.toolkit.rows import transaction_id
 from bankd.core.labels import OUTBOX_LABEL, THEN_LABEL
 from bankd.sql.core.database import BATCH_ROWS, S
 from bankd.sql.core.entries import State

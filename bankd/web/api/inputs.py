@@ -12,8 +12,8 @@ from pydantic import BeforeValidator, ConfigDict, Discriminator, Field, PlainVal
 from typing_extensions import TypedDict  # pydantic refuses that of `typing` before Python 3.12
 
 from bankd.client.legs import NEVER, Never
+from bankd.client.rules.lines import KINDS_BY_STATE
 from bankd.client.toolkit.arguments import moment
-from bankd.client.toolkit.payments import KINDS_BY_STATE
 from bankd.types import (
     EXPIRES_IN_MS_MAX,
     LEGS_MAX,

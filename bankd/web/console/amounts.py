@@ -10,7 +10,7 @@ import attrs
 from bankd.base.text.currency_signs import is_known_sign, is_sign_of, split_signs
 from bankd.base.text.money_text import SHOWN_CHARS_MAX, parse_money
 from bankd.client import Payment
-from bankd.client.toolkit.payments import amounts_in
+from bankd.client.rules.lines import amounts_in
 from bankd.types import Currency
 
 _SIGNS_BY_NAME: Final = {"euro": "€", "dollar": "$", "pound": "£", "yen": "¥", "franc": "Fr", "rupee": "Rs"}

@@ -3,7 +3,7 @@
 from datetime import date, timedelta
 from typing import Final
 
-from bankd.client.toolkit.payments import KINDS_BY_STATE, PaymentConditions
+from bankd.client.rules.lines import KINDS_BY_STATE, PaymentConditions
 from bankd.web.console.amounts import Amount
 from bankd.web.console.days import check_order, read_day
 from bankd.web.console.page import Visit

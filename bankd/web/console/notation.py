@@ -7,8 +7,8 @@ from typing import Any, Final, Protocol
 
 from bankd.base.text.units import format_money
 from bankd.client import NEVER, Transfer
+from bankd.client.rules.totals import figure
 from bankd.client.toolkit.causes import NOTHING_KNOWN, Background, Wording, used_text
-from bankd.client.toolkit.totals import figure
 from bankd.types import NO_CEILING, NO_FLOOR, LegKind, Reason
 from bankd.values.times import to_datetime
 from bankd.values.velocity_limits import Limit, LimitUse

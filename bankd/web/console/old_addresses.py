@@ -11,8 +11,8 @@ from functools import partial
 from typing import Final
 
 from bankd.client import BankClient, PaymentState
+from bankd.client.rules.lines import KINDS_BY_STATE, LISTED_KINDS, REFUSALS, PaymentConditions
 from bankd.client.toolkit.argument_types import Conditions
-from bankd.client.toolkit.payments import KINDS_BY_STATE, LISTED_KINDS, REFUSALS, PaymentConditions
 from bankd.errors import InvalidArgument
 from bankd.types import LegKind
 from bankd.web.console.finding import SIFTED

@@ -6,9 +6,9 @@ from itertools import pairwise
 import attrs
 
 from bankd.client import Account, Payment, PaymentState, Transfer
-from bankd.client.toolkit.party import WHOLE_BANK, Party
-from bankd.client.toolkit.payments import captures_of, charges_of, holds_of, refunded_of, state_of, sums_of
-from bankd.client.toolkit.totals import Sum, add_up, figure, has_moved
+from bankd.client.rules.lines import captures_of, charges_of, holds_of, refunded_of, state_of, sums_of
+from bankd.client.rules.party import WHOLE_BANK, Party
+from bankd.client.rules.totals import Sum, add_up, figure, has_moved
 from bankd.types import LegKind, Reason
 from bankd.web.console.notation import money, places_by_currency
 

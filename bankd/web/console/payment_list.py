@@ -5,7 +5,7 @@ import sys
 import attrs
 
 from bankd.client import Account, BankClient, Payment
-from bankd.client.toolkit.payments import PaymentConditions
+from bankd.client.rules.lines import PaymentConditions
 from bankd.errors import NotAllowed
 from bankd.web.console import finding
 from bankd.web.console.finding import ROWS, Found, find_accounts

@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from bankd.client import Transfer
-from bankd.client.toolkit.totals import add_up, figure
+from bankd.client.rules.totals import add_up, figure
 from bankd.types import LegKind, Reason
 from bankd.web.console.notation import is_open_amount, upper_bound
 from bankd.web.console.payment import total_text

@@ -7,7 +7,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from starlette.requests import Request
 
 from bankd import __version__
-from bankd.client.toolkit.rows import transaction_id
+from bankd.client.rules.rows import transaction_id
 from bankd.types import NO_CEILING, NO_FLOOR, OPENING_ACCOUNT
 from bankd.web.console import notation, payment
 

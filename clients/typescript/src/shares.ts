@@ -1,5 +1,5 @@
 /**
- * Scale the legs of a payment by one fraction, and round them together. `bankd/client/core/shares.py` explains the method: the legs and the
+ * Scale the legs of a payment by one fraction, and round them together. `bankd/client/rules/shares.py` explains the method: the legs and the
  * balances are the edges of a graph, and money moves around its cycles until every edge is whole.
  */
 

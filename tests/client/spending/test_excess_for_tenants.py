@@ -7,7 +7,7 @@ import trio
 
 from bankd import errors
 from bankd.client import BankClient, legs
-from bankd.client.spending.excess import Charge
+from bankd.client.rules.excess import Charge
 from bankd.core.versions import CLUSTER_VERSION_NEWEST
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.server.auth.roles import Role

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from bankd.client import legs
-from bankd.client.spending.excess import Charge
+from bankd.client.rules.excess import Charge
 from bankd.core.versions import CLUSTER_VERSION_NEWEST as NEW
 from bankd.sql.core import requests
 from bankd.sql.core.bank import Bank

@@ -32,7 +32,7 @@ from bankctl.printing.output import Record
 from bankctl.session.command_context import HISTORY_S, PAGE_ROWS, CommandContext
 from bankd.base.system.os_files import sync_file
 from bankd.client import Change, ChangesPage
-from bankd.client.toolkit.rows import transaction_id
+from bankd.client.rules.rows import transaction_id
 from bankd.errors import BankError, Exit
 from bankd.types import DEFAULT_CURRENCY, PAYMENT_KINDS, LegKind, ReadMode
 

@@ -6,13 +6,13 @@ from typing import Final, Self, TypeAlias
 import attrs
 
 from bankd.client.results import Transfer
+from bankd.client.rules.party import WHOLE_BANK, Party, payers_of
+from bankd.client.rules.price import doubt_about, incomes_of, paid_by
+from bankd.client.rules.rows import has_all_legs, is_one_waterfall
+from bankd.client.rules.totals import has_moved, is_charge
 from bankd.client.spending.sources import Prefix
 from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.arguments import flag, money, text
-from bankd.client.toolkit.party import WHOLE_BANK, Party, payers_of
-from bankd.client.toolkit.price import doubt_about, incomes_of, paid_by
-from bankd.client.toolkit.rows import has_all_legs, is_one_waterfall
-from bankd.client.toolkit.totals import has_moved, is_charge
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.validation import refuse, validate_account_id, validate_amount
 from bankd.errors import Code, InvalidArgument, NotAllowed, Refusal

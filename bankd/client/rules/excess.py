@@ -22,10 +22,10 @@ from bankd.client import legs
 from bankd.client.core.arguments import packed_labels
 from bankd.client.hold_results import Hold
 from bankd.client.results import Account, Transfer
+from bankd.client.rules.rows import LATE_CHARGE_MEMO, charged_hold
+from bankd.client.rules.settlements import ending_leg
 from bankd.client.sending.explanations import allowance
-from bankd.client.spending.settlements import ending_leg
 from bankd.client.toolkit.argument_types import TextLike
-from bankd.client.toolkit.rows import LATE_CHARGE_MEMO, charged_hold
 from bankd.client.transaction_results import Transaction
 from bankd.core.labels import OUTBOX_LABELS, labels_fit, pack_labels, unpack_labels
 from bankd.core.ledger.commands import Leg

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 
 from bankd.client.results import Transfer
-from bankd.client.toolkit.totals import add_up
+from bankd.client.rules.totals import add_up
 
 
 def paid_by(payers: Collection[str], charges: Sequence[Transfer]) -> list[Transfer]:

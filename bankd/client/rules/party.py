@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from bankd.client.results import Transfer
-from bankd.client.toolkit.totals import add_up, has_moved
+from bankd.client.rules.totals import add_up, has_moved
 from bankd.types import LegKind
 
 

@@ -6,11 +6,11 @@ knows the payer, so the advice asks for one, and checks only the total that is l
 
 import attrs
 
-from bankd.client.core.reversals import plan_reversal, too_much
-from bankd.client.toolkit.party import Party, payers_of
-from bankd.client.toolkit.refunds import SEE_GUIDE, Part, Refund, needs_pro_rata, select
-from bankd.client.toolkit.rows import hidden_waterfall_note
-from bankd.client.toolkit.totals import add_up, is_charge
+from bankd.client.rules.party import Party, payers_of
+from bankd.client.rules.refunds import SEE_GUIDE, Part, Refund, needs_pro_rata, select
+from bankd.client.rules.reversals import plan_reversal, too_much
+from bankd.client.rules.rows import hidden_waterfall_note
+from bankd.client.rules.totals import add_up, is_charge
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.validation import refuse
 from bankd.errors import BankError, InvalidArgument, InvalidReversal, NotATransfer

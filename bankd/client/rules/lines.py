@@ -10,8 +10,8 @@ from bankd.client.payments.results import Payment, PaymentState
 from bankd.client.payments.results import PaymentConditions as PaymentConditions
 from bankd.client.result_parts import EXPONENT, NO_FIELDS, Fields, fast_maker
 from bankd.client.results import Transfer
-from bankd.client.toolkit.party import WHOLE_BANK, Party
-from bankd.client.toolkit.totals import Sum, add_up, figure, has_moved, is_charge, is_reserving, totals_of
+from bankd.client.rules.party import WHOLE_BANK, Party
+from bankd.client.rules.totals import Sum, add_up, figure, has_moved, is_charge, is_reserving, totals_of
 from bankd.client.transaction_results import Transaction
 from bankd.types import PAYMENT_KINDS, HoldState, LegKind, TransferStatus
 

@@ -16,14 +16,14 @@ from collections.abc import Collection, Sequence
 import attrs
 
 from bankd.base.text.times import rfc3339
-from bankd.client.core import shares
 from bankd.client.core.refusals import id_conflict, not_reversed, repeat_note
 from bankd.client.results import Transfer
+from bankd.client.rules import shares
+from bankd.client.rules.party import WHOLE_BANK
+from bankd.client.rules.refunds import Part, Refund
+from bankd.client.rules.rows import has_all_legs
+from bankd.client.rules.totals import has_moved
 from bankd.client.toolkit.answers import wildcard_note
-from bankd.client.toolkit.party import WHOLE_BANK
-from bankd.client.toolkit.refunds import Part, Refund
-from bankd.client.toolkit.rows import has_all_legs
-from bankd.client.toolkit.totals import has_moved
 from bankd.client.transaction_results import Transaction
 from bankd.errors import BankError, Code, IdConflict, InvalidReversal, Refusal
 from bankd.types import REVERSALS_MAX, LegKind

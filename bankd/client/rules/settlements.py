@@ -1,0 +1,53 @@
+"""Make the legs that end the holds of a reservation, and recognize a settlement that is recorded already."""
+
+from bankd.client import legs
+from bankd.client.results import Transfer
+from bankd.client.transaction_results import Transaction
+from bankd.core.ledger.commands import Leg
+from bankd.core.ledger.validation import refuse
+from bankd.errors import Code, HoldNotOpen, InvalidArgument, Refusal
+from bankd.types import LegKind
+
+
+def recorded_legs(reservation: Transaction, amount: int, force: bool, sent: Transaction) -> list[Leg]:
+    """Return the legs that repeat `sent`, or none unless it settles this reservation with this amount."""
+    holds = [hold for hold, _ in placed_holds(reservation)]
+    has_these_holds = [row.hold for row in sent.legs] == [hold.tx_id for hold in holds]
+    if not has_these_holds or sum([row.amount for row in sent.legs]) != amount:
+        return []
+    steps = []
+    for hold, row in zip(holds, sent.legs, strict=True):
+        if row.amount:
+            steps.append(_capture(hold, row.amount, force))
+        else:  # Clients up to 0.4.0 released the amount that was placed, and not the rest.
+            steps.append(_release(hold, None if row.rest else hold.held))
+    return steps
+
+
+def ending_leg(hold: Transfer, part: int, force: bool) -> Leg:
+    """Return the leg that captures `part` of a hold, and releases the rest."""
+    return _capture(hold, part, force) if part else _release(hold, None)
+
+
+def _capture(hold: Transfer, amount: int, force: bool) -> Leg:
+    return legs.capture(hold.tx_id, amount, source=hold.source, target=hold.target, currency=hold.currency, force=force)
+
+
+def _release(hold: Transfer, amount: int | None) -> Leg:
+    return legs.release(hold.tx_id, amount, source=hold.source, target=hold.target, currency=hold.currency)
+
+
+def placed_holds(reservation: Transaction) -> list[tuple[Transfer, int]]:
+    """Return the holds that reserved something, each with that amount."""
+    name, holds = reservation.tx_id, [leg for leg in reservation.legs if leg.kind is LegKind.HOLD]
+    if not holds:
+        raise InvalidArgument(
+            refuse("NOT_A_RESERVATION", f"transaction {name} has no hold, so there is nothing to settle")
+        )
+    if len({hold.target for hold in holds}) > 1:
+        message = f"transaction {name} pays several accounts, so one amount cannot be shared out"
+        raise InvalidArgument(refuse("SEVERAL_TARGETS", f"{message} (capture or release each hold by its id)"))
+    if placed := [(hold, hold.held) for hold in holds if hold.held]:
+        return placed
+    message = f"reservation {name} {'reserved nothing' if reservation.ok else 'was refused'}, so nothing was sent"
+    raise HoldNotOpen(Refusal(Code.FAILED_PRECONDITION, "HOLD_NOT_OPEN", message, metadata={"hold": name}))

@@ -1,0 +1,133 @@
+"""Choose the sources of a payment among the accounts that have a prefix, and recognize such a payment again.
+
+The ledger never searches for accounts: the client lists them, and names each source in a leg. The list may be out of
+date when the legs arrive. That is safe, because the ledger decides what each source gives.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+from itertools import accumulate
+from typing import Final
+
+from bankd.client.sending.explanations import add_note, allowance
+from bankd.client.toolkit.answers import wildcard_note
+from bankd.client.transaction_results import Transaction
+from bankd.core.ledger.commands import AccountRecord
+from bankd.core.ledger.leg_validation import HEADER_ID_BYTES_MAX
+from bankd.core.ledger.validation import CLIENT_TX_ID_INVALID, refuse
+from bankd.errors import Code, InvalidArgument, Refusal
+from bankd.types import BALANCE_MAX, LEGS_MAX, AccountState, Reason, TransferStatus
+from bankd.wire.refusal_codec import to_error
+
+SOURCES_USUAL_MAX: Final = 100  # Each source costs a row of the history, even if it gives nothing.
+# Concurrent payments see the same list, and all empty its first accounts. So the sources should cover this many
+# payments of the same amount. Otherwise the last ones would be refused although the customer has money.
+PAYMENTS_COVERED: Final = 1000
+
+
+def choose(prefix: str, accounts: Sequence[AccountRecord], target: str, amount: int, code: str) -> list[str]:
+    """Return the sources in the order of spending. `code` is that of the currency, as the accounts show it.
+
+    If no account can pay, one of the others is returned. The ledger then records a refusal under the id, or finds that
+    the call is the retry of a payment that was made earlier.
+
+    Raises:
+      NoSources: there is no account but the target.
+    """
+    faults = partial(_faults, code)
+    others = [one for one in accounts if one.account != target]
+    if not others:
+        but, note = (" other than the target", "") if accounts else ("", wildcard_note(prefix))
+        message = f"no account{but} begins with {prefix!r}, so nothing was sent{note}"
+        raise to_error(refuse("NO_SOURCES", message, prefix=prefix, **_all_missing(amount)))
+    # The list is in byte order, which the sort keeps among equals.
+    usable = sorted([one for one in others if not any(faults(one))], key=lambda one: one.spend_until)
+    if len(usable) > SOURCES_USUAL_MAX:
+        usable = _fewer(usable, amount)
+    return [one.account for one in usable or [min(others, key=faults)]]
+
+
+def _faults(code: str, one: AccountRecord) -> tuple[bool, bool, bool]:
+    return one.currency.code != code, one.state is AccountState.CLOSED, one.expired
+
+
+def _fewer(usable: Sequence[AccountRecord], amount: int) -> list[AccountRecord]:
+    """Leave out the last empty accounts, and then the last ones whose money is not needed even as a margin.
+
+    Early empty accounts stay as far as there is room, because a refund may fill one before the payment arrives.
+    """
+    funded = [one for one in usable if one.available != 0]
+    if (room := SOURCES_USUAL_MAX - len(funded)) > 0:
+        dropped = set([one.account for one in usable if one.available == 0][room:])
+        return [one for one in usable if one.account not in dropped]
+    totals = accumulate(map(_can_give, funded))
+    needed = 1 + sum([total < amount * PAYMENTS_COVERED for total in totals])
+    return funded[: min(max(needed, SOURCES_USUAL_MAX), LEGS_MAX)]
+
+
+def _can_give(one: AccountRecord) -> int:
+    funds = BALANCE_MAX if one.available is None else one.available  # None: it has no floor
+    return min([funds, *map(allowance, one.velocity)])
+
+
+def note_left_out(done: Transaction, accounts: Sequence[AccountRecord], code: str) -> None:
+    """If the sources had too little and others with money were left out, say so in the error."""
+    if done.reason is not Reason.INSUFFICIENT_FUNDS or len(done.legs) < SOURCES_USUAL_MAX:
+        return
+    named = {done.legs[0].target, *[leg.source for leg in done.legs]}
+    others = [one for one in accounts if one.account not in named and not any(_faults(code, one))]
+    if left_out := sum([_can_give(one) > 0 for one in others]):
+        note = (
+            f"the payment named {len(done.legs)} accounts, and left out {left_out} more that have money "
+            f"(send it with a new id, or in parts: one payment can take from at most {LEGS_MAX} accounts)"
+        )
+        add_note(done, note, {"sources_left_out": str(left_out)})
+
+
+def note_closed(done: Transaction, accounts: Sequence[AccountRecord], amount: int) -> None:
+    """If the only source was closed, make the error a lack of funds, too. A closed target is no such case."""
+    if done.reason is not Reason.ACCOUNT_CLOSED or done.error is None or len(done.legs) > 1:
+        return
+    source = done.legs[0].source
+    if _is_closed(source, accounts) or done.error.metadata.get("account") == source:  # It may have closed since.
+        add_note(done, "no account with the prefix could pay", _all_missing(amount))
+
+
+def check_open(sources: Sequence[str], accounts: Sequence[AccountRecord], target: str, amount: int) -> None:
+    """Raise SourcesClosed if `choose` has found only a closed account. An outbox does not store the prefix."""
+    if _is_closed(source := sources[0], accounts):
+        metadata = {"from": source, "to": target, "account": source, **_all_missing(amount)}
+        message = f"{source} was closed; no account with the prefix could pay"
+        raise to_error(Refusal(Code.FAILED_PRECONDITION, "ACCOUNT_CLOSED", message, metadata=metadata))
+
+
+def _is_closed(source: str, accounts: Sequence[AccountRecord]) -> bool:
+    return any(one.account == source and one.state is AccountState.CLOSED for one in accounts)
+
+
+def _all_missing(amount: int) -> dict[str, str]:
+    """Return the figures of an `InsufficientFunds` without any money. An invalid amount is not missing."""
+    return {"available": "0", "needed": str(amount), "shortfall": str(amount)} if 0 < amount <= BALANCE_MAX else {}
+
+
+def check_id(tx_id: str) -> None:
+    """Refuse an id that is too long for a transaction of several legs. A retry may find a second account."""
+    if len(tx_id.encode(errors="replace")) > HEADER_ID_BYTES_MAX:
+        message = f"with a prefix, the id has at most {HEADER_ID_BYTES_MAX} bytes, because each leg adds its number"
+        raise InvalidArgument(refuse(CLIENT_TX_ID_INVALID, message, limit=str(HEADER_ID_BYTES_MAX)))
+
+
+def may_be_retry(done: Transaction) -> bool:
+    """Whether this answer may be due to accounts that an earlier try did not find.
+
+    Usually that is an id conflict. But the caller may also lack the rights for a new account, or the cluster may be too
+    old for a second source.
+    """
+    codes = (Code.ALREADY_EXISTS, Code.PERMISSION_DENIED, Code.FAILED_PRECONDITION)
+    return done.status is TransferStatus.UNKNOWN and done.error is not None and done.error.code in codes
+
+
+def recorded_sources(prefix: str, target: str, recorded: Transaction) -> list[str] | None:
+    """Return the sources of a recorded transaction, or None if `choose` could never have returned them."""
+    sources = [leg.source for leg in recorded.legs]
+    return sources if all(one.startswith(prefix) and one != target for one in sources) else None
