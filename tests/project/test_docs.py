@@ -202,6 +202,15 @@ def test_every_promise_that_is_cited_stands_in_the_contract():
     assert [(id_, path.name) for id_, path in cited(PROMISE, written()) if id_ not in known] == []
 
 
+def test_the_architecture_gives_the_size_of_the_core():
+    section = MANUAL[ROOT / "docs/internals/architecture.md"].partition("## Read the core first")[2].split("\n## ")[0]
+    rows = re.findall(r"^\| \d \| `(\S+)` \| (.*?) \|", section, re.MULTILINE)
+    files = [ROOT / "bankd" / folder / name for folder, names in rows for name in re.findall(r"\w+\.py", names)]
+    count, lines = re.search(r"(\d+) files with about ([\d,]+) lines", section).groups()
+    assert len(files) == int(count)
+    assert sum(file.read_text().count("\n") for file in files) == pytest.approx(int(lines.replace(",", "")), rel=0.05)
+
+
 def test_no_document_is_cited_that_is_not_here():
     names = {(name, path) for path, text in written().items() for name in re.findall(r"[\w./-]*\b\w+\.md\b", text)}
     places = (ROOT, ROOT / "docs", ROOT / "docs" / "reference", ROOT / "tests")
