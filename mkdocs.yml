@@ -87,6 +87,7 @@ nav:
       - Troubleshooting: docs/operate/troubleshooting.md
   - Reference:
       - Guarantees: docs/reference/guarantees.md
+      - Known limits: docs/reference/known-limits.md
       - Rules: docs/reference/rules.md
       - Limits: docs/reference/limits.md
       - Searches: docs/reference/searches.md
