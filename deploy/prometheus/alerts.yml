@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/operate/monitor.md says what to do after each alert.
+# Alert rules for Prometheus. The annotation `runbook` names the section of the manual that says what to do.
 #
 # Each cluster has a job of its own, because its nodes may have the same names as those of another one. Call that job
 # `bank` or `bank-NAME`, and add `-backup` for the job of its shippers. A target that never came up has no metrics, so
@@ -30,6 +30,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operate/monitor.md#alerts
           summary: No node {{ with $labels.job }}of {{ . }} {{ end }}answers Prometheus
       - alert: BankTargetDown
         # Others of its job answer. A node may run although Prometheus cannot read it, and then has no alerts of its own.
@@ -37,12 +38,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/monitor.md#alerts
           summary: "{{ $labels.instance }} does not answer Prometheus"
       - alert: BankHasNoLeader
         expr: max by (job) (bank_raft_has_leader) == 0
         for: 15s
         labels: {severity: critical}
         annotations:
+          runbook: docs/operate/troubleshooting.md#no-quorum
           summary: The cluster has no leader, and takes no writes
       - alert: BankCommitsNothing
         expr: >-
@@ -51,18 +54,21 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
+          runbook: docs/operate/troubleshooting.md#no-quorum
           summary: Too few voters store the log, so nothing is committed, and writes fail
       - alert: BankNodeDown
         expr: max by (job, peer) (bank_peer_connected) == 0
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/troubleshooting.md#a-node-does-not-start
           summary: No other node is connected to {{ $labels.peer }}
       - alert: BankNodeStalls
         expr: max by (job, member) (bank_member_stalled) == 1
         for: 15s
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/troubleshooting.md#a-stalled-node
           summary: "{{ $labels.member }} responds but does not store the log, so restart no other node"
       - alert: BankNodeRunsTwice
         # Nodes of 0.7.0 give no address.
@@ -70,6 +76,7 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
+          runbook: docs/operate/copies.md#if-a-node-runs-twice
           summary: >-
             {{ if $labels.other -}}
             {{ $labels.member }} also runs at {{ $labels.other }}, so stop {{ $labels.address }},
@@ -85,35 +92,41 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/troubleshooting.md#a-slow-cluster
           summary: "{{ $labels.peer }} has not stored the last {{ $value }} log entries"
       - alert: BankLeaderChangesOften
         expr: max by (job) (increase(bank_raft_leader_changes_total[1h])) > 5
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/monitor.md#alerts
           summary: The cluster had {{ $value | humanize }} leaders in an hour
       - alert: BankDiskNearlyFull
         expr: bank_disk_free_bytes < 2 * bank_disk_free_min_bytes
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operate/troubleshooting.md#a-full-disk
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B left on its disk, and will refuse writes"
       - alert: BankMemoryNearlyFull
         expr: bank_memory_available_bytes < 1.5 * bank_memory_available_min_bytes
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operate/troubleshooting.md#too-little-memory
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of memory left, and will refuse writes"
       - alert: BankClientsNearlyTooMany
         expr: bank_clients > 0.875 * bank_clients_max
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/troubleshooting.md#too-many-clients
           summary: "{{ $labels.instance }} has {{ $value }} clients, and soon refuses new ones"
       - alert: BankHoldsNearlyTooMany
         # It has no delay, because one busy caller can fill the room up to 0.9 within a minute. There refusals begin.
         expr: max by (job) (bank_ledger_holds_open / bank_ledger_holds_open_max * bank_raft_is_leader) > 0.75
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/troubleshooting.md#too-many-holds
           summary: Open holds take {{ $value | humanizePercentage }} of their limit, and from 90% on new ones are refused
       - alert: BankHoldsOverdue
         # By their age, because on a busy bank some are due at every moment. A follower may only lag behind.
@@ -121,56 +134,66 @@ groups:
         for: 30s
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/troubleshooting.md#overdue-holds
           summary: A hold was due {{ $value | humanizeDuration }} ago, and its money is still reserved
       - alert: BankDiskSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(bank_log_write_seconds_bucket[5m]))) > 0.1
         for: 2m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/troubleshooting.md#a-slow-cluster
           summary: "One of 100 writes to the log of {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more"
       - alert: BankRefusesCalls
         expr: sum by (job, result) (rate(bank_calls_total{result=~"DISK_FULL|NO_LEADER|OUTCOME_UNKNOWN|OUT_OF_MEMORY|OVERLOADED|QUARANTINED|TOOK_TOO_LONG"}[1m])) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/troubleshooting.md#calls-fail
           summary: "{{ $value | humanize }} calls per second fail with {{ $labels.result }}"
       - alert: BankImbalance
         expr: bank_ledger_currency_imbalance != 0 or ignoring (currency) bank_ledger_imbalance != 0
         labels: {severity: critical}
         annotations:
+          runbook: docs/operate/troubleshooting.md#is-the-cluster-healthy
           summary: The balances {{ with $labels.currency }}in the currency {{ . }} {{ end }}on {{ $labels.instance }} do not add up to 0
       - alert: BankStateDiffers
         expr: increase(bank_digest_differences_total[1h]) > 0
         labels: {severity: critical}
         annotations:
+          runbook: docs/operate/troubleshooting.md#is-the-cluster-healthy
           summary: "{{ $labels.instance }} had another state than another node at the same log index"
       - alert: BankNodeRefills
         expr: bank_refilling == 1
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/troubleshooting.md#what-state-is-a-node-in
           summary: "{{ $labels.instance }} lost data, and does not vote until it has all of it again"
       - alert: BankClockWrong
         expr: bank_clock_offset_seconds != 0 and ignoring (verdict) bank_clock_verdict{verdict="wrong"} == 1
         for: 30s
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/troubleshooting.md#a-wrong-clock
           summary: The clock of {{ $labels.instance }} differs from the majority's by {{ $value | humanizeDuration }}
       - alert: BankClocksDisagree
         expr: max by (job) (bank_clock_verdict{verdict="disputed"} * ignoring (verdict) bank_raft_is_leader) == 1
         for: 30s
         labels: {severity: critical}
         annotations:
+          runbook: docs/operate/troubleshooting.md#a-wrong-clock
           summary: No majority of the clocks agrees, so the earliest one dates transfers
       - alert: BankLogTimeAhead
         expr: max by (job) (bank_log_time_ahead_seconds) > 0
         for: 30s
         labels: {severity: critical}
         annotations:
+          runbook: docs/operate/troubleshooting.md#the-log-is-ahead
           summary: New transfers are dated {{ $value | humanizeDuration }} ahead of the clocks
       - alert: BankSnapshotFailed
         expr: increase(bank_snapshots_total{result="failed"}[1h]) > 0
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/troubleshooting.md#a-full-disk
           summary: "{{ $labels.instance }} had no room for a snapshot, so its log grows"
       - alert: BankBackupOld
         # Of several shippers the best one counts. A shipper that keeps restarting has stored nothing, and one that has
@@ -181,6 +204,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operate/backup.md#errors-of-an-archive
           summary: The backup of {{ $labels.job }} lacks the writes of the last minutes
       - alert: BankCallersDiffer
         # The delay leaves time to copy a new file to all nodes.
@@ -190,11 +214,13 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/security.md#revoke-a-caller
           summary: A node of {{ $labels.job }} lacks the newest file of callers, so a revoked token may still work
       - alert: BankCertificateExpires
         expr: bank_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
+          runbook: docs/operate/security.md#renew-a-certificate
           summary: >-
             A certificate in the chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
             {{- range printf "bank_certificate_expiry_info{job=%q,instance=%q}" $labels.job $labels.instance | query }}:

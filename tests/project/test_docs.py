@@ -202,6 +202,12 @@ def test_every_promise_that_is_cited_stands_in_the_contract():
     assert [(id_, path.name) for id_, path in cited(PROMISE, written()) if id_ not in known] == []
 
 
+def test_each_alert_names_the_section_with_its_remedy():
+    for rule in (ROOT / "deploy/prometheus/alerts.yml").read_text().split("- alert: ")[1:]:
+        [(page, anchor)] = re.findall(r"^ +runbook: (\S+)#(\S+)$", rule, re.MULTILINE)
+        assert anchor in anchors(ROOT / page), rule
+
+
 def test_the_architecture_gives_the_size_of_the_core():
     section = MANUAL[ROOT / "docs/internals/architecture.md"].partition("## Read the core first")[2].split("\n## ")[0]
     rows = re.findall(r"^\| \d \| `(\S+)` \| (.*?) \|", section, re.MULTILINE)

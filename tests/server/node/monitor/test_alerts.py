@@ -350,7 +350,8 @@ def test_alert_names_the_machine_to_stop(tmp_path, addresses, summary):
     labels = {"job": "bank", "member": "n1", **addresses}
     words = ",".join(f'{label}="{value}"' for label, value in labels.items())
     series = {'bank_node_info{job="bank"}': ["1"] * 4, f"bank_member_copy_refused{{{words}}}": ["1"] * 4}
-    alert = {"exp_labels": {**labels, "severity": "critical"}, "exp_annotations": {"summary": summary}}
+    annotations = {"summary": summary, "runbook": "docs/operate/copies.md#if-a-node-runs-twice"}
+    alert = {"exp_labels": {**labels, "severity": "critical"}, "exp_annotations": annotations}
     text = {"alertname": "BankNodeRunsTwice", "eval_time": "45s", "exp_alerts": [alert]}
     check(tmp_path, series, {"BankNodeRunsTwice": 1}, alert_tests=[text])
 
