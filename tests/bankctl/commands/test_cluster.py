@@ -448,11 +448,12 @@ def test_a_view_without_any_answer_is_the_first_error():
     ("callers", "warning"),
     [
         (["aa", "aa", "aa"], None),
-        (["aa", "aa", ""], None),
+        (["", "", ""], None),
+        (["aa", "aa", ""], "cannot be compared with those of n3, so a revoked token may still work"),
         (["aa", "bb", "aa"], "differ between n1/n3 and n2, so a revoked token may still work: copy the newest"),
         (["aa", "aa", "aa, outdated"], "n3 could not load auth.tokens, so a revoked token may still work"),
     ],
-    ids=["the same", "a node of 0.8", "different", "not loaded"],
+    ids=["the same", "all of 0.8", "a node of 0.8", "different", "not loaded"],
 )
 def test_health_warns_if_a_revoked_token_may_still_work(cluster, callers, warning):
     for server, said in zip(cluster, callers, strict=True):
