@@ -242,10 +242,11 @@ class ArchiveComparison:
 
         The bank may have its stamp all the same, because a newer file has all writes of an older one.
         """
-        restored, origin, stamp = self.restored, timeline.origin, timeline.end.stamp
-        if restored is None or self.left_at is not None or origin is None or stamp is None or not stamp.is_last:
+        restored, end, stamp = self.restored, timeline.end, timeline.end.stamp
+        if restored is None or self.left_at is not None or stamp is None or not stamp.is_last:
             return False
-        has_same_file = restored.last_write in (origin.start.digest, origin.start.last_write)
+        start = end if timeline.origin is None else timeline.origin.start
+        has_same_file = restored.last_write in (start.digest, start.last_write)
         return generation_of(stamp.index) < self.generation and not has_same_file
 
     def _best_of(self, fitting: list[Timeline]) -> Timeline | None:

@@ -222,7 +222,7 @@ class Story:
             start.index, ends_of(timelines), origins, history is None, start, given_up, as_of_ns
         )
 
-    def restore_file(self, name, history):
+    def restore_file(self, name, history=None):
         self.restore(name, history)
         folder = self.folders[name]
         folder.restore, state = None, folder.bank.log[folder.bank.index]

@@ -34,7 +34,7 @@ def test_a_bank_that_has_forgotten_its_digests_and_lacks_the_stamp_is_not_the_ba
     after_a_keep_against_a_copy_with_its_unshipped_write="""
         run a; pay a; restore_file b aa; open b; close b; keep 1; run a; heads -> aaa.""",
     from_a_file_that_ends_with_a_repeat="""
-        open a; pay a; repeat a; close a; restore_file b a; open b; close b; lose_notes b; pay b
+        open a; pay a; repeat a; close a; restore_file b; open b; close b; lose_notes b; pay b
         forget b; forget b; forget b; open b; close b; heads -> ab.""",
     after_a_rewind_by_version_0_8_beside_a_dead_bank="""
         run a; run a; restore b a; forget a; forget a; open_slowly a; pay a; ship a; crash a; open b; close b
@@ -131,6 +131,9 @@ def test_a_cluster_that_a_restore_has_given_up_stores_no_first_base():
     a_file_with_a_write_that_a_keep_gave_up="""
         run a; restore_file b a; run a; restore_file c aa; keep b; open b; close b; forget c; forget c; forget c
         open c -> BankReplaced; heads -> a.""",
+    the_same_without_an_origin="""
+        run a; restore_file b a; run a; restore_file c aa; keep b; open b; close b; rot_last ORIGIN
+        forget c; forget c; forget c; open c -> BankReplaced""",
     a_rewind_beside_a_gap_without_a_base="""
         run a; run a; restore b a; run a; forget a; forget a; open_slowly a; idle 5; crash a
         open b; wait b -> ArchiveForked""",
