@@ -38,11 +38,11 @@ def read_own_writes(session: Session) -> None:
         return sa.inspect(connection).has_table(table.name, schemas.get(table.schema, table.schema))
 
     def is_written_to_own(mapper: Any, clause: Any, tables: Sequence[sa.TableClause], options: dict[str, Any]) -> bool:
-        if tables:  # A program may choose the database by the options of a statement.
-            given = clause.get_execution_options() if isinstance(clause, sa.Executable) else {}
-            clause = tables[0].update().execution_options(**given)
+        # A program may choose the database by the options of a statement.
+        given = clause.get_execution_options() if isinstance(clause, sa.Executable) else {}
+        write = (tables[0] if tables else sa.table("any")).update().execution_options(**given)
         try:
-            return bind_of_a_write(session, get_usual_bind, mapper, clause=clause, **options) is own_bind()
+            return bind_of_a_write(session, get_usual_bind, mapper, clause=write, **options) is own_bind()
         except Exception:  # This is how a program forbids writes to a model.
             return False
 
@@ -50,7 +50,7 @@ def read_own_writes(session: Session) -> None:
         if mapper is None and clause is None and not options:
             return own_bind()
         usual = get_usual_bind(mapper=mapper, clause=clause, **options)
-        if usual is own_bind() or options.get("bind") is not None or getattr(clause, "is_dml", False):
+        if usual is own_bind() or options.get("bind") is not None:
             return usual
         tables = _tables_of(mapper, clause)
         is_own = is_written_to_own(mapper, clause, tables, options) and all(map(has_table, tables))

@@ -47,7 +47,7 @@ async def flush_with_follow_ups(sender: Sender[S], keys: frozenset[str] | None) 
             for tx_id in left:
                 await sender.finish(tx_id)
         else:
-            stuck |= await flush(sender, is_due=lambda entry: entry.tx_id not in stuck)
+            stuck.update(await flush(sender, is_due=lambda entry: entry.tx_id not in stuck))
         left = await _left(sender, keys)
     return not left
 
