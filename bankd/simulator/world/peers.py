@@ -65,7 +65,7 @@ class Peers:
             copied=self._copied and raft.is_refilling,
             configuration_index=raft.configuration_index,
             added_index=raft.added_index,
-            directory_ids=tuple(self._book.known_directory_ids().values()),
+            directory_ids=tuple(sorted(self._book.known_directory_ids().values())),
             cluster_version_max=self._replica.versions.newest,
             cluster_version=raft.committed_version,
         )
