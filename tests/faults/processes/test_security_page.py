@@ -110,10 +110,11 @@ def refusal(client):
 @pytest.mark.tools
 def test_three_new_machines_are_secured_and_get_new_certificates_while_clients_pay(machines):
     _, write = blocks_of("Three machines", DEPLOY_PAGE)
-    [start] = blocks_of("Without systemd")
-    _, connect_to_all = blocks_of("Start", DEPLOY_PAGE)
+    start, begin_bank = blocks_of("Without systemd")
+    _, _, connect_to_all = blocks_of("Start", DEPLOY_PAGE)
     type_all(machines, write)
     type_on_each(machines, start)
+    type_all(machines, begin_bank)
     type_all(machines, connect_to_all)
     ca = machines.home() / "certs" / "ca.pem"
     assert refusal(connect(machines)) == "TLS_REQUIRED"
