@@ -60,6 +60,7 @@ async def test_transfers_in_files_are_found_and_never_made_twice(cluster, client
     await open_two(client)
     await pay(client, 30)
     await wait_spilled(cluster, 2 * FILE_ROWS)
+    await cluster.wait_until(lambda: len({len(files_of(cluster, name)) for name in cluster.node_ids}) == 1)
     names = [[path.name for path in files_of(cluster, name)] for name in cluster.node_ids]
     assert names[0] == names[1] == names[2]
     await require_whole_history(client, 30)

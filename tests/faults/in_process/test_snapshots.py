@@ -27,8 +27,9 @@ async def test_a_snapshot_taken_right_after_an_election_holds_the_last_acknowled
     """The other nodes have that write, and do not know yet that it is committed."""
     await open_two(client, 10)
     assert isinstance(await client.move("a", "b", 7), Moved)
-    await faults.kill(await cluster.wait_leader())
+    leader = await cluster.wait_leader()
     admin, endpoint = client.bank.cluster, address_of(cluster.followers()[0])
+    await faults.kill(leader)
     assert (await admin.snapshot(endpoint, at_least=0)).index < client.seen_index
     assert (await admin.snapshot(endpoint)).index >= client.seen_index
 

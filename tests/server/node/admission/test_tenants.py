@@ -143,7 +143,8 @@ def answers_of(bank, certificates, tokens, chosen, settings):
                     if method in OF_GRPC or door in ("leader", "follower"):
                         text = text_of(method, await doors[door](method, encode(method, fields)))
                         assert expected in text, (door, method.name, fields)
-                        found.append((door, method.name, fields, SHARED.sub(r"\1", text)))
+                        # An age of 0 is left out of the text, so even its name depends on time.
+                        found.append((door, method.name, fields, SHARED.sub(r"\1", text).replace(" age_ms", "")))
             await gateway.close()
             nursery.cancel_scope.cancel()
 

@@ -113,5 +113,7 @@ async def test_node_ends_in_order_while_names_hang(names, tmp_path, hung):
             nursery.start_soon(partial(serve, config, environment, shutdown, on_started=on_started))
             while not names.asked:  # noqa: ASYNC110 (there is no event)
                 await trio.sleep(0.001)
+            if hung == "its peers":  # An empty node first asks them, and starts without their answers.
+                await is_up.wait()
             shutdown.set()
     assert is_up.is_set() is (hung == "its peers")

@@ -289,7 +289,7 @@ FAULTS = [
     (member_has_met_a_copy, 60, {"BankNodeRunsTwice": 1}),
     (disk_of_a_follower_hangs, 150, {"BankFollowerLags": 1, "BankNodeStalls": 1}),
     (leaders_change, 30, {"BankLeaderChangesOften": 1}),
-    (memory_of_a_follower_is_wrong, 15, {"BankStateDiffers": 3}),  # the follower too, after its restart
+    (memory_of_a_follower_is_wrong, 15, {"BankStateDiffers": 1}),  # the follower, which restarts before it tells others
     (balances_of_all_nodes_are_wrong, 15, {"BankImbalance": 3}),
     (balances_of_two_currencies_are_wrong_and_cancel, 15, {"BankImbalance": 6}),
     (disk_has_no_room_for_a_snapshot, 15, {"BankSnapshotFailed": 1}),

@@ -148,7 +148,7 @@ def test_node_that_restarts_in_its_process_frees_its_old_state_before_it_reads_t
 
     run_world(scenario)
     gc.unfreeze()  # what the node has frozen would outlive this test
-    assert (alive, len(nodes)) == ([0], 1)
+    assert (alive, len(nodes)) == ([0, 0], 1)  # The empty node also begins again after it has asked the others.
 
 
 @pytest.mark.slow
@@ -162,7 +162,7 @@ def test_peer_that_refuses_every_node_as_an_older_copy_is_believed_once(caplog):
             await world.start("n1")
             await trio.sleep(10 * ELECTION_TIMEOUT_S)
             node = world.node(n1)
-            assert (node.starts.boots, node.replica.raft.is_refilling) == (101, True)
+            assert (node.starts.boots, node.replica.raft.is_refilling) == (102, True)  # The empty node was told 100.
             nursery.cancel_scope.cancel()
 
     run_world(scenario)
