@@ -120,7 +120,8 @@ def some_of(**values: st.SearchStrategy[object]) -> st.SearchStrategy[dict[str, 
     return st.fixed_dictionaries({}, optional=values)
 
 
-LABELS = st.dictionaries(TEXTS, TEXTS, min_size=1, max_size=2).map(pack_labels)
+LABEL_TEXTS = TEXTS.filter(lambda text: min(text, default=" ") >= " ")  # Control characters separate packed labels.
+LABELS = st.dictionaries(LABEL_TEXTS, LABEL_TEXTS, min_size=1, max_size=2).map(pack_labels)
 LEGS = (
     st.builds(Leg, st.just(LegKind.TRANSFER), TEXTS, TEXTS, NUMBERS, some_of(force=st.just(True), reverses=TEXTS))
     | st.builds(Leg, st.just(LegKind.UPDATE), TEXTS, values=some_of(floor=NUMBERS, account_labels=LABELS))
