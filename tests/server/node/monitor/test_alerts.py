@@ -23,6 +23,7 @@ from bankd.server.monitoring.pages import Request
 from bankd.server.node.io.encryption import Encryption
 from bankd.server.node.monitor.metrics import node_metrics
 from bankd.server.process.memory import Memory
+from bankd.testing.in_process.faults import Faults
 from bankd.testing.in_process.world import CLUSTER
 from bankd.types import HOLDS_MAX, HOLDS_RESERVED
 from tests.faults.in_process.harness.world import run_world
@@ -193,7 +194,17 @@ async def leaders_change(world, leader, folder):
 
 
 async def memory_of_a_follower_is_wrong(world, leader, folder):
-    world.node(world.followers()[0]).replica.ledger._accounts.balances[1] += 1
+    """The follower sends its digest before it has that of the other follower, so all three see the difference."""
+    wrong, other = world.followers()
+    Faults(world).delay(other, wrong, by_s=0.05)
+    world.node(wrong).replica.ledger._accounts.balances[1] += 1
+
+
+async def memory_of_a_late_follower_is_wrong(world, leader, folder):
+    """The follower has both other digests first, and a node that knows that it is wrong sends nothing."""
+    wrong, _ = world.followers()
+    Faults(world).delay(leader, wrong, by_s=0.05)
+    world.node(wrong).replica.ledger._accounts.balances[1] += 1
 
 
 async def balances_of_all_nodes_are_wrong(world, leader, folder):
@@ -289,7 +300,8 @@ FAULTS = [
     (member_has_met_a_copy, 60, {"BankNodeRunsTwice": 1}),
     (disk_of_a_follower_hangs, 150, {"BankFollowerLags": 1, "BankNodeStalls": 1}),
     (leaders_change, 30, {"BankLeaderChangesOften": 1}),
-    (memory_of_a_follower_is_wrong, 15, {"BankStateDiffers": 1}),  # the follower, which restarts before it tells others
+    (memory_of_a_follower_is_wrong, 15, {"BankStateDiffers": 3}),  # the follower too, after its restart
+    (memory_of_a_late_follower_is_wrong, 15, {"BankStateDiffers": 1}),
     (balances_of_all_nodes_are_wrong, 15, {"BankImbalance": 3}),
     (balances_of_two_currencies_are_wrong_and_cancel, 15, {"BankImbalance": 6}),
     (disk_has_no_room_for_a_snapshot, 15, {"BankSnapshotFailed": 1}),
