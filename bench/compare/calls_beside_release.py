@@ -48,11 +48,19 @@ def embedded_works(folder: Path, opened: ExitStack) -> Works:
         for method in kind.methods
     }
     bank = banks["folder"]
+    shipping = opened.enter_context(bankd.open_bank(folder / "shipping", backup=folder / "archive"))
+    shipped = Bank(shipping)
+
+    def transfer_and_wait(serial: int) -> None:
+        shipped.transfer(serial)
+        shipping.backup.wait()
+
     return works | {
         "folder: transfer after a pause": partial(_time_with_pauses, bank.transfer),
         "folder: 2 threads": work([bank.transfer] * 2),
         "folder: 16 threads": work([bank.transfer] * 16, 2 * CALLS),
         "folder: batch of 1,000": work([bank.batch], 5),
+        "with a backup: transfer and wait": work([transfer_and_wait], SLOW_CALLS),
     }
 
 
