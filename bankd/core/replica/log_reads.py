@@ -5,13 +5,12 @@ The node keeps nothing longer for a reader. So a slow backup never holds a node 
 
 from typing import Final
 
-import attrs
-
 from bankd.core.ledger.queries import LogPage
 from bankd.core.raft.status import RaftStatus
 from bankd.core.replica.comparison import DigestRing
 from bankd.core.replica.effects import ReadDone
 from bankd.types import LogIndex
+from bankd.values.copies import evolve
 
 PAGE_BYTES_MAX: Final = 3 << 20  # With the digests, a page fits into a frame of 4 MiB.
 PAGE_ENTRIES_MAX: Final = 8192
@@ -21,22 +20,22 @@ def with_entries(done: ReadDone, after: LogIndex, raft: RaftStatus, digests: Dig
     """Complete the ledger's answer to `ReadLog`."""
     page = done.answer
     assert isinstance(page, LogPage), f"{page} is no page of the log"
-    stamp = page.stamp and attrs.evolve(page.stamp, digest=digests.at(LogIndex(page.write_index)) or b"")
-    page = attrs.evolve(page, write_digest=digests.at_or_after(page.write_index), stamp=stamp)
+    stamp = page.stamp and evolve(page.stamp, digest=digests.at(LogIndex(page.write_index)) or b"")
+    page = evolve(page, write_digest=digests.at_or_after(page.write_index), stamp=stamp)
     if raft.leads and raft.last_index == page.applied_index:
         # No entry is on its way, so the next one gets a later time than the clock shows now.
-        page = attrs.evolve(page, time_ns=max(page.time_ns, clock_ns - 1))
+        page = evolve(page, time_ns=max(page.time_ns, clock_ns - 1))
     if after <= page.applied_index:
         page = _add_entries(page, after, raft, digests)
-    return attrs.evolve(done, answer=page)
+    return evolve(done, answer=page)
 
 
 def _add_entries(page: LogPage, after: LogIndex, raft: RaftStatus, digests: DigestRing) -> LogPage:
     before = digests.at(after)
     if before is None or after < raft.base_index:
-        return attrs.evolve(page, digest_before=before or b"", is_compacted=True)
+        return evolve(page, digest_before=before or b"", is_compacted=True)
     entries = raft.entries_after(after, PAGE_BYTES_MAX)[: min(page.applied_index - after, PAGE_ENTRIES_MAX)]
-    return attrs.evolve(
+    return evolve(
         page,
         digest_before=before,
         terms=tuple([entry.term for entry in entries]),

@@ -51,7 +51,7 @@ class Changes:
     _accounts: Accounts
     _transfers: Transfers
     _history: History
-    kept_stamp: Stamp | None = None  # `newest_stamp` from before rows last left the memory
+    _stamp: Stamp | None = None  # the last result of `newest_stamp`
 
     def page(self, query: ListChanges, applied_index: LogIndex) -> ChangesPage | NotFound | PageWanted:
         """Answer a query from the state after `applied_index`.
@@ -137,12 +137,17 @@ class Changes:
 
         Return None if the entry has only refused to open an account, or was in a history file at the node's start.
         """
+        if self._stamp is None or self._stamp.index != index:
+            self._stamp = self._find_stamp(index)
+        return self._stamp
+
+    def _find_stamp(self, index: int) -> Stamp | None:
         accounts, transfers = self._accounts, self._transfers
         if (number := accounts.first_opened_at(index)) < len(accounts.ids):
             return Stamp(index, stamp_hash(*accounts.created(number), accounts.ids[number]))
         for row in range(self._first_row_behind(index - 1), self._first_row_behind(index)):
             if row < transfers.first_row:
-                return self.kept_stamp if self.kept_stamp and self.kept_stamp.index == index else None
+                return None
             if transfers.value(row, "kind") != LegKind.EXPIRE:
                 return Stamp(index, stamp_hash(*transfers.runs.moment(row), transfers.record_at(row).tx_id))
         return None
