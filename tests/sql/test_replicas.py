@@ -261,7 +261,7 @@ def test_router_that_goes_by_the_kind_of_statement_sends_no_text_to_the_replica(
 
     class Routing(Session):
         def get_bind(self, mapper=None, clause=None, **options):
-            return own if clause is None or isinstance(clause, sa.Update) else replica
+            return own if clause is None or clause.is_dml else replica
 
     with Outbox(bank, sessionmaker(class_=Routing), name="shop").begin("k") as session:
         session.execute(METADATA.tables["notes"].insert().values(note="a"))
