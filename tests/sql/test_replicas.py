@@ -270,3 +270,25 @@ def test_router_that_goes_by_the_kind_of_statement_sends_no_text_to_the_replica(
         assert connection.exec_driver_sql("SELECT note FROM notes").all() == []
     for engine in own, replica:
         engine.dispose()
+
+
+@pytest.mark.parametrize("has_replica", [False, True])
+def test_statement_that_a_router_places_by_its_content_stays_there(tmp_path, bank, has_replica):
+    own, replica, north = engines = [sa.create_engine(f"sqlite:///{tmp_path}/{name}.db") for name in "abc"]
+    for engine in engines:
+        METADATA.create_all(engine)
+
+    class Routing(Session):
+        def get_bind(self, mapper=None, clause=None, **options):
+            if clause is not None and "north" in f"{clause} {clause.compile().params}":
+                return north
+            return own if self._flushing or clause is None or clause.is_dml or not has_replica else replica
+
+    with Outbox(bank, sessionmaker(class_=Routing), name="shop").begin("k") as session:
+        for note in "north", "south":
+            session.execute(METADATA.tables["notes"].insert().values(note=note))
+        session.execute(sa.text("INSERT INTO notes (note) VALUES ('far north')"))
+        assert set(session.scalars(sa.text("SELECT note FROM notes -- north"))) == {"north", "far north"}
+        assert session.scalars(sa.text("SELECT note FROM notes")).all() == ["south"]
+    for engine in engines:
+        engine.dispose()

@@ -37,11 +37,16 @@ def read_own_writes(session: Session) -> None:
         schemas = connection.get_execution_options().get("schema_translate_map") or {}
         return sa.inspect(connection).has_table(table.name, schemas.get(table.schema, table.schema))
 
-    def is_written_to_own(mapper: Any, clause: Any, tables: Sequence[sa.TableClause], options: dict[str, Any]) -> bool:
-        # A program may choose the database by the options of a statement.
+    def as_write(clause: Any, tables: Sequence[sa.TableClause]) -> Any:
+        """Return a statement that `get_bind` takes for a write, with all that it may choose a database by."""
+        if not tables and bind_of_a_write(session, get_usual_bind, None, clause=sa.text("SELECT 1")) is own_bind():
+            return clause  # The flush alone keeps a text off the replica, and its words may name a second database.
         given = clause.get_execution_options() if isinstance(clause, sa.Executable) else {}
-        write = (tables[0] if tables else sa.table("any")).update().execution_options(**given)
+        return (tables[0] if tables else sa.Table("any", sa.MetaData())).update().execution_options(**given)
+
+    def is_written_to_own(mapper: Any, clause: Any, tables: Sequence[sa.TableClause], options: dict[str, Any]) -> bool:
         try:
+            write = as_write(clause, tables)
             return bind_of_a_write(session, get_usual_bind, mapper, clause=write, **options) is own_bind()
         except Exception:  # This is how a program forbids writes to a model.
             return False
@@ -50,7 +55,7 @@ def read_own_writes(session: Session) -> None:
         if mapper is None and clause is None and not options:
             return own_bind()
         usual = get_usual_bind(mapper=mapper, clause=clause, **options)
-        if usual is own_bind() or options.get("bind") is not None:
+        if usual is own_bind() or options.get("bind") is not None or getattr(clause, "is_dml", False):
             return usual
         tables = _tables_of(mapper, clause)
         is_own = is_written_to_own(mapper, clause, tables, options) and all(map(has_table, tables))
