@@ -8,6 +8,7 @@ import pytest
 
 from bankd import legs
 from bankd.client import SyncBankClient
+from bankd.errors import Code, Refusal, Unavailable
 from bankd.local import LocalCluster
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.sql import Pending
@@ -103,6 +104,19 @@ def test_add_refuses_a_follow_up_that_lacks_the_id_prefix_of_its_tenant(app, tmp
             assert [*app.states()] == ["acme-1", "acme-1:on_done", "acme-2", "acme-fee", *list(follow_ups)[2:]]
             app.pay("acme-4", 1, then="sale", data="paid")  # A repair must be able to add what an admin has sent.
             assert ("paid" in app.states(), app.notes()) == (True, ["the id prefix 'acme-' of this tenant"] * 2)
+
+
+@on("blocking-sqlite", "async-sqlite", "django-sqlite")
+def test_handler_runs_again_if_the_bank_does_not_say_whether_its_id_is_allowed(app, ledger, monkeypatch):
+    def time_out(*_, **__):
+        raise Unavailable(Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "no node has answered in time"))
+
+    app.on("done", "sale", lambda session, tx, data: app.add(session, move("ann", "bob", 1), tx_id="fee"))
+    app.promise("order", move("ann", "bob", 30), then="sale")
+    with monkeypatch.context() as patch:
+        patch.setattr(type(app.client), "dry_run", time_out)
+        assert (app.outbox.flush(), app.states()) == (False, {"order": "pending"})
+    assert (app.outbox.flush(), balances_of(ledger)["bob"]) == (True, 31)
 
 
 @on("blocking-sqlite", "async-sqlite", "django-sqlite")
