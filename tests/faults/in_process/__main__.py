@@ -12,10 +12,8 @@ import sys
 from pathlib import Path
 
 import attrs
-import trio
 
 from bankd.base.terminal.parser import whole
-from bankd.client.sending import writes
 from bankd.errors import Exit, FileUnusable
 from bankd.simulator.campaign.command import COUNT_MAX, DAY_S, SEED_MAX
 from bankd.simulator.campaign.one import save_history
@@ -71,6 +69,4 @@ def _run(seed, options):
 
 
 if __name__ == "__main__":
-    # After a refusal, a client reads accounts within the time that is left. That must be the time of the simulation.
-    writes.real_monotonic = trio.current_time
     sys.exit(main(sys.argv[1:]))
