@@ -91,8 +91,8 @@ async def test_unknown_host_name_is_named_as_the_cause(names):
 
 
 @pytest.mark.clusters
-@pytest.mark.parametrize("hung", ["its own name", "its peers"])
-async def test_node_ends_in_order_while_names_hang(names, tmp_path, hung):
+@pytest.mark.parametrize(("hung", "has_begun"), [("its own name", False), ("its peers", False), ("its peers", True)])
+async def test_node_ends_in_order_while_names_hang(names, tmp_path, hung, has_begun):
     (port,) = free_ports(1)
     own = f"hung:{port}" if hung == "its own name" else f"127.0.0.1:{port}"
     members = {"n1": own, "n2": "hung2:1", "n3": "hung3:1"}
@@ -113,7 +113,7 @@ async def test_node_ends_in_order_while_names_hang(names, tmp_path, hung):
             nursery.start_soon(partial(serve, config, environment, shutdown, on_started=on_started))
             while not names.asked:  # noqa: ASYNC110 (there is no event)
                 await trio.sleep(0.001)
-            if hung == "its peers":  # An empty node first asks them, and starts without their answers.
+            if has_begun:  # An empty node first asks its peers, and starts without their answers.
                 await is_up.wait()
             shutdown.set()
-    assert is_up.is_set() is (hung == "its peers")
+    assert is_up.is_set() is has_begun
