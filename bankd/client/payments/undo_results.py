@@ -98,8 +98,8 @@ class UndoResult:
     """What `undo` has done. `reversals` has those of the plan, each with its outcome.
 
     A reversal that took effect has what it really moved or released, which for a hold may differ from the plan.
-    `left_out` has the payments that captured a part of such a hold after the plan was made. They are not paid back, so
-    the undo is complete only if both `refused` and `left_out` are empty. A new plan has them.
+    `left_out` has the payments that captured a part of such a hold after the plan was made. They are not paid back, and
+    a new plan has them. The undo is complete only if `refused`, `left_out` and the plan's `left_out` are all empty.
     """
 
     reversals: tuple[Reversal, ...]
