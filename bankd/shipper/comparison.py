@@ -66,6 +66,7 @@ class ArchiveComparison:
     now: Point  # the bank's newest state, after the archive was read
     archive: str
     folder: str  # of the bank; empty for a server
+    restored_from: Timeline | None  # the source of `restore`, if it was read; only `can_restore` uses this
 
     # The verdict, and its facts
 
@@ -363,13 +364,10 @@ class ArchiveComparison:
     @property
     def _is_still_in_its_source(self) -> bool:
         """Whether the bank has only its restored writes, and the archive has not lost them since."""
-        restore = self.restore
-        if restore is None or restore.last_write != self.now.last_write:
+        restore, source = self.restore, self.restored_from
+        if restore is None or source is None or restore.last_write != self.now.last_write:
             return False
-        ends = {timeline.number: timeline.end.index for timeline in self.timelines}
-        return any(
-            then.timeline == restore.source and then.index <= ends.get(then.timeline, 0) for then in restore.ends
-        )
+        return any(then.timeline == source.number and then.index <= source.end.index for then in restore.ends)
 
     def with_forks(self, pairs: frozenset[Fork]) -> "ArchiveComparison":
         marks = attrs.evolve(self.marks, forks=pairs)

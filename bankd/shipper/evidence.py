@@ -27,6 +27,7 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
     page = yield from io_step(partial(source.read_log, NO_ENTRIES))
     timelines, marks = yield from _read_timelines(catalog, left_at, notes.restore, generation_of(page.applied_index))
     yield from io_step(partial(notes.find_restore, origin_times(timelines)))
+    restored_from = yield from _read_restored_from(catalog, timelines, left_at, notes.restore)
     if left_at is None:
         checkpoint = None if notes.restore is None else notes.restore.start
     else:
@@ -43,7 +44,7 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
     if left_at is not None and all(timeline.number != left_at.timeline for timeline in timelines):
         checkpoint = None  # The notes say nothing about an older copy of the archive, which lacks their timeline.
     of_notes, places = (left_at, checkpoint, notes.restore, notes.restored), (catalog.store.location, notes.site.folder)
-    return ArchiveComparison(timelines, relations, recorded, stamped, marks, *of_notes, now, *places)
+    return ArchiveComparison(timelines, relations, recorded, stamped, marks, *of_notes, now, *places, restored_from)
 
 
 def newest_since(source: LogSource, known: Point | None, asked_ns: int = 0) -> Work[tuple[Point, LogPage]]:
@@ -93,6 +94,22 @@ def _read_timelines(
     further = _further_numbers(found, generation) - wanted
     found += yield from together(*[read(number) for number in numbers if number in further])
     return [attrs.evolve(one, marks=marks) for one in sorted(found, key=lambda one: one.number)], marks
+
+
+def _read_restored_from(
+    catalog: Catalog, timelines: list[Timeline], left_at: Position | None, restore: RestoreNote | None
+) -> Work[Timeline | None]:
+    """Return the timeline that the bank was restored from, if it was read already or the bank's own has no base.
+
+    A bank that was killed before its first base has its writes only there.
+    """
+    if restore is None:
+        return None
+    by_number = {timeline.number: timeline for timeline in timelines}
+    left = None if left_at is None else by_number.get(left_at.timeline)
+    if restore.source in by_number or left is None or left.has_had_base:
+        return by_number.get(restore.source)
+    return (yield from catalog.timeline(restore.source))
 
 
 def _relate(source: LogSource, point: Point) -> Work[tuple[Relation, bool | None]]:

@@ -65,6 +65,7 @@ def test_a_folder_opens_and_makes_a_fork_if_nothing_decides(story):
     tell(story)
 
 
+TWO_DEPLOYS = "restore c; run c; restore d; run d"
 GIVES_UP = "warnings -> .* gives up the writes of timeline 1 after .* --timeline 1`; heads -> ab."
 
 
@@ -103,6 +104,9 @@ def test_a_restore_from_a_file_gives_up_only_what_the_archive_had_before(story):
     in_a_restore="run a; restore b; pay b; run a; can_restore b -> no",
     a_write_without_a_base="""
         run a; restore b; open_slowly b; pay b; ship b; crash b; restore c; open c; can_restore b -> no""",
+    killed_before_its_first_base=f"run a; restore b; open_slowly b; crash b; {TWO_DEPLOYS}; can_restore b -> yes",
+    killed_after_a_write=f"run a; restore b; open_slowly b; pay b; ship b; crash b; {TWO_DEPLOYS}; can_restore b -> no",
+    killed_before_a_keep=f"run a; restore b; open_slowly b; crash b; {TWO_DEPLOYS}; keep d; can_restore b -> no",
     a_write_that_the_archive_has_lost="""
         run a; save_archive; run a; put_archive_back; restore b; run b; can_restore a -> no""",
     a_restored_write_that_the_archive_has_lost="""
