@@ -254,18 +254,21 @@ def test_statement_that_names_a_second_database_by_its_options_goes_there(tmp_pa
         engine.dispose()
 
 
-def test_router_that_goes_by_the_kind_of_statement_sends_no_text_to_the_replica(tmp_path, bank):
+@pytest.mark.parametrize("is_read", [lambda clause: not clause.is_dml, lambda clause: clause.is_select])
+def test_router_that_goes_by_the_kind_of_statement_sends_no_text_to_the_replica(tmp_path, bank, is_read):
     own, replica = (sa.create_engine(f"sqlite:///{tmp_path}/{name}.db") for name in ("own", "replica"))
     for engine in own, replica:
         METADATA.create_all(engine)
 
     class Routing(Session):
         def get_bind(self, mapper=None, clause=None, **options):
-            return own if clause is None or clause.is_dml else replica
+            return replica if clause is not None and is_read(clause) else own
 
     with Outbox(bank, sessionmaker(class_=Routing), name="shop").begin("k") as session:
         session.execute(METADATA.tables["notes"].insert().values(note="a"))
-        assert session.scalars(sa.text("SELECT note FROM notes")).all() == ["a"]
+        text, note = sa.text("SELECT note FROM notes"), sa.column("note")
+        for read in text, text.columns(note), sa.select(note).select_from(sa.text("notes")):
+            assert session.scalars(read).all() == ["a"]
     with replica.connect() as connection:
         assert connection.exec_driver_sql("SELECT note FROM notes").all() == []
     for engine in own, replica:

@@ -39,7 +39,8 @@ def read_own_writes(session: Session) -> None:
 
     def as_write(clause: Any, tables: Sequence[sa.TableClause]) -> Any:
         """Return a statement that `get_bind` takes for a write, with all that it may choose a database by."""
-        if not tables and bind_of_a_write(session, get_usual_bind, None, clause=sa.text("SELECT 1")) is own_bind():
+        plain_read = sa.text("SELECT 1") if isinstance(clause, sa.TextClause) else sa.select(1)
+        if not tables and bind_of_a_write(session, get_usual_bind, None, clause=plain_read) is own_bind():
             return clause  # The flush alone keeps a text off the replica, and its words may name a second database.
         given = clause.get_execution_options() if isinstance(clause, sa.Executable) else {}
         return (tables[0] if tables else sa.Table("any", sa.MetaData())).update().execution_options(**given)
