@@ -367,6 +367,8 @@ class ArchiveComparison:
         restore, source = self.restore, self.restored_from
         if restore is None or source is None or restore.last_write != self.now.last_write:
             return False
+        if source.start is None or source.damages:  # The folder may be the last copy of these writes.
+            return False
         return any(then.timeline == source.number and then.index <= source.end.index for then in restore.ends)
 
     def with_forks(self, pairs: frozenset[Fork]) -> "ArchiveComparison":

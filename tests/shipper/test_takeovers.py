@@ -107,6 +107,9 @@ def test_a_restore_from_a_file_gives_up_only_what_the_archive_had_before(story):
     killed_before_its_first_base=f"run a; restore b; open_slowly b; crash b; {TWO_DEPLOYS}; can_restore b -> yes",
     killed_after_a_write=f"run a; restore b; open_slowly b; pay b; ship b; crash b; {TWO_DEPLOYS}; can_restore b -> no",
     killed_before_a_keep=f"run a; restore b; open_slowly b; crash b; {TWO_DEPLOYS}; keep d; can_restore b -> no",
+    killed_with_the_last_copy_of_a_write="""
+        run a; run a; restore b; open_slowly b; crash b; restore c a; run c; restore d; run d; lose 1/base
+        can_restore b -> no""",
     a_write_that_the_archive_has_lost="""
         run a; save_archive; run a; put_archive_back; restore b; run b; can_restore a -> no""",
     a_restored_write_that_the_archive_has_lost="""
