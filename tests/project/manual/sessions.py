@@ -37,15 +37,17 @@ class Agreeing(Keyboard):
 
 
 class Reader:
-    """A reader of the manual, at a terminal in the current folder."""
+    """A reader of the manual, at a terminal in the current folder. `time_machine` is that library's fixture."""
 
-    def __init__(self, server):
+    def __init__(self, server, time_machine):
         self._server = server
-        self.now_ns = 0
+        self._time_machine = time_machine
 
     def wait_until(self, moment):
-        self.now_ns = int(datetime.fromisoformat(f"{moment}Z").timestamp()) * 10**9
-        self._server.bank.clock_ns = self.now_ns
+        """Set the node's clock, and that of `bankctl`, which warns of a period that is not over."""
+        now_s = int(datetime.fromisoformat(f"{moment}Z").timestamp())
+        self._time_machine.move_to(now_s, tick=False)
+        self._server.bank.clock_ns = now_s * 10**9
 
     def type(self, command):
         """Return the exit code of a command, and what the screen shows."""

@@ -1,7 +1,6 @@
 """The pages for finance and support show what their commands really print."""
 
 import re
-import time
 from pathlib import Path
 
 import pytest
@@ -87,14 +86,13 @@ def save_files():
         Path(name).write_text(content)
 
 
-def follow(page, monkeypatch, age="young"):
+def follow(page, time_machine, age="young"):
     save_files()
     books = Books(spilled=age == "old")
     books.ledger.files.file_rows = 2
     books.ledger.before_read = lambda query: books.add()  # The rows so far go to files.
     with books.nodes() as [server]:
-        reader = Reader(server)
-        monkeypatch.setattr(time, "time_ns", lambda: reader.now_ns)
+        reader = Reader(server, time_machine)
         for line in map(str.strip, BANKS[f"{page.parent.name}/{page.name}"].strip().splitlines()):
             if line[0].isdigit():
                 reader.wait_until(line)
@@ -109,8 +107,8 @@ def follow(page, monkeypatch, age="young"):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", BANKS)
-def test_page_shows_what_its_commands_print(name, age, tmp_path, monkeypatch):
+def test_page_shows_what_its_commands_print(name, age, tmp_path, monkeypatch, time_machine):
     monkeypatch.chdir(tmp_path)
     page = ROOT / "docs" / name
     assert "```console\n$ bankctl" in page.read_text()
-    assert follow(page, monkeypatch, age) == page.read_text()
+    assert follow(page, time_machine, age) == page.read_text()
