@@ -1,8 +1,8 @@
-# Every command of this project. `make help` lists them; CI runs `make test`, `make test-newest`, `make site` and
-# `make test-long`.
+# Every command of this project. `make help` lists them; tests/README.md says which of them CI runs.
 
 PY      := .venv/bin/python
 PROGRAM := .venv/.program
+SMALL   := .venv/.quick
 STAMP   := .venv/.installed
 INSTALL := -m pip install --quiet --disable-pip-version-check --constraint constraints.txt
 PROJECT := --build-constraint constraints.txt --no-compile --editable .
@@ -34,15 +34,15 @@ NEED_PYTHON = @test -n "$(PYTHON)" || { echo "error: PYTHON_MISSING: no Python >
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup constraints proto proto-python proto-typescript typescript docs site format check lint test test-short test-long test-windows test-newest coverage e2e demo bench-peers performance campaign faults planted fuzz clean
+.PHONY: help setup constraints proto proto-python proto-typescript typescript docs site format check lint ruff types test test-short test-gate test-long test-windows test-newest coverage e2e demo bench-peers performance campaign faults planted fuzz clean
 
 help:  ## list the commands
 	@sed -n 's/^\([a-z0-9-]*\):.*##  *\(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 20
 
 setup: $(STAMP)  ## make .venv with the project and everything that its tests need
 
-# The demo needs only the program, so the tools of the tests are a second step. pip before 25.3 lacks flags that we
-# use, hence the upgrade first. Each stamp comes last: an interrupted setup is simply run again.
+# The demo needs only the program, and the quick tests only some tools, so there are three steps. pip before 25.3 lacks
+# flags that we use, hence the upgrade first. Each stamp comes last: an interrupted setup is simply run again.
 $(PROGRAM): pyproject.toml constraints.txt
 	$(NEED_PYTHON)
 	$(PYTHON) -m venv --clear .venv
@@ -50,7 +50,11 @@ $(PROGRAM): pyproject.toml constraints.txt
 	$(PY) $(INSTALL) $(PROJECT)
 	@touch $@
 
-$(STAMP): $(PROGRAM)
+$(SMALL): $(PROGRAM)
+	$(PY) $(INSTALL) --build-constraint constraints.txt --no-compile --group quick --group compiled
+	@touch $@
+
+$(STAMP): $(SMALL)
 	$(PY) $(INSTALL) --build-constraint constraints.txt --no-compile --group dev
 	@touch $@
 
@@ -63,7 +67,7 @@ constraints:  ## renew constraints.txt: pin the newest versions that pyproject.t
 
 proto: proto-python proto-typescript  ## generate the messages of the nodes and of clients/typescript from proto/
 
-proto-python: $(STAMP)
+proto-python: $(SMALL)
 	rm -f $(OUT)/bankd/pb/*_pb2.py $(OUT)/bankd/pb/*_pb2.pyi $(OUT)/bankd/pb/*_pb2_grpc.py
 	$(PROTOC) --python_out=$(OUT) --pyi_out=$(OUT) $(PROTOS)
 	$(PROTOC) --grpc_python_out=$(OUT) $(SERVICE_PROTOS)
@@ -106,16 +110,20 @@ $(SITE_TOOLS)/.installed: pyproject.toml constraints.txt
 	$(SITE_TOOLS)/bin/python $(INSTALL) --group site
 	@touch $@
 
-format: $(STAMP)  ## format the sources with ruff
+format: $(SMALL)  ## format the sources with ruff
 	$(PY) -m ruff format .
 	$(PY) -m ruff check --fix .
 
 check: lint  ## format, lint, types, generated code, layers
 	$(PY) -m pytest -q tests/project/test_generated_code.py tests/project/test_layers.py
 
-lint: $(STAMP)
+lint: ruff types
+
+ruff: $(SMALL)
 	$(PY) -m ruff format --check .
 	$(PY) -m ruff check .
+
+types: $(STAMP)
 	$(PY) -m mypy
 
 # The same commit gives the same result: seeds are fixed, and so is the order of sets. There are more workers than
@@ -128,21 +136,27 @@ PYTEST    := PYTHONHASHSEED=0 $(PY) -m pytest $(IN_GROUPS)
 LONG := seeds or clusters or faults or tools or slow
 QUICK := --numprocesses $$(($(CORES) + 1)) --maxprocesses 12
 
-# In a fresh checkout, each worker would compile all tests for itself. So one process does that first, beside the linter.
+# In a fresh checkout, each worker would compile all tests for itself. So two processes share that work first.
 COMPILED := .venv/.compiled
+COLLECT  := $(PY) -m pytest --collect-only -qq -m "not ($(LONG))" >/dev/null
 
-test: $(STAMP)  ## the linter, and the tests that need only Python and little time
-	@$(MAKE) --no-print-directory --jobs=2 lint test-short
+test: $(SMALL)  ## ruff, and the tests that need only Python and little time
+	@$(MAKE) --no-print-directory --jobs=2 ruff test-short
 
 test-short: $(COMPILED)
 	$(PYTEST) $(QUICK)
 
-$(COMPILED): $(STAMP)
-	$(PY) -m pytest --collect-only -qq >/dev/null || true
+$(COMPILED): $(SMALL)
+	$(COLLECT) tests/[a-e]*/ & $(COLLECT) tests/[f-z]*/; wait
 	@touch $@
 
+LONG_PYTEST := $(PYTEST) --numprocesses $$(($(CORES) + 2)) --maxprocesses 12 --durations=100
+
+test-gate: $(STAMP)  ## the sample of the long tests that CI runs for each change
+	$(LONG_PYTEST) --gate
+
 test-long: $(STAMP)  ## all other tests: many seeds, faults, and other tools; LONG=seeds runs one kind
-	$(PYTEST) --numprocesses $$(($(CORES) + 2)) --maxprocesses 12 --durations=100 -m "$(LONG)"
+	$(LONG_PYTEST) -m "$(LONG)"
 
 # These files need the tools that only the group "dev" has.
 NEED_DEV := tests/books/test_journal.py tests/books/test_reports.py tests/project/test_generated_code.py \

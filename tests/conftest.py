@@ -1,4 +1,4 @@
-"""What all tests share: which of them take long, their order, and that the same commit gives the same result."""
+"""What all tests share: their order, and that the same commit gives the same result."""
 
 import gc
 import signal
@@ -8,7 +8,9 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 from tests.ages import AGES, aged
-from tests.markers import LONG, QUICK
+from tests.markers import long_marks
+
+pytest_plugins = ["tests.requirements", "tests.suites"]
 
 PROCESSES = "tests/faults/processes"
 # Each of these folders runs in one worker: real nodes hinder each other, and the other tests share a gateway.
@@ -47,19 +49,6 @@ def age(request):
         yield request.param
 
 
-def pytest_configure(config):
-    for mark, purpose in LONG.items():
-        config.addinivalue_line("markers", f"{mark}: {purpose}")
-    names_tests = config.args_source is pytest.Config.ArgsSource.ARGS or config.option.keyword
-    if not (names_tests or config.option.markexpr or config.getoption("lf", False)):
-        config.option.markexpr = QUICK
-
-
-def pytest_terminal_summary(terminalreporter, config):
-    if config.option.markexpr == QUICK:
-        terminalreporter.line("These were the quick tests. For the rest, run `make test-long`, or name a path.")
-
-
 def pytest_collection_modifyitems(items):
     """Share the tests out among workers, if there are several: by files, and what takes the longest begins first.
 
@@ -68,7 +57,7 @@ def pytest_collection_modifyitems(items):
     for test in items:
         file = test.nodeid.partition("::")[0]
         folder = next((folder for folder in TOGETHER if file.startswith(f"{folder}/")), None)
-        if folder or not any(test.get_closest_marker(mark) for mark in LONG.keys() - {"slow"}):
+        if folder or long_marks(test) <= {"slow"}:
             test.add_marker(pytest.mark.xdist_group(folder or file))
     items.sort(key=lambda test: not test.nodeid.startswith(f"{PROCESSES}/"))
 

@@ -1,4 +1,4 @@
-"""The marks of the tests that only `make test-long` runs. Each says why a test takes long."""
+"""The marks of the tests that `make test` leaves out. Each says why a test takes long."""
 
 import pytest
 from hypothesis import given, settings
@@ -7,10 +7,14 @@ LONG = {
     "seeds": "tries many seeds, examples, crash points or sizes",
     "clusters": "runs whole clusters of nodes and clients",
     "faults": "runs whole programs under faults, or waits for real timeouts",
-    "tools": "starts other programs: our own commands, released versions, other languages, browsers or installers",
-    "slow": "needs more than a tenth of a second of CPU time for another reason",
+    "tools": "needs root or other programs: our own commands, released versions, servers, browsers or installers",
+    "slow": "takes long for another reason, or needs a package that `make test` does not install",
 }
 QUICK = f"not ({' or '.join(LONG)})"
+
+
+def long_marks(test):
+    return frozenset(mark.name for mark in test.iter_markers() if mark.name in LONG)
 
 
 def marked(mark, values):

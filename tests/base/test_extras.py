@@ -52,6 +52,7 @@ def test_importing_the_web_server_says_what_to_install():
     assert f"bankd.web needs the package fastapi ({install_command('web')})" in said
 
 
+@pytest.mark.slow
 def test_no_file_installs_the_bare_name():
     assert BARE_NAME.search("pip install --upgrade 'bank-cluster[tls]'")
     files = [*ROOT.glob("*.md"), ROOT / "Dockerfile"]

@@ -48,6 +48,7 @@ def test_uuids_integers_of_numpy_and_dates_are_accepted(bank):
     program["use"](bank)
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_annotations_allow_what_the_calls_accept(tmp_path):
     (program := tmp_path / "program.py").write_text(PROGRAM)

@@ -13,7 +13,7 @@ import pytest
 from bankd.pb import bank_pb2, bank_pb2_grpc
 from tests.client.fake_server import NeverAnswer
 from tests.contract.node_js import ROOT
-from tests.requirements import lacks
+from tests.requirements import lacks, only_in_long_test
 from tests.server.gateway.harness.threaded import GatewayThread
 
 PAGE = ROOT / "docs/guide/grpc.md"
@@ -122,6 +122,7 @@ def rust_program(tmp_path_factory):
 @pytest.fixture(params=["go", "java", "rust"])
 def program(request):
     """The command that runs it."""
+    only_in_long_test(request.param)
     if not all(shutil.which(name) or Path(name).exists() for name in NEEDED[request.param]):
         packages = " ".join(PACKAGES[request.param].split())
         lacks(f"a program or library is missing (on Debian: apt-get install {packages})")
@@ -132,6 +133,7 @@ def pay(program, address, *bill, exit_code=0):
     return run(*program, address, *bill, folder=ROOT, exit_code=exit_code)
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_program_pays_once_though_it_is_run_twice(program, bank, gateway_address, name):
     source, target = f"{name}-a", f"{name}-b"
@@ -149,6 +151,7 @@ def test_program_pays_once_though_it_is_run_twice(program, bank, gateway_address
     assert pay(program, gateway_address, source, target, "0", f"{name}-3", exit_code=1).startswith("not paid: ")
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_program_sends_the_same_id_again_when_it_got_no_answer(program, node):
     node.script(NeverAnswer(apply=True))
@@ -165,6 +168,7 @@ class NewerBank(bank_pb2_grpc.BankServiceServicer):
         return bank_pb2.TransferResponse(status=99)
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_program_says_perhaps_paid_if_it_does_not_know_the_status(program):
     server = grpc.server(ThreadPoolExecutor(1))
@@ -176,6 +180,7 @@ def test_program_says_perhaps_paid_if_it_does_not_know_the_status(program):
     assert printed == "perhaps paid: send it again with the same id from a newer program: status 99\n"
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.parametrize("program", ["java"], indirect=True)
 def test_program_says_perhaps_paid_if_it_is_interrupted_after_it_sent_the_bill(program, gateway_address, name):

@@ -242,6 +242,7 @@ def check_certificates(tmp_path, package):
     assert printed.split() == ["true"] * len(reached) + ["false"] * len(refused)
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 @pytest.mark.usefixtures("typescript")
 def test_it_works_with_the_oldest_dependencies_that_it_allows(tmp_path):

@@ -80,6 +80,7 @@ def test_folder_that_stayed_behind_pays_nothing_also_without_its_backup(pay_once
         assert balances(bank) == {"ann": 99, "bob": 1}
 
 
+@pytest.mark.slow
 def test_old_folder_is_refused_as_soon_as_the_restored_bank_is_open(folder, archive):
     pay_blocking(folder, archive)
     Archive(archive).restore(restored := folder.with_name("restored"))
@@ -87,6 +88,7 @@ def test_old_folder_is_refused_as_soon_as_the_restored_bank_is_open(folder, arch
         pay_blocking(folder, archive)
 
 
+@pytest.mark.slow
 def test_wait_ships_without_the_lock_and_the_next_client_gets_the_lock(folder, archive):
     with opened(folder, archive, shared=True) as first, opened(folder, archive, shared=True) as second:
         index = pay(second)
@@ -99,6 +101,7 @@ def test_wait_ships_without_the_lock_and_the_next_client_gets_the_lock(folder, a
     assert ends(archive) == [index]
 
 
+@pytest.mark.slow
 def test_program_that_ends_without_closing_ships_its_last_write(folder, archive, monkeypatch):
     monkeypatch.setattr(backup, "_open_backups", set())
     with opened(folder, archive) as bank:
@@ -115,6 +118,7 @@ def imitate_fork(bank):
     of_parent.process = 0  # and it has another pid.
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_call", [lambda bank: bank._node.connect().close(), lambda bank: bank.backup.status()])
 def test_forked_child_gets_a_shipper_of_its_own(first_call, folder, archive):
     with opened(folder, archive, shared=True, backup_interval_s=0.1) as bank:
@@ -123,6 +127,7 @@ def test_forked_child_gets_a_shipper_of_its_own(first_call, folder, archive):
         wait_shipped(archive, pay(bank))
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
 def test_opening_stops_only_the_waiting_shippers_of_dropped_clients_with_the_same_archive(folder, archive):
     with ExitStack() as stack:
@@ -175,6 +180,7 @@ PASTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("past", "fault", "refusal", "words"),
     [
@@ -196,6 +202,7 @@ def test_bank_does_not_open_if_the_archive_may_hide_the_real_one_or_was_never_ri
     assert_is_closed(folder)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("past", "fault"),
     [
@@ -278,6 +285,7 @@ def test_write_warns_once_if_the_folder_has_an_archive_and_no_shipper(folder, mo
     assert [warnings_after_a_write_at(time_s) for time_s in (1.5, 2, 9)] == [0, 1, 1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
 def test_client_without_the_backup_warns_of_its_write_and_not_of_a_read(shared, folder, caplog):
     FolderNotes("/archive", folder).note_archive()

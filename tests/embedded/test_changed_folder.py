@@ -99,6 +99,7 @@ def test_next_write_is_not_acknowledged(folder, tmp_path, checks_never, change):
         assert wait_until_closed(bank).count("while the bank was running") == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["log moved", "segment deleted", "segment replaced"])
 def test_next_write_is_not_acknowledged_after_the_folder_was_unchanged_for_a_while(folder, checks_never, change):
     with open_bank(folder) as bank:
@@ -136,6 +137,7 @@ def test_program_that_knows_only_the_lock_file_is_locked_out_or_is_the_only_writ
                 OsLock(folder)
 
 
+@pytest.mark.slow
 def test_moved_bank_leaves_the_new_bank_at_its_path_alone(folder, checks_never):
     with open_bank(folder) as first:
         moved = folder.rename(folder.with_name("moved"))

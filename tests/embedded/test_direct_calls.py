@@ -120,6 +120,7 @@ def test_leg_with_another_type_than_decoding_gives_travels_as_bytes(change):
     assert [row.command() is None for row in rows] == [False, True]
 
 
+@pytest.mark.slow
 def test_node_decodes_no_direct_write_and_a_restart_gives_the_same_state(folder, monkeypatch):
     with open_bank(folder, timeout_s=60) as bank:
         bank.get_account("ann")  # The first call opens the connection.
@@ -167,6 +168,7 @@ def test_bug_in_a_direct_call_ends_the_node(monkeypatch):
             bank.list_accounts()
 
 
+@pytest.mark.slow
 def test_a_page_of_rows_is_the_same_as_an_object_and_through_the_codec(tmp_path, age, monkeypatch):
     def all_pages(bank):
         for account, conditions in product([None, "ann", "yen"], [{}, {"newest_first": True}, {"reference": "r"}]):

@@ -47,6 +47,7 @@ def test_forked_child_neither_reads_nor_pays_nor_closes_the_bank_of_its_parent(f
         assert balances(bank) == {"ann": 98, "bob": 2}
 
 
+@pytest.mark.slow
 def test_forked_child_of_a_host_pays_through_its_parent(folder):
     def check():
         bank.transfer("ann", "bob", 1)

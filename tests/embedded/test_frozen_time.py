@@ -78,6 +78,7 @@ def test_open_bank_lasts_through_a_freeze(frozen):
         assert len(bank.list_accounts().accounts) == 3
 
 
+@pytest.mark.slow
 def test_blocking_client_tries_again_and_times_out(frozen, server):
     with frozen(MAY), SyncBankClient(server.address) as client:
         server.script(Refuse(), Refuse())

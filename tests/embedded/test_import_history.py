@@ -42,6 +42,7 @@ def importing(tmp_path):
         yield bank
 
 
+@pytest.mark.slow
 def test_imported_bank_has_its_past_and_is_an_ordinary_folder(tmp_path):
     began = datetime.now(UTC)
     import_one_payment(tmp_path / "bank")
@@ -184,6 +185,7 @@ def check_refused_and_repeatable(folder):
         assert bank.get_balance("ann").balance == 80
 
 
+@pytest.mark.slow
 def test_import_that_fails_or_is_killed_leaves_no_bank_and_can_be_repeated(tmp_path):
     with pytest.raises(KeyboardInterrupt), import_history(tmp_path / "failed", start=START) as bank:  # noqa: PT012
         open_accounts(bank)
@@ -231,6 +233,7 @@ def test_files_are_synced_only_at_the_end_and_before_the_folder_is_a_bank(tmp_pa
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leg", [legs.update("ann", state="closed"), legs.transfer("ann", "cards", 5, force=True)])
 def test_end_is_recorded_also_on_an_account_that_is_closed_or_overdrawn(tmp_path, leg):
     with import_history(tmp_path, start=START) as bank, bank:

@@ -35,6 +35,7 @@ def copy(source, target):
     return shutil.copytree(source, target, dirs_exist_ok=True, ignore=shutil.ignore_patterns("SOCKET"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
 def test_copy_of_the_running_bank_that_lacks_one_write_is_noticed(write, folder, tmp_path):
     with share(folder) as host, share(folder) as guest:
@@ -52,6 +53,7 @@ def test_copy_of_the_running_bank_that_lacks_one_write_is_noticed(write, folder,
             assert balances(newcomer) == {"ann": 97, "bob": 3}
 
 
+@pytest.mark.slow
 def test_host_refuses_its_own_older_files_until_it_is_opened_again(folder, tmp_path):
     older = copy(folder, tmp_path / "older")
     with share(folder) as bank:

@@ -387,6 +387,7 @@ def test_tasks_share_an_async_bank_that_opens_and_closes_with_its_block(backend,
     assert anyio.run(main, backend=backend) == 20
 
 
+@pytest.mark.slow
 @on_both_loops
 def test_async_bank_raises_the_cause_of_its_end(backend, folder, monkeypatch):
     async def main():
@@ -415,6 +416,7 @@ def test_async_bank_that_is_cancelled_while_it_opens_or_runs_releases_its_folder
     open_bank(folder).close()
 
 
+@pytest.mark.slow
 def test_async_bank_whose_asyncio_task_is_cancelled_while_it_reads_its_disk_releases_its_folder(folder, monkeypatch):
     reading, may_read, real = threading.Event(), threading.Event(), environment.FolderDisk.lock
 

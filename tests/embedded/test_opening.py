@@ -36,6 +36,7 @@ def snapshots_in(folder):
     return sorted(folder.glob("snap/*"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
 def test_a_long_log_is_applied_at_one_start_at_most(folder, monkeypatch, shared):
     with open_bank(folder) as bank:

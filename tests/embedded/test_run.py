@@ -58,6 +58,7 @@ def test_node_that_is_stopped_before_its_thread_begins_touches_nothing(tmp_path,
         assert (waiting.recv(1), node._run in run._runs, list(tmp_path.iterdir())) == (b"", False, [])
 
 
+@pytest.mark.slow
 def test_without_unix_sockets_clients_reach_only_the_host_of_their_own_folder(folder, tmp_path, monkeypatch):
     monkeypatch.setattr(run, "HAS_UNIX_SOCKETS", False)
     with open_bank(":memory:"), share(folder) as host, share(folder) as guest, share(tmp_path / "other") as other:

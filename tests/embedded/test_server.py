@@ -51,6 +51,7 @@ def raises(kind, words):
     return pytest.RaisesGroup(pytest.RaisesExc(kind, match=words), allow_unwrapped=True, flatten_subgroups=True)
 
 
+@pytest.mark.slow
 def test_server_takes_the_folder_from_its_host_and_leaves_it_to_the_others(folder, monkeypatch):
     monkeypatch.setattr(folder_socket, "CHECK_S", 3600)  # Only the server's connection tells the host.
     monkeypatch.setattr(server, "CLAIM_TRIES", 2)

@@ -34,6 +34,7 @@ def run(script, *arguments):
 HEAVY = ["numpy", "grpc"]
 
 
+@pytest.mark.slow
 def test_small_bank_opens_and_pays_without_the_heavy_modules(tmp_path):
     with bankd.open_bank(tmp_path / "bank") as bank:
         bank.create_account("alice", initial_balance=100)

@@ -253,6 +253,7 @@ def violations(module):
     return found + (list(impurities(module)) if innermost(module.place, PURE.split()) else [])
 
 
+@pytest.mark.slow
 def test_every_module_keeps_to_its_layer():
     found = {str(module.path): violations(module) for module in modules() if module.name != "bankd"}
     assert {path: texts for path, texts in found.items() if texts} == {}

@@ -6,6 +6,8 @@ missed, too.
 
 import re
 
+import pytest
+
 from tests import ROOT
 
 SECTION = (ROOT / "docs/internals/development.md").read_text().partition("## Frames, classes")[2].partition("\n## ")[0]
@@ -18,6 +20,7 @@ DEFINITIONS = r"(?:\b(?:def|class) |^ *)(_\w+)|\bself\.(_\w+)(?=.* = )"
 DOCUMENTED = {"_asdict", "_fields", "_make", "_replace", "_name_", "_value_", "_exit"}  # of NamedTuple, Enum and os
 
 
+@pytest.mark.slow
 def test_every_use_is_listed_with_its_file():
     files = [file for top in ("bankd", "bankctl") for file in (ROOT / top).rglob("*.py") if file.parent.name != "pb"]
     sources = {file.relative_to(ROOT).as_posix().removeprefix("bankd/"): file.read_text() for file in files}

@@ -30,16 +30,3 @@ def test_ctrl_c_reaches_the_tests_of_a_run_in_the_background():
 def test_no_test_reads_a_log_that_may_still_be_written():
     reading = [path for path in ROOT.glob("tests/**/test_*.py") if ".log_path" + ".read_" in path.read_text()]
     assert reading == [], "use wait_for_line or whole_log of tests/waiting.py"
-
-
-@pytest.mark.tools
-@pytest.mark.parametrize(("words", "count"), [([], 1), (["test_two.py"], 2), (["-k", "long"], 1), (["-m", "seeds"], 1)])
-def test_long_tests_run_only_if_the_command_line_selects_them(words, count, tmp_path, monkeypatch):
-    (tmp_path / "test_two.py").write_text(
-        "import pytest\ndef test_quick(): ...\n@pytest.mark.seeds\ndef test_long(): ..."
-    )
-    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    command = [sys.executable, "-m", "pytest", "-p", "tests.conftest", *words]
-    printed = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout
-    assert f" {count} passed" in printed
-    assert ("make test-long" in printed) == (not words)

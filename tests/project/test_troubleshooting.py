@@ -213,6 +213,7 @@ def test_the_page_knows_every_reason_for_which_a_node_ends():
 # Words of both
 
 
+@pytest.mark.slow
 def test_reasons_events_and_roles_that_are_named_exist():
     reasons = re.findall(r"`(\w+)`", " ".join(first_cells("Calls fail")))
     events = re.findall(r"`(\w+)`", " ".join(first_cells("Log events", (ROOT / "docs/operate/monitor.md").read_text())))

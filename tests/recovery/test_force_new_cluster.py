@@ -324,6 +324,7 @@ def test_power_lost_at_every_operation_leaves_the_old_directory_or_the_new_one(c
     assert 0 < sum(found) < len(found)
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_process_killed_while_it_completes_what_was_interrupted(case):
     for stopped in every_interruption(case.disk, case.begin):

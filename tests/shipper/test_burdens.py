@@ -40,6 +40,7 @@ def test_an_opening_lists_no_log_of_a_folder_and_the_audit_lists_it_once(monkeyp
     assert (listed.count("timelines/000001/log"), shipper.restorable.index) == (1, world.bank.index)
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("model", ["archive/BANK", "bank/META", "archive"])
 def test_what_root_stores_belongs_to_the_user_of_the_archive(tmp_path, model):
     needs_root()

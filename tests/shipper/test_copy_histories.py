@@ -349,6 +349,7 @@ def prepare(monkeypatch):
     monkeypatch.setattr(fetching, "REQUESTS_AT_ONCE", 1)
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("seeds", [range(12), *marked(pytest.mark.seeds, [range(12, 200)])], ids=str)
 def test_openings_waits_forks_and_restores_agree_with_the_model(seeds, monkeypatch):
     prepare(monkeypatch)
@@ -379,12 +380,14 @@ def check_random_pauses(seed):
     return seen
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("seeds", [range(4), *marked(pytest.mark.seeds, [range(4, 300)])], ids=str)
 def test_a_pause_has_exactly_the_payments_that_the_bank_made_before_it(seeds, monkeypatch):
     prepare(monkeypatch)
     assert run_seeds(check_random_pauses, seeds)["pause"]
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("seeds", [range(8), *marked(pytest.mark.seeds, [range(8, 200)])], ids=str)
 def test_they_also_agree_if_banks_forget_their_digests_and_notes_or_come_from_files(seeds, monkeypatch):
     prepare(monkeypatch)

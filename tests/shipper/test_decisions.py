@@ -117,6 +117,7 @@ def test_a_copy_is_a_fork_however_far_it_has_come_and_prune_spares_both(world, w
     assert (reasons(world), world.forked(), world.seen["deleted"]) == (["first", "fork"], [1, 2], 0)
 
 
+@pytest.mark.slow
 def test_a_copy_does_not_fill_the_names_that_a_prune_has_freed(world, monkeypatch):
     monkeypatch.setattr(bases, "BASE_OBJECTS", 2)
     monkeypatch.setattr(core, "RENEW_S", 1000)
@@ -132,6 +133,7 @@ def test_a_copy_does_not_fill_the_names_that_a_prune_has_freed(world, monkeypatc
     assert world.forked() == [1, 2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limit", "value"), [("BASE_OBJECTS", 4), ("BASE_ROWS", 4 * FILE_ENTRIES), ("BASE_AGE_NS", 8 * S)]
 )

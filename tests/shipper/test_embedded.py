@@ -33,6 +33,7 @@ print("paid", bank.transfer("ann", "bob", 1).index, flush=True)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
 def test_closing_ships_the_last_write_and_each_opening_continues_the_timeline(folder, in_folder, shared):
     bank = open_bank(folder, backup=in_folder, backup_interval_s=HOUR_S, shared=shared)
@@ -42,6 +43,7 @@ def test_closing_ships_the_last_write_and_each_opening_continues_the_timeline(fo
         assert ends(in_folder) == [index]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
 def test_an_async_bank_ships_when_it_is_cancelled_and_refuses_to_replace_a_lost_one(folder, in_folder, backend):
     async def use(where):
@@ -74,6 +76,7 @@ def test_asyncio_cancels_only_the_wait_for_the_last_writes(folder, in_folder):
     open_bank(folder).close()
 
 
+@pytest.mark.slow
 def test_another_bank_is_refused_and_its_folder_is_released(folder, in_folder, tmp_path):
     open_bank(folder, backup=in_folder).close()
     open_bank(other := tmp_path / "other").close()

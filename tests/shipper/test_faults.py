@@ -43,6 +43,7 @@ class Moments:
                     assert (extracted.reached.index, extracted.reached.digest) == (index, digest)
 
 
+@pytest.mark.nightly
 def test_one_timeline_outlasts_faults_of_the_store_of_two_shippers_and_of_leaders(tmp_path, on_s3, proxy):
     with (
         LocalCluster(tmp_path, settings=SETTINGS) as cluster,
@@ -83,6 +84,7 @@ def test_one_timeline_outlasts_faults_of_the_store_of_two_shippers_and_of_leader
         moments.compare()
 
 
+@pytest.mark.nightly
 def test_shipping_begins_with_the_first_upgraded_node_and_outlasts_the_upgrade(tmp_path, in_folder, release_0_3_0):
     def upgrade(name):
         node = cluster.nodes[name]

@@ -130,6 +130,7 @@ def prepare(monkeypatch):
     monkeypatch.setattr(fetching, "REQUESTS_AT_ONCE", 1)
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("seeds", [range(12), *marked(pytest.mark.seeds, [range(12, 160)])], ids=str)
 def test_a_check_that_passes_means_that_a_restore_gives_the_newest_state(seeds, monkeypatch):
     prepare(monkeypatch)

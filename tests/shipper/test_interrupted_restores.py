@@ -27,6 +27,7 @@ def interrupt_restore(archive, folder, monkeypatch, error, *, after_note):
             Archive(archive).restore(folder)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [KeyboardInterrupt(), FileUnusable("the disk is full")], ids=["ctrl-c", "full"])
 def test_a_restore_without_its_note_does_not_open(folder, in_folder, tmp_path, monkeypatch, error):
     run(folder, in_folder)
@@ -39,6 +40,7 @@ def test_a_restore_without_its_note_does_not_open(folder, in_folder, tmp_path, m
         opened(new, in_folder)
 
 
+@pytest.mark.slow
 def test_a_second_try_drops_the_note_of_the_first(folder, in_folder, tmp_path, monkeypatch):
     run(folder, in_folder)
     interrupt_restore(in_folder, new := tmp_path / "new", monkeypatch, KeyboardInterrupt(), after_note=True)
@@ -47,6 +49,7 @@ def test_a_second_try_drops_the_note_of_the_first(folder, in_folder, tmp_path, m
     assert (first_note.exists(), len(shipper_files(new))) == (False, 1)
 
 
+@pytest.mark.slow
 def test_a_worker_that_starts_after_the_restore_skips_its_own(folder, in_folder, tmp_path):
     """The manual's recipe ignores only DataDirUnusable, so the lock of another worker must not be the error."""
     run(folder, in_folder)

@@ -67,6 +67,7 @@ def test_workers_that_start_together_on_the_old_machine_are_all_refused(folder, 
     assert [type(worker.exception()) for worker in workers] == [BankReplaced] * 4
 
 
+@pytest.mark.slow
 def test_the_old_machine_is_refused_as_soon_as_the_restored_bank_has_opened(folder, in_folder, restored):
     with opened(restored, in_folder):
         assert Path(in_folder, objects.origin_name(2)).exists()
@@ -74,6 +75,7 @@ def test_the_old_machine_is_refused_as_soon_as_the_restored_bank_has_opened(fold
             run(folder, in_folder)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [["--once"], ["--once", "--new-base"], []], ids=str)
 def test_a_scheduled_run_on_the_old_machine_is_refused_too(folder, in_folder, restored, flags):
     run(restored, in_folder)
@@ -111,6 +113,7 @@ def test_keeping_an_earlier_timeline_of_the_right_bank_warns_and_can_be_undone(f
     assert run(folder, in_folder) == Archive(in_folder).check().index
 
 
+@pytest.mark.slow
 def test_a_report_of_version_0_4_after_the_restore_is_a_fork(in_folder, restored):
     run(restored, in_folder)
     path = Path(in_folder, objects.current_name(1))
@@ -212,6 +215,7 @@ def test_a_refused_key_stops_only_a_bank_that_has_never_shipped(folder, on_s3, m
     assert ends(on_s3) == [index]
 
 
+@pytest.mark.slow
 def test_a_bank_opens_beside_a_damaged_archive_and_ships_after_the_repair(folder, in_folder):
     run(folder, in_folder)
     Path(in_folder, "BANK").write_bytes(b"rotten")

@@ -92,6 +92,7 @@ def test_real_banks_agree_with_the_model(folder, archive, tmp_path, steps):
             getattr(banks, verb)(*names)
 
 
+@pytest.mark.slow
 def test_a_copy_over_a_refused_folder_opens(folder, in_folder, tmp_path):
     run(folder, in_folder)
     run(green := shutil.copytree(folder, tmp_path / "green"), in_folder)

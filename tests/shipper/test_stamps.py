@@ -89,6 +89,7 @@ def test_a_repeat_and_an_expiry_keep_the_stamp_and_a_refused_opening_has_none(cl
         assert stamp_of(bank) is None
 
 
+@pytest.mark.slow
 def test_an_outdated_folder_is_refused_after_a_snapshot(age, folder, in_folder, tmp_path, caplog):
     outdate(folder, in_folder)
     pay_and_forget(folder)
@@ -224,11 +225,13 @@ def test_the_repeats_of_an_old_bank_do_not_lock_out_its_restore(folder, in_folde
         assert run(new, in_folder) == Archive(in_folder).check().index
 
 
+@pytest.mark.slow
 def test_verify_knows_the_time_of_a_restore(folder, in_folder, capsys):
     assert main(["verify", str(restore_file(folder, in_folder)())]) == Exit.OK
     assert "not checked" not in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_a_restored_file_is_refused_if_the_old_bank_has_paid_since(folder, in_folder):
     new = restore_file(folder, in_folder)()
     run(folder, in_folder)
@@ -264,6 +267,7 @@ def test_a_folder_whose_time_of_restore_is_damaged_gives_up_nothing(folder, in_f
         run(new, in_folder)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_archive", [True, False])
 def test_the_error_for_a_damaged_log_names_the_archive_or_else_a_snapshot(folder, in_folder, has_archive):
     with opened(folder, in_folder) if has_archive else open_bank(folder) as bank:
@@ -276,6 +280,7 @@ def test_the_error_for_a_damaged_log_names_the_archive_or_else_a_snapshot(folder
     assert (in_folder in str(error.value), "snap/ holds one" in str(error.value)) == (has_archive, not has_archive)
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 @pytest.mark.faults
 def test_a_cluster_of_three_goes_on_after_a_gap_and_its_outdated_copy_makes_a_fork(tmp_path, in_folder):

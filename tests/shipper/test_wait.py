@@ -126,6 +126,7 @@ def test_the_waits_of_several_openers_keep_one_timeline(folder, in_folder):
     assert Archive(in_folder).check(replay=True).faults == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
 def test_tasks_wait_side_by_side_and_may_be_cancelled(folder, in_folder, backend):
     async def use():
@@ -170,6 +171,7 @@ def test_a_shipper_that_falls_behind_warns_although_no_request_fails(folder, on_
         store.released.set()
 
 
+@pytest.mark.slow
 def test_a_new_bank_can_be_awaited_before_its_first_account(tmp_path, in_folder, caplog):
     for _ in range(2):
         with open_bank(tmp_path / "new", backup=in_folder, timeout_s=GIVE_UP_S) as bank:

@@ -12,8 +12,8 @@ import sqlalchemy as sa
 from bankd import open_bank
 from bankd.local import answers, free_ports
 from bankd.testing.session import Session
-from bench.compare.peers.system import Server, SystemFailed
-from tests.requirements import lacks, needs
+from bench.compare.peers.system import Server
+from tests.requirements import needs, needs_postgres
 from tests.sql.apps import APPS, METADATA, Site, cases, engine_for, open_accounts
 
 KINDS = ("blocking-sqlite", "async-sqlite", "django-sqlite", "blocking-psycopg2", "async-asyncpg", "django-psycopg")
@@ -28,12 +28,9 @@ def postgres_folder():
 
 @pytest.fixture(scope="session")
 def postgres_server(postgres_folder):
+    needs_postgres()
     from bench.compare.peers import postgres  # It imports psycopg, which the quick tests do without.
 
-    try:
-        postgres.programs_of_postgres()
-    except SystemFailed as error:
-        lacks(f"PostgreSQL: {error}")
     with postgres.alone(postgres_folder / "postgres") as address:
         parts = dict(part.split("=") for part in address.split())
         engine = engine_for(sa.make_url("postgresql+psycopg://{user}@{host}:{port}/bench".format(**parts)))
@@ -59,10 +56,9 @@ def postgres_url(postgres_server):
 @pytest.fixture
 def encoded_postgres_url(postgres_server, postgres_folder, encoding):
     """The URL of a server whose databases have the test's `encoding`. It listens only on a Unix socket."""
-    from bench.compare.peers.postgres import programs_of_postgres
 
     def run(program, *arguments):
-        command = [programs_of_postgres() / program, "-D", "data", *arguments]
+        command = [needs_postgres() / program, "-D", "data", *arguments]
         subprocess.run(command, cwd=folder, user=user, check=True, stdout=subprocess.DEVNULL, timeout=300)
 
     (folder := postgres_folder / encoding).mkdir(0o700)

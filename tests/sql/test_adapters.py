@@ -156,6 +156,7 @@ def test_alembic_generates_the_tables_and_then_finds_no_change():
         assert autogenerate.compare_metadata(context, metadata) == []
 
 
+@pytest.mark.slow
 @on("blocking-sqlite", "blocking-psycopg")
 def test_top_ten_newest_twenty_and_a_trade_scan_no_long_table(app, ledger):
     def note(connection, cursor, statement, parameters, context, is_many):

@@ -35,6 +35,7 @@ def test_flush_counts_a_follow_up_of_another_sender(app, ledger, key):
         assert (app.outbox.flush(key), balances_of(ledger)["cy"]) == (True, 1)
 
 
+@pytest.mark.slow
 @once
 @pytest.mark.parametrize("key", [None, "k"])
 def test_flush_is_false_if_a_follow_up_fails_or_follow_ups_never_end(app, ledger, key):

@@ -130,6 +130,7 @@ def test_game_has_each_paid_item_after_both_kinds_of_restore(tmp_path, monkeypat
     game["engine"].dispose()
 
 
+@pytest.mark.slow
 def test_repair_stops_at_a_handler_that_it_does_not_know_and_renewal_is_paid_once(tmp_path, monkeypatch):
     def renew():
         with pytest.raises(errors.InsufficientFunds):
@@ -184,6 +185,7 @@ def test_django_makes_migrations_before_a_bank_exists(tmp_path):
     assert ((tmp_path / "shop/migrations/0001_initial.py").exists(), (tmp_path / "bank").exists()) == (True, False)
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 @pytest.mark.usefixtures("project")
 def test_django_shop_has_each_paid_order_after_both_kinds_of_restore(tmp_path):

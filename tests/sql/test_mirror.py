@@ -127,6 +127,7 @@ def test_mirror_repairs_tables_from_a_backup_that_is_not_one_snapshot(app, ledge
     caplog.clear()
 
 
+@pytest.mark.slow
 @once
 @pytest.mark.parametrize(("pause_per_account_s", "compared_s"), [(0.05, [0, 60]), (30, [0, 90])])
 def test_only_run_reads_all_accounts_and_less_often_if_they_are_many(

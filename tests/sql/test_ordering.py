@@ -72,6 +72,7 @@ def test_refund_waits_for_the_handler_of_its_payment(app, ledger):
     assert (app.outbox.send("refund").ok, balances_of(ledger)["ann"]) == (True, 100)
 
 
+@pytest.mark.slow
 @once
 @pytest.mark.parametrize("key", [None, "k"])
 def test_entries_that_name_each_other_or_themselves_are_refused_and_free_their_key(app, ledger, key):

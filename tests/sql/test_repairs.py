@@ -132,6 +132,7 @@ def repair_sales(app, dump):
     app.outbox.flush()
 
 
+@pytest.mark.slow
 @once
 @pytest.mark.parametrize("fee", [1, 1000])  # The bank refuses the second.
 @pytest.mark.parametrize("is_in_backup", [False, True])
@@ -186,6 +187,7 @@ def test_repair_reports_a_follow_up_that_loses_its_handler_to_a_changed_fee(app,
     assert (app.notes(), balances_of(ledger)["cy"]) == (["sale:on_done"], 4)
 
 
+@pytest.mark.slow
 @once
 @pytest.mark.parametrize("wrong", [{"payment": 11}, {"then": None}, {"then": "broken"}])
 @pytest.mark.parametrize("is_sent", [False, True])

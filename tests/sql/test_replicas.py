@@ -20,7 +20,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sess
 
 from bankd.sql import django as for_django
 from bankd.sql.sqlalchemy import Outbox
-from tests.requirements import lacks
+from tests.requirements import needs_postgres
 from tests.sql.apps import METADATA, AsyncApp, BlockingApp, DjangoApp, engine_for, move
 
 
@@ -64,7 +64,6 @@ def copied_file(tmp_path):
 @pytest.fixture
 def standby(postgres_folder, tmp_path):
     """Both servers listen only on Unix sockets."""
-    from bench.compare.peers.postgres import SystemFailed, programs_of_postgres
 
     def run(program, *arguments):
         subprocess.run([programs / program, *arguments], cwd=folder, user=user, check=True, timeout=300)
@@ -74,10 +73,7 @@ def standby(postgres_folder, tmp_path):
         started.append(name)
         return sa.URL.create("postgresql+psycopg", "shop", host=str(folder), port=port, database="postgres")
 
-    try:
-        programs, started = programs_of_postgres(), []
-    except SystemFailed as error:
-        lacks(f"PostgreSQL: {error}")
+    programs, started = needs_postgres(), []
     (folder := postgres_folder / tmp_path.name).mkdir(0o700)
     if user := "postgres" if os.geteuid() == 0 else None:
         shutil.chown(folder, user)
@@ -275,6 +271,7 @@ def test_router_that_goes_by_the_kind_of_statement_sends_no_text_to_the_replica(
         engine.dispose()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_replica", [False, True])
 def test_statement_that_a_router_places_by_its_content_stays_there(tmp_path, bank, has_replica):
     own, replica, north = engines = [sa.create_engine(f"sqlite:///{tmp_path}/{name}.db") for name in "abc"]

@@ -99,6 +99,7 @@ def test_resend_may_die_at_every_step_and_meet_a_second_restore(app, site):
     assert (backups, len(app.notes()), app.outbox.check()) == ([], 13, Findings())
 
 
+@pytest.mark.slow
 @once
 def test_resend_names_the_first_payment_that_it_cannot_make_and_uses_up_no_id(app, site):
     backup = site.backup()
@@ -132,6 +133,7 @@ def test_resend_to_the_wrong_bank_is_repaired_by_one_to_the_right_bank(app, site
     assert (balances_of(site.bank)["bob"], app.outbox.check().ok) == (20, True)
 
 
+@pytest.mark.slow
 @once
 def test_check_finds_a_payment_of_the_old_bank_that_was_recorded_late(app, site):
     def restore_and_go_on():
@@ -146,6 +148,7 @@ def test_check_finds_a_payment_of_the_old_bank_that_was_recorded_late(app, site)
     assert (app.outbox.resend(), balances_of(site.bank)["bob"]) == (1, 30)
 
 
+@pytest.mark.slow
 @once
 def test_payment_that_both_restores_have_lost_is_no_finding(app, site):
     dump = app.dump()
@@ -158,6 +161,7 @@ def test_payment_that_both_restores_have_lost_is_no_finding(app, site):
     assert app.outbox.check() == Findings(only_in_bank=("a",))
 
 
+@pytest.mark.slow
 @on_each_adapter
 def test_check_lists_exactly_what_a_restored_database_lacks_twice(app, age, ledger):
     spend = calls.spend(Prefix("a"), "bob", 1)
@@ -184,6 +188,7 @@ def test_check_lists_exactly_what_a_restored_database_lacks_twice(app, age, ledg
         assert (app.notes(), balances_of(ledger)) == (["CANCELLED", "kept", "pending", "spend"], balances)
 
 
+@pytest.mark.slow
 @once
 def test_resend_takes_the_older_of_two_lost_generations_first(app, site):
     oldest = site.backup()

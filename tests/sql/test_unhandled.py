@@ -30,6 +30,7 @@ def test_only_a_payment_with_an_on_done_handler_names_it(app, ledger):
     assert [tx.labels.get("bankd.then") for tx in paid] == [None, None, "pass-on", None, "note"]
 
 
+@pytest.mark.slow
 def test_payment_that_is_adopted_without_its_handler_is_listed_until_that_has_run(app, ledger):
     adopt_without_handler(app)
     assert not app.promise("a")  # A retry does not run the handler.
@@ -135,6 +136,7 @@ def test_payment_whose_labels_are_full_is_paid_without_the_name_and_warns_once(a
     assert ("no room to name its handler 'note'" in warning, app.notes()) == (True, ["a", "b"])
 
 
+@pytest.mark.slow
 @once
 def test_undo_and_late_charge_do_not_inherit_the_handler_and_its_label_displaces_no_other(app, ledger):
     app.pay("a", reference="wrong")

@@ -180,6 +180,7 @@ async def check(episode, outcomes):
         assert placed.time_ns < fault_ns < ended.time_ns
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("grouped", [False, True])
 def test_every_payment_ends_once_and_all_money_is_accounted_for(tmp_path, grouped):
     async def run():

@@ -26,6 +26,7 @@ def errors_in(report):
     return re.findall(r"^E +(.*)$", report, re.MULTILINE)
 
 
+@pytest.mark.nightly
 def test_page_catches_the_double_payment_and_the_printed_command_repeats_the_failure(tmp_path):
     (tmp_path / "test_pay.py").write_text(EXAMPLES)
     report = run_pytest(tmp_path, "-k", "once", BANKD_SEED="7")
@@ -42,6 +43,7 @@ def test_page_catches_the_double_payment_and_the_printed_command_repeats_the_fai
     assert errors_in(report)[-1 - len(faults) :] == [*faults, last]
 
 
+@pytest.mark.nightly
 def test_all_examples_pass_with_the_id_that_the_page_proposes(tmp_path):
     right, wrong = re.search(r"With `(.*?)` in the place of `(.*?)`", PAGE).groups()
     (tmp_path / "test_pay.py").write_text(EXAMPLES.replace(wrong, right))

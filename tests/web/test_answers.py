@@ -108,6 +108,7 @@ def test_a_waterfall_pays_debts_in_order_and_is_refunded_from_its_end(api):
     assert amounts("waterfalls", "w6", {**body, "up_to": True}) == ["0", "30"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("path", "field"), [("spends", "amount"), ("reservations", "held")])
 def test_a_source_gives_no_more_than_its_cap(api, path, field):
     sources = [{"account": "gift:1", "at_most": 20}, {"account": "gift:2", "at_most": 0}, "ann"]

@@ -74,6 +74,7 @@ def test_every_write_is_repeated_with_its_first_status(empty):
     assert empty.get("accounts/shop")["balance"] == "9100"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "body", "status", "reason", "is_recorded"),
     [
@@ -339,6 +340,7 @@ def test_a_retry_by_prefix_gets_its_first_outcome_after_a_new_grant(api, path, f
     assert bonus["balance"] == "500"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["spends", "reservations"])
 @pytest.mark.parametrize(("end", "shortfall"), [("2100-01-01", "150"), ("2020-01-01", "250")])
 def test_a_single_source_says_how_much_was_missing(api, path, end, shortfall):
@@ -528,6 +530,7 @@ def test_balance_has_available_held_and_state_unless_they_are_unlimited_or_unkno
     assert figures(past) == [None, None, None]
 
 
+@pytest.mark.slow
 def test_accounts_and_sums_have_the_credit_that_expires_before_a_time_on_every_page(api):
     for name, end in {"a": "2100-02-01", "b": "2100-02-01T00:00:00.000000001Z", "c": "2020-01-01"}.items():
         assert api.post("accounts", f"open-{name}", {"account": name, "spend_until": end})[0] == 201

@@ -41,6 +41,7 @@ def run(folder, *command):
     return done.stdout + done.stderr
 
 
+@pytest.mark.nightly
 def test_schemathesis_finds_no_server_error_and_no_answer_outside_the_document(server, tmp_path):
     (tmp_path / "schemathesis.toml").write_text('[parameters]\n"query.wait_s" = 0\n')
     flags = ("--checks", CHECKS, "--phases", "examples,fuzzing", "--max-examples", "20", "--seed", "1")
@@ -80,6 +81,7 @@ def test_a_generated_client_pays(server, tmp_path, monkeypatch):
         assert call("get_account", "shop").balance == call("list_accounts", id="shop").balance == "4400"
 
 
+@pytest.mark.nightly
 def test_a_generated_typescript_client_pays_refunds_and_pages_without_a_cast(server, tmp_path):
     program = Path(__file__).with_name("wallet.mts").read_text()
     assert not re.search(r"\b(as|any)\b|@ts-|!(?!=)", program)

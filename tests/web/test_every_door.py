@@ -89,6 +89,7 @@ def test_every_door_has_the_same_payments_and_totals(url, caller, conditions, qu
     assert {door: found for door, found in doors.items() if found != [*expected.items()]} == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("caller", ["admin", "acme"])
 def test_reconcile_books_what_the_list_of_the_account_shows(url, caller, tmp_path):
     with client(url, caller) as bank:

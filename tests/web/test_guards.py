@@ -32,6 +32,7 @@ async def test_a_bank_without_tokens_is_served_only_as_far_as_allowed(open_url, 
     await lender.aclose()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anonymous", [None, "read", "write"])
 async def test_a_bank_with_tokens_decides_by_itself(secured_url, anonymous):
     lender = Clients(secured_url, anonymous, {})

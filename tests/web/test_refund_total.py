@@ -1,9 +1,12 @@
 """The total of a refund over HTTP."""
 
+import pytest
+
 from bankd.web import create_app
 from tests.web.checked_api import api_of
 
 
+@pytest.mark.slow
 def test_money_that_was_passed_on_counts_once():
     for api in api_of(create_app(":memory:", anonymous="write", timeout_s=60)):
         for name in ("ann", "card", "shop"):

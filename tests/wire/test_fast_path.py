@@ -64,6 +64,7 @@ def with_two_odd_fields(*usual):
             yield fields
 
 
+@pytest.mark.slow
 def test_fast_transfer_is_valid_and_has_the_bytes_of_a_batch():
     accepted = 0
     for fields in with_two_odd_fields("t", "a", "b", 1, "memo", "reference", "original", "JPY"):
@@ -81,6 +82,7 @@ def test_leg_with_values_of_another_type_is_left_to_the_general_code(values):
     assert encode_fast_transaction("t", [Leg(LegKind.TRANSFER, "a", "b", 1, values)], "", "") is None
 
 
+@pytest.mark.slow
 def test_fast_transaction_is_valid_and_has_the_bytes_that_protobuf_makes():
     accepted = 0
     for fields in with_two_odd_fields("t", "a", "b", 1, "memo", "reference", "JPY"):

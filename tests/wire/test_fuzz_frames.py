@@ -154,6 +154,7 @@ def allocated_by(judge, number):
         tracemalloc.stop()
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_damaged_and_made_up_frames_end_in_the_wires_own_errors_and_keep_little():
     fuzzer = Fuzzer()

@@ -149,6 +149,7 @@ def test_what_the_cluster_can_record_only_after_its_upgrade_is_refused_before_it
     assert "would be committed" in ask("batch - --format csv --dry-run", stdin=file).out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("word", "mode", "age"),
     [

@@ -390,6 +390,7 @@ def test_an_expiry_is_shown_without_an_id(ask, past):
     assert (row.get("tx_id"), row.get("amount"), row["hold"], row["released"]) == (None, None, "stay", "18000")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["all.csv", "all.jsonl"])
 def test_an_export_with_holds_continues_after_any_line(ask, past, tmp_path, name):
     file = tmp_path / name

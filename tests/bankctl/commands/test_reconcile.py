@@ -7,8 +7,6 @@ from decimal import Decimal
 from zipfile import ZipFile
 
 import openpyxl
-import pyarrow as pa
-import pyarrow.parquet as pq
 import pytest
 
 from bankd.core.ledger.commands import Leg, Transaction
@@ -90,6 +88,9 @@ def test_every_form_of_a_file_that_agrees_leaves_nothing_open(run, content, flag
 
 
 def test_a_workbook_with_a_sum_and_a_parquet_file_are_read(run, tmp_path):
+    import pyarrow as pa
+    import pyarrow.parquet as pq
+
     rows = [("ch_1", Decimal("1200.00")), ("ch_2", Decimal("45.50")), ("ch_0", Decimal("-20.00"))]
     book = openpyxl.Workbook()
     for row in [("Reference", "Amount", "Day"), *[(*row, date(2026, 11, 2)) for row in rows], ("Total", 1225.5)]:

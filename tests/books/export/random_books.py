@@ -6,7 +6,6 @@ from random import Random
 from zoneinfo import ZoneInfo
 
 import attrs
-import duckdb
 import pytest
 
 from bankd.client import SyncBankClient
@@ -88,6 +87,8 @@ class RandomBooks(Books):
 
 @contextmanager
 def served(books, folder):
+    import duckdb  # The quick tests do without it.
+
     with books.nodes() as [server], SyncBankClient(server.address) as bank, duckdb.connect() as sql:
         assert export(folder, "--endpoints", server.address).exit == 0
         sql.execute(f"CREATE TABLE history AS FROM '{folder}/history/*/*.parquet'")

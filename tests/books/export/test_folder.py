@@ -19,10 +19,13 @@ from bankd.errors import Code, Exit, Refusal
 from bankd.server.auth.roles import PERMISSION_DENIED
 from bankd.wire.methods import Method
 from tests.bankctl.harness import bankctl
-from tests.books.export.banks import Books, assert_exported, contents, expected_history, export, files_in, history_in
+from tests.books.export.banks import Books, contents, export, files_in
+from tests.books.export.tables import assert_exported, expected_history, history_in
 from tests.client.fake_server import Answer, Refuse
 from tests.core.ledger.bank import batch, create
 from tests.storage.replica import shop
+
+pytestmark = pytest.mark.slow
 
 OPEN = [create("ann", 100), create("bob")]
 
@@ -70,7 +73,6 @@ def test_later_runs_leave_earlier_files_alone_and_pile_up_no_row_groups(tmp_path
     assert [pq.read_metadata(path).num_row_groups for path in files_in(tmp_path)] == [1, 2]
 
 
-@pytest.mark.slow
 def test_cluster_continues_the_export_of_a_backup_and_old_files_get_the_new_code_of_their_currency(tmp_path):
     folder = tmp_path / "books"
     export(folder, "--backup", shop.backup_of(Books(shop.ENTRIES[:2], days=31).ledger.ledger, tmp_path))
@@ -81,7 +83,6 @@ def test_cluster_continues_the_export_of_a_backup_and_old_files_get_the_new_code
     assert all(pq.read_schema(path).equals(pq.read_schema(files_in(folder)[0]), True) for path in files_in(folder))
 
 
-@pytest.mark.slow
 def test_files_of_an_older_bankctl_get_the_new_columns(tmp_path):
     books = Books([OPEN, paid("a")], days=31)
     books.export(tmp_path)
@@ -137,7 +138,6 @@ def test_export_that_is_killed_at_any_step_has_whole_entries_once_and_is_continu
     assert len(counts) >= 3
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("small")
 def test_no_file_gets_its_name_before_its_content_and_all_earlier_names_are_durable(tmp_path, monkeypatch):
     """So a power failure leaves one of the states that a killed process leaves."""
@@ -290,7 +290,6 @@ def reads_of(servers):
     return [sum(method == Method.READ_BLOCKS for method, _ in server.requests) for server in servers]
 
 
-@pytest.mark.slow
 def test_export_asks_a_follower_or_the_node_that_is_named(tmp_path):
     with Books([OPEN, paid("a")]).nodes(2) as servers:
         assert export(tmp_path, "--endpoints", servers[0].address).exit is Exit.OK
@@ -299,7 +298,6 @@ def test_export_asks_a_follower_or_the_node_that_is_named(tmp_path):
         assert reads_of(servers) == [3, 3]
 
 
-@pytest.mark.slow
 def test_next_node_goes_on_where_one_fails(tmp_path):
     books = Books([OPEN, paid("a", 30)], spilled=True)
     with books.nodes(2) as servers:
@@ -325,7 +323,6 @@ def test_cluster_that_hands_out_no_blocks_says_what_to_do_instead(change, code, 
     assert (ran.exit, said in ran.err, os.listdir(tmp_path)) == (code, True, []), ran.err
 
 
-@pytest.mark.slow
 def test_accounts_from_a_node_that_is_behind_the_folder_at_first_are_brought_up_to_date(tmp_path, monkeypatch):
     monkeypatch.setattr(blocks, "ROWS_MAX", 1)
     monkeypatch.setattr(blocks, "BLOCKS_MAX", 1)

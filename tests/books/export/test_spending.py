@@ -5,11 +5,12 @@ import pytest
 from bankd.core.ledger.queries import ListTransfers
 from bankd.errors import Exit
 from bankd.types import LegKind
-from tests.books.export.banks import assert_exported
 from tests.books.export.logs import spending
+from tests.books.export.tables import assert_exported
+
+pytestmark = pytest.mark.slow
 
 
-@pytest.mark.slow
 def test_export_has_chains_and_ends(tmp_path):
     books = spending(spilled=True)
     assert books.export(tmp_path).exit is Exit.OK

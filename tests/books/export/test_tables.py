@@ -20,12 +20,15 @@ from bankd.errors import Exit
 from bankd.storage.replica.files import open_snapshot, read_state
 from bankd.types import NO_FLOOR
 from tests import ROOT
-from tests.books.export.banks import Books, accounts_in, assert_exported, export, files_in, history_in
+from tests.books.export.banks import Books, export, files_in
 from tests.books.export.logs import LOGS
+from tests.books.export.tables import accounts_in, assert_exported, history_in
 from tests.core.ledger.bank import batch, create
 from tests.markers import marked
 from tests.storage.replica import shop
 from tests.storage.replica.shop import leg, pay, submit
+
+pytestmark = pytest.mark.slow
 
 PAGE = (ROOT / "docs/finance/audit.md").read_text()
 COLUMNS = (ROOT / "docs/reference/formats.md").read_text().partition("## The Parquet export")[2].partition("\n## ")[0]
@@ -50,7 +53,6 @@ def assert_balances(sql, folder, ledger):
     assert dict(sql(BALANCES.format(folder))) == {account: one for account, one in expected.items() if one}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("source", ["files", *marked(pytest.mark.tools, ["memory", "backup"])])
 @pytest.mark.parametrize("log", LOGS)
 def test_export_has_every_value_of_every_row_and_duckdb_finds_every_balance(log, source, tmp_path, sql):
@@ -77,7 +79,6 @@ def test_small_batches_and_a_second_run_give_the_same_rows(log, tmp_path, monkey
     assert_exported(tmp_path, books.ledger)
 
 
-@pytest.mark.slow
 def test_accounts_are_of_the_moment_of_the_last_row_although_the_bank_goes_on(tmp_path, monkeypatch, sql):
     monkeypatch.setattr(blocks, "ROWS_MAX", 2)
     monkeypatch.setattr(blocks, "BLOCKS_MAX", 1)
@@ -112,7 +113,6 @@ def test_bank_without_rows_has_its_accounts_and_no_history(tmp_path):
     assert files_in(tmp_path) == []
 
 
-@pytest.mark.slow
 def test_embedded_bank_is_exported(tmp_path):
     with open_bank(tmp_path / "bank") as bank:
         bank.create_account("ann", initial_balance=100)
@@ -141,7 +141,6 @@ def test_backups_and_snapshots_of_every_release_are_exported(stored, tmp_path, s
 # The page
 
 
-@pytest.mark.slow
 def test_queries_of_the_page_run_as_they_stand(tmp_path, monkeypatch, sql):
     def card(tx_id, source, target, amount, reference):
         return Transaction(tx_id, [pay(source, target, amount, reference=reference)])

@@ -95,6 +95,7 @@ def test_tour_finds_every_balance_right_and_leaves_nothing_behind():
     assert not Path(directory).exists()
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_kept_cluster_continues_and_a_killed_node_is_reported(tmp_path):
     with demo("--keep", str(tmp_path)) as process:

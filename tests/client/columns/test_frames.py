@@ -8,6 +8,8 @@ import pytest
 
 from bankd.client import NO_FLOOR, to_pandas, to_polars
 
+pytestmark = pytest.mark.slow
+
 LARGE = 2**53 + 1  # no float has this value
 DAY = date(2026, 11, 30)
 

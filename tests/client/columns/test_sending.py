@@ -4,12 +4,10 @@ import pickle
 import subprocess
 import sys
 from datetime import date, datetime
+from importlib import import_module
 
 import attrs
 import numpy as np
-import pandas as pd
-import polars as pl
-import pyarrow as pa
 import pytest
 
 from bankd.client import TransferRequest
@@ -150,12 +148,13 @@ DAYS = {
     "texts": lambda: ["2026-11-30", ""],
     "numpy days": lambda: np.array([DAY, None], "datetime64[D]"),
     "numpy nanoseconds": lambda: np.array([DAY, None], "datetime64[ns]"),
-    "pandas": lambda: pd.to_datetime(pd.Series(["2026-11-30", None])),
-    "polars": lambda: pl.Series([DAY, None]),
-    "arrow": lambda: pa.array([DAY, None]),
+    "pandas": lambda: (pd := import_module("pandas")).to_datetime(pd.Series(["2026-11-30", None])),
+    "polars": lambda: import_module("polars").Series([DAY, None]),
+    "arrow": lambda: import_module("pyarrow").array([DAY, None]),
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("days", DAYS.values(), ids=DAYS)
 def test_value_dates_are_recorded(client, server, days):
     done = client.transfer_columns("a", "b", [1, 2], value_dates=days())

@@ -11,6 +11,7 @@ from bankd.client.core.ids import NS_PER_MS, IdSource
 NOW_NS = 1_700_000_000_000 * NS_PER_MS
 
 
+@pytest.mark.slow
 @given(
     clock=st.lists(st.integers(0, 2**47 * NS_PER_MS), min_size=1, max_size=50), random=st.binary(min_size=9, max_size=9)
 )

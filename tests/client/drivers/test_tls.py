@@ -49,6 +49,7 @@ def pay(way, address, rows=1, **arguments):
     return anyio.run(main, backend=way)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", WAYS)
 def test_every_client_speaks_tls_and_says_who_it_is(way, server, certificates):
     files = certificates.issue(client("web"))

@@ -8,6 +8,7 @@ import json
 from itertools import count
 
 import attrs
+import pytest
 
 from bankd.client import NO_FLOOR, TransactionRequest, legs
 from bankd.client.payments import node_reads, open_holds, row_source, search
@@ -139,6 +140,7 @@ class Searches(Transcript):
         return " ".join(name if value is True else f"{name}={value}" for name, value in shown.items() if value)
 
 
+@pytest.mark.slow
 @each_transcript("payments")
 def test_transcript(bank, path, monkeypatch):
     for module, values in SMALL_STEPS.items():

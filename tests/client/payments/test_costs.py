@@ -36,6 +36,7 @@ def size_read(monkeypatch):
     return measure
 
 
+@pytest.mark.slow
 def test_ten_times_the_history_adds_nothing_to_a_question_about_today(size_read):
     def costs(older):
         with open_memory_bank() as bank:

@@ -87,6 +87,7 @@ REFUNDS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("steps", "number", "text", "finders"), REFUNDS.values(), ids=REFUNDS)
 def test_text_of_a_refund(shop, steps, number, text, finders):
     leg = shop.submit(steps).legs[number - 1]
@@ -134,6 +135,7 @@ def test_reconcile_takes_the_reference_of_each_leg_or_of_the_hold_that_it_settle
     assert books.reconcile(shop, "ben", [("Pub", -5), ("Own", -5)], month).open == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("force", [False, True])
 @pytest.mark.parametrize("is_late", [False, True])
 @pytest.mark.parametrize(("of_order", "of_charge"), [("", ""), ("B-7", ""), ("B-7", "B-7"), ("B-7", "invoice")])

@@ -187,6 +187,7 @@ def test_plain_payments_take_the_shortcuts(shop, monkeypatch):
     assert shop.get_payment("other").amount == 7
 
 
+@pytest.mark.slow
 def test_each_condition_on_texts_must_be_met_and_any_row_may_meet_it(shop):
     for conditions, expected in [
         ({"reference": "N-1", "labels": {"job": "7"}, "text": "night SALE"}, ["room"]),
@@ -198,6 +199,7 @@ def test_each_condition_on_texts_must_be_met_and_any_row_may_meet_it(shop):
         assert ids(shop.iter_payments(**conditions)) == ids(shop.iter_payments("ann", **conditions)) == expected
 
 
+@pytest.mark.slow
 def test_later_page_has_no_payment_that_was_recorded_after_the_first(shop):
     for conditions in {}, {"reference": "run-7"}, {"newest_first": False}, {"state": "held"}:
         shop.hold("ann", "shop", 1)
@@ -228,6 +230,7 @@ def test_list_of_held_payments_refuses_an_invalid_condition_even_without_holds(b
         bank.list_payments(state="held", leg_amount=-1)
 
 
+@pytest.mark.slow
 def test_longest_transaction_and_many_holds_are_read_whole(shop):
     shop.submit([legs.hold("ann", "shop", 1)] * 1000, tx_id="wide")
     assert [(one.amount, len(one.holds)) for one in shop.list_payments("ann", limit=2).payments] == [
@@ -236,6 +239,7 @@ def test_longest_transaction_and_many_holds_are_read_whole(shop):
     ]
 
 
+@pytest.mark.slow
 def test_page_takes_two_calls_and_an_older_node_gives_the_same_payments():
     found = []
     for version in CARDS_SINCE - 1, CARDS_SINCE:

@@ -206,6 +206,7 @@ def has_twin(purchase):
     return any((source, "s1", amount) in purchase for source in ("voucher", "promo") for amount in cashbacks)
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("seeds", [range(15), *marked(pytest.mark.seeds, [range(15, 800)])])
 def test_buyer_gets_exactly_the_amount_and_the_others_their_share(bank, seeds):
     for seed in seeds:
@@ -236,6 +237,7 @@ def test_buyer_gets_exactly_the_amount_and_the_others_their_share(bank, seeds):
             assert bank.reverse_transaction(order, **call) == refund
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("seeds", [range(15), *marked(pytest.mark.seeds, [range(15, 1200)])])
 def test_any_legs_give_the_payer_the_amount_or_nothing_moves(bank, seeds):
     names, refunds = [*BUYER, "s1", "s2", "fees", "cards"], 0

@@ -78,6 +78,7 @@ def test_lines_add_up_to_the_balance_and_to_what_is_held(age, bank, random):
         assert ids(in_pages(bank, random, **scope, state="held")) == ids(held)
 
 
+@pytest.mark.slow
 def test_a_prefix_of_one_account_has_the_lines_of_that_account(bank, random):
     def views(lines):
         return [(line.state, line.refunded, line.memo, line.reference, line.legs, line.holds) for line in lines]
@@ -139,6 +140,7 @@ def test_no_line_is_partly_refunded_by_0_or_by_more_than_it_charged(bank, random
             assert ids(in_pages(bank, random, **scope, state=state)) == ids(one for one in lines if one.state == state)
 
 
+@pytest.mark.slow
 def test_line_shows_the_texts_and_the_day_of_its_legs(bank, random):
     random_history(bank, random)
     rows = all_rows(bank)
@@ -156,6 +158,7 @@ def test_line_shows_the_texts_and_the_day_of_its_legs(bank, random):
         assert len(own) > 1 or line.value_date == own[0].value_date
 
 
+@pytest.mark.slow
 def test_shortcut_for_plain_charges_changes_no_field(bank, random, monkeypatch):
     def fields():
         lists = bank.iter_payments(), bank.iter_payments("a:1"), bank.iter_payments(prefix="a:")
@@ -167,6 +170,7 @@ def test_shortcut_for_plain_charges_changes_no_field(bank, random, monkeypatch):
     assert fields() == with_shortcut
 
 
+@pytest.mark.slow
 def test_search_finds_each_payment_once_by_its_own_and_its_inherited_texts(age, bank, random):
     random_history(bank, random)
     rows = all_rows(bank)
@@ -193,6 +197,7 @@ def test_search_finds_each_payment_once_by_its_own_and_its_inherited_texts(age, 
                 assert (word in texts_of(certain)) <= listed[line] <= (word in texts_of(certain + possible))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", [5, pytest.param(1, marks=pytest.mark.seeds)])
 def test_two_conditions_find_what_both_find_alone(bank, random, seed, step):
     transactions = random_history(bank, random)
@@ -216,6 +221,7 @@ def test_two_conditions_find_what_both_find_alone(bank, random, seed, step):
             assert together == sorted(of_first & of_second), both
 
 
+@pytest.mark.slow
 def test_several_states_find_what_each_finds_alone(bank, random):
     random_history(bank, random)
     bank.clock.advance(timedelta(days=8))
@@ -255,6 +261,7 @@ def test_after_an_undo_each_month_and_reference_adds_up_as_without_the_job(bank,
         assert not any(by_shown_reference.values())
 
 
+@pytest.mark.slow
 def test_held_payments_keep_their_order_among_others_of_the_same_log_entry(bank, random):
     bank.submit([legs.open(name, floor=NO_FLOOR) for name in ACCOUNTS])
     makers = [legs.hold, *[legs.transfer] * 6]

@@ -170,6 +170,7 @@ def test_lines_show_what_was_refunded(bank, story):
     assert {name: shown(bank, "order", name) for name in story.lines} == story.lines
 
 
+@pytest.mark.slow
 def test_rebooking_counts_the_refunds_of_its_new_charge(bank):
     open_accounts(bank, "g:ann", "hotel")
     bank.transfer("g:ann", "hotel", 90_00, tx_id="old")
@@ -183,6 +184,7 @@ def test_rebooking_counts_the_refunds_of_its_new_charge(bank):
     assert bank.get_payment("new").amount == 30_00
 
 
+@pytest.mark.slow
 def test_capture_counts_its_refunds_and_not_its_waived_fee(bank):
     def of_hold():
         return [(line.state, line.refunded) for line in (bank.get_payment("stay"), bank.get_payment("stay", "ann"))]

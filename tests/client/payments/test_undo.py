@@ -30,6 +30,7 @@ def payroll(bank):
     return bank
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("selection", [{"reference": "run-7"}, {"labels": {"job": "7"}}])
 def test_holds_are_named_and_left_out_until_they_are_asked_for(age, bank, selection):
     run_job(bank)
@@ -48,6 +49,7 @@ def test_holds_are_named_and_left_out_until_they_are_asked_for(age, bank, select
     assert again.refunds == bank.plan_undo(**selection).left_out == ()
 
 
+@pytest.mark.slow
 def test_hold_that_is_captured_after_the_plan_is_refused_and_the_next_plan_refunds_it(bank):
     run_job(bank)
     plan = bank.plan_undo(reference="run-7", holds=True)
@@ -101,6 +103,7 @@ def test_selection_that_is_empty_or_too_wide_is_refused(bank):
     assert bank.plan_undo(caller="job", since=1).reversals == ()
 
 
+@pytest.mark.slow
 @pytest.mark.bank(seed=1)
 def test_undo_stops_at_a_lost_answer_and_the_same_plan_pays_back_the_rest(bank, faulty_bank, monkeypatch):
     monkeypatch.setattr(undo, "LEGS_MAX", 2)
@@ -197,6 +200,7 @@ def test_payment_with_legs_that_the_caller_does_not_see_is_not_paid_back_in_part
     assert "do not see all its legs" in str(refused.error)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("captures", [None, HOLD_PARTS_MAX], ids=["it reserved nothing", "it is full"])
 def test_capture_beyond_a_hold_that_takes_none_is_undone(payroll, captures):
     payroll.submit([legs.open("poor")])

@@ -84,6 +84,7 @@ def test_line_comes_from_the_legs_of_its_accounts(bank, market):
                 assert line.memo in {leg.memo for leg in own}
 
 
+@pytest.mark.slow
 def test_prefix_of_one_account_shows_what_that_account_shows(bank, market):
     def shown(**scope):
         return [(one.state, one.refunded, one.memo, one.reference, one.labels) for one in bank.iter_payments(**scope)]
@@ -112,6 +113,7 @@ def test_refund_of_a_line_pays_back_all_of_a_whole_and_nothing_of_a_part(bank, m
     assert oracle.unrefunded(charges, market.history()) == []
 
 
+@pytest.mark.slow
 def test_capture_belongs_to_the_order_of_its_hold_also_after_the_expiry(bank, market):
     bank.clock.advance(timedelta(days=8))
     market.write(2)
@@ -130,6 +132,7 @@ def test_capture_belongs_to_the_order_of_its_hold_also_after_the_expiry(bank, ma
         )
 
 
+@pytest.mark.slow
 def test_undo_reports_what_it_moved_in_the_opposite_of_the_ledgers_order(bank, market):
     plan = bank.plan_undo(labels=JOB, holds=True)
     order = [*dict.fromkeys(map(oracle.transaction_of, reversed(planned := market.history())))]

@@ -89,6 +89,7 @@ def test_shortfall_is_just_enough_in_the_last_of_several_sources(make, cap, amou
         check_shortfall(bank, make([capped("promo", cap), "ann"], "shop", amount))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("cap", "settings"), [(9, {"state": "open"}), (None, EXPIRED)])
 def test_shortfall_is_for_an_earlier_source_if_the_last_could_not_give_it(bank, cap, settings):
     bank.transfer("ann", "ext", 120, force=True)

@@ -84,6 +84,7 @@ def test_they_agree_on_extensions_and_captures_beyond_a_hold():
         assert seen["beyond", reason, False]
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_they_agree_on_many_more_commands():
     seen = seen_in(range(4, 12), Aimed) + seen_in(range(4, 16), AimedWithHolds)

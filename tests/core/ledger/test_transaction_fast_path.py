@@ -174,6 +174,7 @@ def compare(seed, entries):
     return seen
 
 
+@pytest.mark.nightly
 @pytest.mark.slow
 @pytest.mark.parametrize("seeds", [range(4), pytest.param(range(4, 24), marks=pytest.mark.seeds)])
 def test_outcomes_digests_snapshots_and_history_files_are_the_same_on_both_paths(monkeypatch, decided, seeds):

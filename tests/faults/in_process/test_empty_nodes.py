@@ -90,6 +90,7 @@ async def pays_without(world, name):
 # Without the setting
 
 
+@pytest.mark.slow
 def test_emptied_majority_of_the_first_members_waits_while_a_member_answers():  # D09
     async def scenario(world):
         await open_bank(world)
@@ -175,6 +176,7 @@ def test_silent_addresses_delay_a_first_start_by_two_seconds_at_most(nodes, dela
 # With the setting
 
 
+@pytest.mark.slow
 def test_nodes_wait_until_a_person_begins_the_bank_beside_one_of_them():
     async def scenario(world):
         await world.start()

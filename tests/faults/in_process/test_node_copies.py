@@ -64,6 +64,7 @@ async def test_copy_stays_out_while_its_original_is_down_until_the_marker_is_del
     await copy.kill()
 
 
+@pytest.mark.slow
 async def test_copy_that_cannot_write_its_marker_exits_and_warns(cluster, faults, caplog):
     copy = cluster.copy_to("staging", "n2")
     faults.partition(copy.name)
@@ -75,6 +76,7 @@ async def test_copy_that_cannot_write_its_marker_exits_and_warns(cluster, faults
     assert "copy_not_marked" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_marked", [True, pytest.param(False, marks=pytest.mark.world(nodes=1))])
 async def test_copy_that_advertises_its_original_does_not_start(cluster, is_marked):
     copy, config = cluster.copy_to("staging", "n1"), cluster.hosts["n1"].config
@@ -154,6 +156,7 @@ async def test_moved_node_restarts_beside_a_minority_of_the_old_machines(cluster
     await cluster.wait_leader()
 
 
+@pytest.mark.slow
 async def test_node_moves_at_once_after_a_loss_of_power(cluster, faults):
     await faults.lose_power("n2")
     cluster.move_to("new", "n2")
@@ -173,6 +176,7 @@ async def test_frozen_machine_that_wakes_up_is_told_where_its_successor_is(clust
     assert cluster.node("n1").book.address_of("n2") == "new-n2:1"
 
 
+@pytest.mark.slow
 async def test_what_a_copy_has_acknowledged_is_not_forgotten_with_it(cluster, client, faults):
     await open_two(client)
     leader, (original, other) = await cluster.wait_leader(), cluster.followers()

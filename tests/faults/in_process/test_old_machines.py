@@ -168,6 +168,7 @@ async def test_pause_ends_by_itself_when_no_member_refuses(cluster, faults):
     await old.kill()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [SEEDS[0], *[pytest.param(seed, marks=pytest.mark.seeds) for seed in SEEDS[1:]]])
 def test_only_the_real_bank_commits_if_a_member_that_stayed_reaches_both(seed):
     nodes = 5 if seed % 4 == 3 else 3

@@ -44,6 +44,7 @@ def test_seeds_break_no_promise():
     assert judged > JUDGED_MIN * total["operations"], "the witness gave up on so much that little was checked"
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_no_promise_breaks_while_nodes_come_and_go():  # R06 to R14, N10
     """Replay one with `python -m tests.faults.in_process SEED --members --seconds 12`."""

@@ -62,6 +62,7 @@ def test_a_quarter_of_the_bugs_have_a_plan_and_each_plan_has_its_bug():
     assert 4 * len(KEPT) >= sum(bug.level != 2 for bug in BUGS.values()), "--keep saves the plan of one more bug"
 
 
+@pytest.mark.gate(cases=5)
 @pytest.mark.seeds
 @pytest.mark.parametrize("bug", KEPT, ids=lambda bug: bug.name)
 def test_a_planted_bug_is_found_again(bug):
@@ -72,6 +73,7 @@ def test_a_planted_bug_is_found_again(bug):
     assert not finding.sentence.startswith(MISFITS), f"change the diff: {finding}"
 
 
+@pytest.mark.gate(cases=5)
 @pytest.mark.tools
 @pytest.mark.parametrize("bug", EDGE_BUGS.values(), ids=lambda bug: bug.name)
 def test_a_bug_at_the_edges_fails_the_quick_test_that_it_names(bug):

@@ -14,14 +14,13 @@ from tests.server.gateway.harness.secured import tls_section
 from tests.waiting import GIVE_UP_S, wait_until
 from tests.wire.tls.certificates import Certificates, node
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.tools, pytest.mark.processes]
 
 
 def knows_all(client, address):
     return all(member.state == "alive" for member in client.cluster.members(address).members)
 
 
-@pytest.mark.tools
 def test_dashboard_shows_the_end_of_a_leader_and_its_return(page, tmp_path):
     with LocalCluster(tmp_path, name="main", settings=SETTINGS, dashboard=True) as cluster:
         cluster.start()
@@ -69,7 +68,6 @@ def test_dashboard_shows_the_end_of_a_leader_and_its_return(page, tmp_path):
         page.wait("#problems", f"{follower} has not answered since")
 
 
-@pytest.mark.tools
 def test_dashboard_needs_a_token_where_calls_need_one_and_works_by_keyboard(page, tmp_path):
     token = make_token(bytes(TOKEN_BYTES))
     tokens = tmp_path / "tokens.toml"

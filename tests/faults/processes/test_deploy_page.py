@@ -133,6 +133,7 @@ def is_scraped(machines):
         return False
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 @pytest.mark.tools
 def test_three_machines_get_a_cluster_with_tls_metrics_and_alerts(machines):

@@ -101,6 +101,7 @@ def test_node_that_runs_out_of_memory_refuses_writes_and_starts_again_with_what_
             client.transfer("acct1", "acct0", 1)
 
 
+@pytest.mark.nightly
 def test_follower_that_runs_out_of_memory_starts_again_with_what_it_has_and_catches_up_with_more(tmp_path):  # K13
     storage = f"{SETTINGS['storage']}\nsnapshot_every = 20"  # the others soon have no entries for it any more
     with LocalCluster(tmp_path, settings={**SETTINGS, "storage": storage}) as cluster:
@@ -126,6 +127,7 @@ def test_follower_that_runs_out_of_memory_starts_again_with_what_it_has_and_catc
         cluster.wait_ready(N3)
 
 
+@pytest.mark.nightly
 def test_ten_times_the_callers_are_refused_in_bounds_and_the_cluster_recovers(tmp_path):  # X05, B1
     settings = {**SETTINGS, "limits": f"max_in_flight = {IN_FLIGHT_MAX}"}
     with LocalCluster(tmp_path, settings=settings) as cluster, judged(cluster, seed=70):

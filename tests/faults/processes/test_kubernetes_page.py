@@ -154,6 +154,7 @@ def bank(pods):
     return pods
 
 
+@pytest.mark.nightly
 def test_pods_are_alive_and_not_ready_until_the_command_which_needs_all_and_may_be_repeated(pods):
     pods.start("bank-0", "bank-1")
     pods.wait_for(f"waits for {pods.addresses['bank-2']}", "bank-0")
@@ -184,6 +185,7 @@ def test_one_lost_volume_is_replaced(bank):
     bank.require_the_bank()
 
 
+@pytest.mark.nightly
 def test_two_lost_volumes_refuse_the_command_and_the_survivor_continues(bank):
     bank.lose("bank-1", "bank-2")
     code, said = bank.type(BEGIN.replace("bank-0", "bank-1"))
@@ -196,6 +198,7 @@ def test_two_lost_volumes_refuse_the_command_and_the_survivor_continues(bank):
     bank.require_the_bank()
 
 
+@pytest.mark.nightly
 def test_three_lost_volumes_wait_for_the_restore_and_a_later_loss_is_recovered(bank):
     bank.must(BANKCTL.format("snapshot save ../backup.snap"))
     bank.lose(*PODS)

@@ -43,6 +43,7 @@ def addresses_known_to(client):
     return {*client._driver.known_addresses()}
 
 
+@pytest.mark.nightly
 def test_cluster_grows_to_five_is_replaced_node_by_node_and_shrinks_to_three_under_load(alone):
     """All clients, the operator's too, know the first node alone when they begin."""
     given = {*alone.endpoints}

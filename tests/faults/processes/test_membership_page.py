@@ -62,6 +62,7 @@ class Terminal:
         return text.splitlines()
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_every_command_of_the_page_says_what_is_there(cluster):
     terminal, commands = Terminal(cluster), list(typed(PAGE))

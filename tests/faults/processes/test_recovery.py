@@ -107,6 +107,7 @@ def test_lost_disk_is_replaced_by_one_command(cluster):
         assert client.get_balance("bob").balance == 30
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 def test_lost_disk_is_replaced_where_nodes_require_tls_and_tokens(tmp_path):
     token, token_file, callers = make_token(bytes(TOKEN_BYTES)), tmp_path / "ann.token", tmp_path / "tokens.toml"

@@ -107,6 +107,7 @@ def refusal(client):
             return error.reason
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_three_new_machines_are_secured_and_get_new_certificates_while_clients_pay(machines):
     _, write = blocks_of("Three machines", DEPLOY_PAGE)
@@ -220,6 +221,7 @@ def install_data(machines):
             )
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_cluster_of_the_released_version_is_secured_while_clients_pay(machines):
     install_data(machines)

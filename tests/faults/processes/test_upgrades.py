@@ -160,6 +160,7 @@ def operator(cluster, released):
     operator.leave()
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 def test_page_on_upgrades_can_be_followed_while_clients_of_both_versions_pay(cluster, operator, released):
     cluster.start()
@@ -222,6 +223,7 @@ def test_cluster_is_upgraded_and_taken_back_without_a_call_that_fails_or_contrad
         assert [call for call in calls if call.result is None or isinstance(call.result, Refused)] == []
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 def test_cluster_of_version_6_is_upgraded_under_load_and_can_go_back_until_the_raise(cluster, early):
     checkout = [legs.open("fees"), legs.transfer("acct0", "acct1", 97), legs.transfer("acct0", "fees", 3)]
@@ -251,6 +253,7 @@ def test_cluster_of_version_6_is_upgraded_under_load_and_can_go_back_until_the_r
         assert client.capture("deposit").amount == 50
 
 
+@pytest.mark.nightly
 @pytest.mark.faults
 def test_cluster_of_0_2_0_decides_transactions_alike_during_its_upgrade_and_then_takes_chains(cluster, latest):
     """Only the new program has a fast path for transactions, so the digests compare it with the released rules."""

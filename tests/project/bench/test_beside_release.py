@@ -17,6 +17,7 @@ def test_each_ratio_is_of_two_runs_of_one_round_and_the_first_program_changes():
     assert line[3] == "3.50 (3.00 .. 4.00)"
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_the_workloads_still_run_with_the_released_program(capsys, monkeypatch):
     monkeypatch.setattr(beside_release, "SHORT_ROUNDS", 1)

@@ -13,7 +13,7 @@ from bench.compare.peers.__main__ import SYSTEMS, compare, main, parse
 from bench.compare.peers.books import check_card_payments
 from bench.compare.peers.comparison import OURS, ROWS, Comparison
 from bench.compare.peers.system import Measured, SystemFailed
-from tests.requirements import lacks
+from tests.requirements import lacks, needs_postgres
 
 PROGRESS = """\
 pgbench (15.18 (Debian 15.18-0+deb12u1))
@@ -152,10 +152,7 @@ def test_books_after_card_payments_are_checked_account_by_account(wrong):
 
 @contextmanager
 def running_postgres(accounts):
-    try:
-        postgres.programs_of_postgres()
-    except SystemFailed as error:
-        lacks(f"PostgreSQL: {error}")
+    needs_postgres()
     with TemporaryDirectory() as name:
         Path(name).chmod(0o711)  # PostgreSQL runs as another user
         with postgres.running(Path(name, "postgres"), accounts) as running:
@@ -179,6 +176,7 @@ def balances(connection):
 ID, OTHER_ID, TOO_MUCH = UUID(int=1), UUID(int=2), postgres.OPENING + 1
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.parametrize(("source", "target"), [(1, 2), (2, 1)])
 @pytest.mark.parametrize("function", ["transfer", "transfer_each", "transfer_set"])
@@ -199,6 +197,7 @@ def test_transfer_in_postgres_takes_effect_once_and_never_without_funds(server, 
         connection.execute("ROLLBACK")
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.parametrize(("buyer", "seller"), [(1, 2), (2, 1)])
 def test_checkout_in_postgres_pays_all_legs_once_or_none(server, buyer, seller):
@@ -211,6 +210,7 @@ def test_checkout_in_postgres_pays_all_legs_once_or_none(server, buyer, seller):
         connection.execute("ROLLBACK")
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.parametrize(("function", "payees"), [("real_transfer", "2, 5"), ("real_checkout", "ARRAY[2], ARRAY[5]")])
 def test_real_payment_in_postgres_checks_its_currency_and_records_its_texts(server, function, payees):
@@ -223,6 +223,7 @@ def test_real_payment_in_postgres_checks_its_currency_and_records_its_texts(serv
         assert connection.execute("SELECT balance FROM wallets WHERE id = 2").fetchone() == (postgres.OPENING + 5,)
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.parametrize(("buyer", "merchant"), [(1, 2), (2, 1)])
 def test_hold_in_postgres_reserves_funds_until_it_is_captured_once_or_expires(server, buyer, merchant):
@@ -248,6 +249,7 @@ def test_hold_in_postgres_reserves_funds_until_it_is_captured_once_or_expires(se
         connection.execute("ROLLBACK")
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_batch_in_postgres_gives_the_same_as_a_set_and_one_by_one(server):
     """The second transfer can be paid only with the money of the first, and the last has the id of the first."""
@@ -270,6 +272,7 @@ def test_batch_in_postgres_gives_the_same_as_a_set_and_one_by_one(server):
     assert found == [expected, expected]
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_card_payments_in_postgres_pay_their_fees_to_one_row_or_to_many():
     with running_postgres(accounts=1000) as server, server.connect() as connection:
@@ -290,6 +293,7 @@ def members(tmp_path_factory):
         lacks(f"etcd: {error}")
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_transaction_in_etcd_takes_effect_once_and_only_on_the_balances_that_it_names(members):
     service = services.Etcd()

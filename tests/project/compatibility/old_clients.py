@@ -53,4 +53,4 @@ def old(request):
 
 def bankctl(program, cluster, command):
     environ = {**os.environ, "BANKCTL_ENDPOINTS": cluster.endpoints[0], "HOME": str(cluster.directory)}
-    return program.run("-m", "bankctl", *shlex.split(command), env=environ, cwd=cluster.directory)
+    return program.run("-m", "bankctl", "--timeout", "60s", *shlex.split(command), env=environ, cwd=cluster.directory)

@@ -44,6 +44,8 @@ from tests.project.compatibility.write_data import (
 )
 from tests.storage.replica.stored_files import StoredFiles
 
+pytestmark = pytest.mark.gate(cases=None)
+
 N1, N2, N3 = NODES = ("n1", "n2", "n3")
 N3_ENDS_BEFORE = 60  # entries of the log
 NEW = CLUSTER_VERSION_NEWEST  # the cluster version that the nodes read
@@ -248,6 +250,7 @@ def test_backup_with_history_files_is_sound(version, files, capsys):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("version", "later_files"), [(7, 8), (8, 7), (10, 10)])
 def test_backup_with_transactions_and_history_files_of_both_formats_is_sound(version, later_files):
     """They have files of 8 rows, and the banks of `BACKUPS`. This program must write the same files."""

@@ -25,6 +25,7 @@ assert Archive(archive).check()
 """
 
 
+@pytest.mark.nightly
 def test_each_release_knows_the_notes_and_choices_of_the_other(release_0_5_0, tmp_path, monkeypatch):
     for limit in "OPEN_S", "FINISH_S":
         monkeypatch.setattr(f"bankd.embedded.backup.{limit}", GIVE_UP_S)

@@ -11,6 +11,7 @@ from tests.project.compatibility.program import release_0_8_0  # noqa: F401
 from tests.waiting import GIVE_UP_S, wait_for_line
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 @pytest.mark.tools
 def test_empty_node_learns_of_the_bank_from_old_nodes_and_an_old_bankctl_replaces_it(tmp_path, release_0_8_0):  # noqa: F811

@@ -37,6 +37,7 @@ SEND = """
 """
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_old_process_answers_entry_too_new_and_a_new_one_then_charges(tmp_path):
     old = unpack(tmp_path / "release", COMMIT_0_6_0)
@@ -105,6 +106,7 @@ RETRY = """
 """
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_charges_that_0_7_0_has_recorded_or_stored_get_their_outcome(tmp_path, release_0_7_0):
     for program, step, expected in (release_0_7_0, CHARGE, ""), (TODAY, RETRY, "48\n"):

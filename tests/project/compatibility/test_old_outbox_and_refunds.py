@@ -60,6 +60,7 @@ print(*[bank.get_balance(name).balance for name in ("ann", "potter", "weaver")])
 """
 
 
+@pytest.mark.nightly
 def test_old_release_leaves_a_refund_of_a_part_pending_and_its_charges_are_refunded_by_sources(release_0_7_0, tmp_path):
     printed = ""
     for program, steps in (release_0_7_0, OLD_FIRST), (TODAY, NEW), (release_0_7_0, OLD_AGAIN), (TODAY, NEW_AGAIN):
@@ -79,6 +80,7 @@ for tx_id, payer in {"seller": "ann", "list": ["bob", "ann"], "prefix": Prefix("
 """
 
 
+@pytest.mark.nightly
 def test_release_0_8_0_leaves_a_refund_with_a_payer_pending(release_0_8_0, tmp_path):
     printed = ""
     for program, steps in (TODAY, NAME_PAYERS), (release_0_8_0, OLD_AGAIN), (TODAY, NEW_AGAIN):

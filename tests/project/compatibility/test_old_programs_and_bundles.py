@@ -50,6 +50,7 @@ def bundled_kinds(bank, after):
     return kinds
 
 
+@pytest.mark.nightly
 def test_released_and_new_workers_pay_through_either_leader_and_all_nodes_have_one_digest(tmp_path):
     old = unpack(tmp_path / "release", COMMIT_0_6_0)
     with LocalCluster(tmp_path / "bank", settings={"storage": 'min_free = "0B"'}) as cluster:

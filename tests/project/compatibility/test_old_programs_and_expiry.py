@@ -91,6 +91,7 @@ def test_no_client_returns_the_unfiltered_accounts(tmp_path, release_0_8_0, is_n
                     ask(request)
 
 
+@pytest.mark.nightly
 def test_a_failover_to_an_older_node_ends_a_list_with_an_error(tmp_path, release_0_8_0, monkeypatch):
     with LocalCluster(tmp_path, nodes=1) as cluster:
         [node] = cluster.nodes.values()

@@ -47,6 +47,7 @@ with open_bank(folder, timeout_s=60) as bank:
 """
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_each_program_rebuilds_the_index_of_the_other_and_takes_its_tokens(release_0_4_0, tmp_path):
     token = ""

@@ -71,6 +71,7 @@ def signature_of(text):
     return inspect.signature(eval(f"lambda {text.partition('(')[2][:-1]}: None"))
 
 
+@pytest.mark.slow
 def test_everything_that_is_released_is_still_there():
     lost = list(missing(read_list(), surface()))
     if lost:

@@ -79,6 +79,7 @@ def test_prometheus_understands_its_configuration_and_the_dashboard(tmp_path):
     subprocess.run([promtool, "check", "config", tmp_path / "prometheus.yml"], check=True, capture_output=True)
 
 
+@pytest.mark.tools
 def test_dashboard_does_not_take_the_data_that_a_new_node_receives_for_transfers(tmp_path):
     [rate] = [text for text in expressions() if "rate(bank_ledger_transfers_total" in text]
     series = {

@@ -21,12 +21,14 @@ def copy(tmp_path, monkeypatch):
     monkeypatch.chdir(copy_to(tmp_path, "credits"))
 
 
+@pytest.mark.nightly
 @pytest.mark.usefixtures("age")
 def test_its_own_tests_pass_and_its_migrations_are_complete():
     assert int(re.search(r"Ran (\d+) tests", shell(f"{TEST} 2>&1"))[1]) > 15
     shell("mkdir data; python manage.py makemigrations --check")
 
 
+@pytest.mark.nightly
 def test_commands_of_its_readme_work_and_move_nothing_more_after_kill_9():
     needs("curl")
     needs("openssl")

@@ -23,6 +23,7 @@ def copy(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
+@pytest.mark.nightly
 @pytest.mark.usefixtures("age")
 def test_its_own_tests_pass():
     assert " passed" in shell(f"{INSTALL.splitlines()[-2]} -p bankd.testing.plugin -W error -rs").splitlines()[-1]

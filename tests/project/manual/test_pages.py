@@ -72,6 +72,7 @@ def test_guide_prints_what_its_comments_say_and_its_application_answers(capsys):
         assert browser.get("/accounts").json()["accounts"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", ["guide/transactions.md", "guide/holds.md", "guide/spending.md", "guide/expiry.md"])
 @pytest.mark.usefixtures("age")
 def test_python_of_a_page_prints_what_its_comments_say(page, capsys):

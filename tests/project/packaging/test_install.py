@@ -42,6 +42,7 @@ def test_an_installed_wheel_runs_the_tour_and_a_gateway(tmp_path, wheel, version
     assert "every balance is right" in run(tmp_path, programs / "bankd", "demo", "--tour")
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 @pytest.mark.tools
 def test_the_package_installs_from_a_git_url_and_runs_the_tour(tmp_path):

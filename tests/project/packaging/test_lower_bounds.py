@@ -94,6 +94,7 @@ def test_every_extra_has_a_trial():
     assert TRIALS.keys() == EXTRAS.keys()
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.processes
 @pytest.mark.xdist_group("oldest")

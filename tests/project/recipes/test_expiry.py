@@ -95,6 +95,7 @@ def test_the_sweep_leaves_an_account_that_is_renewed_and_reserved_or_closed_afte
     assert left == [(5_00, 5_00, 0), (0, 0, 0), (0, 0, 0)]
 
 
+@pytest.mark.slow
 @for_seeds
 def test_a_customer_gets_one_reminder_for_each_end_of_credit_that_is_left(bank, seed):
     grants = {

@@ -42,6 +42,7 @@ def test_request_in_several_frames_is_whole_when_the_last_has_come(client):
     assert (client.answers[1].data, client.service.open_bytes) == (request, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("encoding", "compress"), [("gzip", gzip.compress), ("deflate", zlib.compress)])
 def test_compressed_request_is_unpacked_as_far_as_the_limit(client, encoding, compress):
     for number, size in ((1, REQUEST_BYTES_MAX), (3, REQUEST_BYTES_MAX + 1), (5, 10**7)):

@@ -235,6 +235,7 @@ def test_the_search_says_what_trying_every_order_with_the_reference_bank_says():
     assert min(compare_with_every_order(range(10)).values()) > 2
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 @pytest.mark.parametrize(("first", "end"), [(10, 100), (100, 200), (200, 300)])
 def test_it_does_so_for_many_more_histories(first, end):

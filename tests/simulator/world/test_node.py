@@ -150,6 +150,7 @@ def test_older_copy_of_the_last_start_is_noticed_by_a_leader_and_refilled() -> N
     assert_refilled(world, notes, N2, between_s=(12, 14))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("copied_starts", [1, 2])
 def test_older_copy_of_an_earlier_start_is_noticed_by_all_and_refilled(copied_starts: int) -> None:  # D10
     """The third start runs on; a copy of the second then says three, and of the first two."""

@@ -106,6 +106,7 @@ def test_every_field_of_a_transfer_is_read_back():
     assert read[6].record.reverses == UUID7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "blocks", [[eventful(70)], list(drawn(700, 70)), [crowded(70)]], ids=["eventful", "drawn", "crowded"]
 )

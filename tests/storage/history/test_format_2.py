@@ -112,6 +112,7 @@ def test_bytes_of_the_rows_of_holds_are_those_of_every_version():
     assert UUID7.encode() not in encode_block(*ended_holds()), "a UUID takes 16 bytes"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "block", [two_transactions(), ended_holds(), one_entry(largest_rows())], ids=["transactions", "holds", "largest"]
 )

@@ -220,6 +220,7 @@ def test_failure_of_any_operation_ends_in_the_same_result_at_the_next_start(erro
     assert failed > 15
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_repair_interrupted_twice_at_every_operation_ends_in_the_same_result():
     for first in every_interruption(damaged_disk, lambda disk: aside(disk, void=True)):

@@ -443,6 +443,7 @@ def test_a_crash_at_any_point_of_a_merge_leaves_an_index_that_needs_no_history_f
     assert found == {1, 2}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("bits", "named_max"), [(8, 330), (13, 40), (24, 4)])
 def test_a_filter_names_each_hash_that_was_added_and_as_few_others_as_its_table_says(bits, named_max):
     draw = np.random.default_rng(3)

@@ -103,6 +103,7 @@ def test_past_balances_are_those_after_whole_entries(ledgers):
         ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kinds", [(), ALL_KINDS, (LegKind.OPEN,)], ids=["transfers", "all", "open"])
 def test_changes_have_the_same_positions_from_any_place_in_a_transaction(ledgers, kinds):
     spilled, plain = ledgers

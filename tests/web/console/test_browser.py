@@ -69,6 +69,7 @@ def sign_in(tab, caller):
     tab.wait("body", "Latest payments")
 
 
+@pytest.mark.nightly
 def test_pages_are_accessible_and_fit_a_phone_and_run_no_html_of_users(tab, home, axe):
     browser = tab.browser
     browser.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", {"source": axe})

@@ -97,6 +97,7 @@ def check_page(web, bank, path, name):
     assert added == stated, name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "age", "steps"),
     [

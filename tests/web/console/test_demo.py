@@ -16,6 +16,7 @@ from tests.waiting import wait_until
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 
 
+@pytest.mark.nightly
 def test_demo_serves_a_marketplace_that_goes_on():
     command = [sys.executable, "-m", "bankd", "demo", "--web", "--no-gateway"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as demo:

@@ -34,6 +34,7 @@ def web(tmp_path_factory):
         yield web
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("report", ["balance-sheet", "income-statement"])
 def test_reports_take_the_currency_in_use(web, report):
     assert "129.125 " in read(web, f"/{report}")
@@ -47,6 +48,7 @@ def test_the_overview_leaves_out_the_unused_default_currency(web):
     assert re.findall(r"Balances above 0 (\S+ \S+)", read(web, "/")) == ["507.00 USD"]
 
 
+@pytest.mark.slow
 def test_reports_ask_if_several_named_currencies_are_in_use(tmp_path):
     with open_bank(tmp_path) as bank:
         fill(bank)
@@ -112,6 +114,7 @@ def test_the_turnover_leaves_out_the_unused_default_currency(web):
     assert "@opening" not in read(web, "/turnover")
 
 
+@pytest.mark.slow
 def test_one_currency_adds_no_zeros_to_another(tmp_path):
     with open_bank(tmp_path) as bank:
         fill(bank)

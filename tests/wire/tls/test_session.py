@@ -22,6 +22,7 @@ def pair_of(certificates):
     return Pair(certificates.credentials(node("n2")).dialing, certificates.credentials(node("n1")).accepting)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("piece", [1, 5, 1000, 1 << 20])
 def test_both_sides_know_each_other_and_read_what_was_sent(certificates, piece):
     pair = pair_of(certificates)

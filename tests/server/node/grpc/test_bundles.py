@@ -234,6 +234,7 @@ async def test_transfers_whose_answer_from_the_leader_cannot_be_read_end_as_unkn
         ]
 
 
+@pytest.mark.slow
 @in_world()
 async def test_call_that_is_given_up_is_not_sent_again_when_its_bundle_is_refused(world):
     await world.start()
@@ -266,6 +267,7 @@ async def test_exception_in_the_second_try_of_a_call_ends_only_that_call(world, 
         assert [isinstance(answer, bytes) for answer in answers] == [True, False, False]
 
 
+@pytest.mark.slow
 @in_world(max_in_flight=9)
 async def test_each_forwarded_call_of_a_bundle_takes_a_slot_of_the_follower(world):  # K13
     await world.start()

@@ -46,6 +46,7 @@ async def encrypted_pair(certificates):
         yield pair
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encrypted", [False, True])
 async def test_order_survives_a_kernel_that_takes_only_part(encrypted, tmp_path):
     async with encrypted_pair(Certificates(tmp_path)) if encrypted else socket_pair() as (ours, theirs):

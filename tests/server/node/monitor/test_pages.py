@@ -252,6 +252,7 @@ def test_pages_are_there_while_a_node_reads_its_data():
     assert b"process_resident_memory_bytes" in b"".join(pages["/metrics"](Request("/metrics")).body)
 
 
+@pytest.mark.slow
 @in_world()
 async def test_node_in_a_replaced_folder_is_neither_healthy_nor_ready(world):
     show_pages(world)

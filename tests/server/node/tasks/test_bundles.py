@@ -185,6 +185,7 @@ async def test_caller_does_not_get_the_rights_of_another_that_arrives_with_it(wo
     assert workers.node.replica.ledger._transfers.find("t1") is None
 
 
+@pytest.mark.slow
 @in_world()
 async def test_each_call_counts_for_the_rate_and_a_forbidden_one_does_not(world):
     workers = await workers_of(world)
@@ -212,6 +213,7 @@ async def test_each_call_takes_a_slot_and_gives_it_back(world):  # K13
         assert reasons([await connection.receive() for connection in connections]) == ["ok"] * 8 + ["OVERLOADED"]
 
 
+@pytest.mark.slow
 @in_world()
 async def test_each_call_ends_at_its_own_deadline(world):  # K11
     workers = await workers_of(world)
@@ -226,6 +228,7 @@ async def test_each_call_ends_at_its_own_deadline(world):  # K11
     assert reasons([await connection.receive() for connection in connections[1::2]]) == ["ok"] * 2
 
 
+@pytest.mark.slow
 @in_world()
 async def test_calls_go_alone_and_are_paid_once_if_the_replica_refuses_their_bundle(world, monkeypatch):
     workers = await workers_of(world)
@@ -245,6 +248,7 @@ async def test_calls_go_alone_and_are_paid_once_if_the_replica_refuses_their_bun
     assert node.waiting_calls == 0
 
 
+@pytest.mark.slow
 @in_world()
 async def test_connection_that_closes_takes_no_answer_from_the_others(world):
     workers = await workers_of(world)

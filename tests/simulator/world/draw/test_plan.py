@@ -24,6 +24,7 @@ def replaced_disks(plan):
     return {fault.node for fault in plan.faults if isinstance(fault, Rot | OlderCopy | Wipe)}
 
 
+@pytest.mark.nightly
 def test_every_kind_of_fault_is_drawn_and_missing_in_some_runs():
     runs = Counter(kind for plan in plans() for kind in {type(fault) for fault in plan.faults})
     assert set(runs) == set(get_args(Fault))

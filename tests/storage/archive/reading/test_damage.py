@@ -176,6 +176,7 @@ def rewrite_last_entry(archive, body):
     return name
 
 
+@pytest.mark.slow
 def test_the_digest_finds_a_change_that_the_checksums_miss_also_behind_the_target(archive, moments):
     name = rewrite_last_entry(archive, encode_batch_head(moments[-1].time_ns, 1))
     for said in (faults_of(archive), refusal_of(archive), refusal_of(archive, f"--index {index_in(name)}")):

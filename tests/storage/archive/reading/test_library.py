@@ -79,6 +79,7 @@ def test_a_name_with_a_dot_is_a_folder_unless_it_ends_like_a_configuration(archi
     assert (archive.restore(name).exit is Exit.OK) == Path(name).is_dir() == is_folder
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("without_serial", [(), range(9), (3, 4)], ids=str)
 def test_the_quick_check_finds_each_hole_also_in_the_log_of_version_0_4(archive, library, without_serial):
     store, log, serial = archive.store, archive.log(), 0

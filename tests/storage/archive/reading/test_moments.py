@@ -55,6 +55,7 @@ def test_a_replay_that_writes_history_files_itself_gives_the_same_digests(archiv
     assert bankd("verify new").exit is Exit.OK
 
 
+@pytest.mark.slow
 def test_no_expiry_is_the_last_write_of_a_restored_moment(archive, old_bank):
     with shipped_bank(old_bank, archive, minute=60) as shipped:
         shipped.ship()
@@ -73,6 +74,7 @@ def test_no_expiry_is_the_last_write_of_a_restored_moment(archive, old_bank):
             assert extracted.reached.last_write == written.digest != extracted.reached.digest
 
 
+@pytest.mark.slow
 def test_both_ends_that_list_shows_can_be_restored(archive, moments):
     [shown] = archive.timelines()
     for moment, time, index in ((moments[0], "since", "first_index"), (moments[-1], "until", "last_index")):
@@ -121,6 +123,7 @@ def pause_and_go_on(archive):
     return f"--until {rfc3339(BEGIN_NS + 45 * MINUTE_NS)}"
 
 
+@pytest.mark.slow
 @in_both_stores
 def test_a_time_between_two_containers_gives_the_bank_as_the_first_one_left_it(archive, moments):
     until = pause_and_go_on(archive)

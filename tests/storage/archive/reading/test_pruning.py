@@ -78,6 +78,7 @@ def test_a_shipper_goes_on_between_the_deletions(archive, old_bank, monkeypatch)
         assert archive.digest(f"--index {moment.log_index}") == moment.digest
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", ["bases", "rows"])
 def test_the_only_way_around_damage_is_not_pruned(archive, moments, part):
     name = getattr(archive, part)()[-1]
