@@ -133,7 +133,8 @@ IN_GROUPS := --dist loadgroup --no-loadscope-reorder
 PYTEST    := PYTHONHASHSEED=0 $(PY) -m pytest $(IN_GROUPS)
 
 # The marks of tests/markers.py. Without a path or a mark, pytest leaves these tests out.
-LONG := seeds or clusters or faults or tools or slow
+HEAVY := seeds or clusters or faults or tools
+LONG  := $(HEAVY) or slow
 QUICK := --numprocesses $$(($(CORES) + 1)) --maxprocesses 12
 
 # In a fresh checkout, each worker would compile all tests for itself. So two processes share that work first.
@@ -164,11 +165,12 @@ NEED_DEV := tests/books/test_journal.py tests/books/test_reports.py tests/projec
 NEWEST_PYTHON ?= python3.15
 NEWEST        := .tools/newest
 
-test-newest:  ## the quick tests on another Python, NEWEST_PYTHON=python3.15
+test-newest:  ## the quick tests and the `slow` ones on another Python, NEWEST_PYTHON=python3.15
 	$(NEWEST_PYTHON) -m venv --clear $(NEWEST)
 	$(NEWEST)/bin/python $(INSTALL) --upgrade pip
 	$(NEWEST)/bin/python $(INSTALL) $(PROJECT) --group test
-	PYTHONHASHSEED=0 $(NEWEST)/bin/python -m pytest $(IN_GROUPS) $(QUICK) $(addprefix --ignore=,$(NEED_DEV))
+	PYTHONHASHSEED=0 $(NEWEST)/bin/python -m pytest $(IN_GROUPS) $(QUICK) $(addprefix --ignore=,$(NEED_DEV)) \
+		-m "not ($(HEAVY))"
 
 coverage: $(STAMP)  ## list the lines that the quick tests never run; TESTS=tests/client runs all tests of a path instead
 	$(PY) -m coverage erase

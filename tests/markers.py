@@ -11,6 +11,7 @@ LONG = {
     "slow": "takes long for another reason, or needs a package that `make test` does not install",
 }
 QUICK = f"not ({' or '.join(LONG)})"
+QUICK_OR_SLOW = f"not ({' or '.join(mark for mark in LONG if mark != 'slow')})"
 
 
 def long_marks(test):

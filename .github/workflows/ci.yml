@@ -24,7 +24,7 @@ jobs:
         part: [quick]
         include:
           - python: "3.15"
-            part: newest # the same tests, without the tools that cannot be installed there
+            part: newest # also the `slow` tests, but without the tools that cannot be installed there
     steps:
       - uses: actions/checkout@v5
         with:

@@ -84,6 +84,7 @@ def first_group(content):
     return import_module("pyarrow.parquet").read_metadata(BytesIO(content)).row_group(0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"use_dictionary": False}, {"data_page_version": "2.0"}])
 def test_all_pages_of_a_parquet_column_are_counted(options):
     texts = [f"{number:01000}" for number in range(50)]
@@ -92,6 +93,7 @@ def test_all_pages_of_a_parquet_column_are_counted(options):
     assert 50_000 < size < 51_000
 
 
+@pytest.mark.slow
 def test_parquet_file_that_states_a_small_size_is_refused_before_it_is_unpacked(monkeypatch):
     def in_thrift(size):  # a 64-bit field in three bytes
         return bytes([size * 2 & 0x7F | 0x80, size * 2 >> 7 & 0x7F | 0x80, size * 2 >> 14])

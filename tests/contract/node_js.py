@@ -11,6 +11,6 @@ MAKE_SECONDS_MAX = 900  # the first time, packages are fetched: on a busy machin
 
 def make(*arguments):
     # -o: whether .venv is up to date is not this test's affair, and a test must not install anything into it.
-    command = ["make", "-o", ".venv/.installed", f"PY={sys.executable}", *arguments]
+    command = ["make", "-o", ".venv/.installed", "-o", ".venv/.quick", f"PY={sys.executable}", *arguments]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=MAKE_SECONDS_MAX, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

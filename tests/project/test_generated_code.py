@@ -19,7 +19,7 @@ def contents(package):
 def regenerated(tmp_path_factory):
     out = tmp_path_factory.mktemp("generated")
     # -o: whether .venv is up to date is not this test's affair, and a test must not install anything.
-    recipe = ["make", "-o", ".venv/.installed", "proto-python", f"OUT={out}", f"PY={sys.executable}"]
+    recipe = ["make", "-o", ".venv/.quick", "proto-python", f"OUT={out}", f"PY={sys.executable}"]
     subprocess.run(recipe, cwd=ROOT, check=True, capture_output=True)
     return contents(out / PACKAGE)
 

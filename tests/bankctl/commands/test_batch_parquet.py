@@ -14,6 +14,8 @@ from bankd.embedded import open_bank
 from bankd.errors import Exit
 from tests.bankctl.harness import bankctl
 
+pytestmark = pytest.mark.slow
+
 PAIR = {"from": ["acct1", "acct1"], "to": ["acct2", "acct2"]}
 CSV = b"from,to,amount\nacct1,acct2,2.00\nacct1,acct2,11.00\n"
 
@@ -169,7 +171,6 @@ def test_texts_need_units_unless_one_amount_of_the_file_shows_them(ask, monkeypa
     assert imported("1250", "0.50").exit is imported("0", "0").exit is Exit.OK
 
 
-@pytest.mark.slow
 def test_export_copies_a_bank_in_minor_units_and_pays_nothing_where_it_came_from(tmp_path):
     old, new, books = tmp_path / "old", tmp_path / "new", tmp_path / "books"
     with open_bank(new) as bank:
@@ -205,7 +206,6 @@ def test_export_copies_a_bank_in_minor_units_and_pays_nothing_where_it_came_from
     assert "name accounts.parquet" in run(new, "account", "import", files[0]).err
 
 
-@pytest.mark.slow
 def test_export_that_pandas_has_filtered_copies_the_same_bank(tmp_path):
     pd = import_module("pandas")
     old, new, books = tmp_path / "old", tmp_path / "new", tmp_path / "books"

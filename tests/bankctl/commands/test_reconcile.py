@@ -87,6 +87,7 @@ def test_every_form_of_a_file_that_agrees_leaves_nothing_open(run, content, flag
     assert (ran.exit, found(ran)) == (Exit.OK, MATCHED)
 
 
+@pytest.mark.slow
 def test_a_workbook_with_a_sum_and_a_parquet_file_are_read(run, tmp_path):
     import pyarrow as pa
     import pyarrow.parquet as pq

@@ -22,6 +22,7 @@ def words_read_by(shell, folder):
     return [os.fsdecode(word) for word in printed.split(b"\0")[:-1]]
 
 
+@pytest.mark.tools
 def test_bash_reads_every_name_as_it_is(tmp_path):
     assert words_read_by("bash", tmp_path) == list(NAMES)
 

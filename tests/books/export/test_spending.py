@@ -6,12 +6,12 @@ from bankd.core.ledger.queries import ListTransfers
 from bankd.errors import Exit
 from bankd.types import LegKind
 from tests.books.export.logs import spending
-from tests.books.export.tables import assert_exported
-
-pytestmark = pytest.mark.slow
 
 
+@pytest.mark.slow
 def test_export_has_chains_and_ends(tmp_path):
+    from tests.books.export.tables import assert_exported  # It needs pyarrow.
+
     books = spending(spilled=True)
     assert books.export(tmp_path).exit is Exit.OK
     assert_exported(tmp_path, books.ledger)

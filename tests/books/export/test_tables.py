@@ -122,6 +122,7 @@ def test_embedded_bank_is_exported(tmp_path):
     assert [(row["tx_id"], row["amount"]) for row in history_in(tmp_path / "books")] == [(None, 100), (tx_id, 30)]
 
 
+@pytest.mark.gate(cases=None)
 @pytest.mark.tools
 @pytest.mark.parametrize("stored", sorted([*STORED.glob("backups/*"), *STORED.glob("data/*.xz")]), ids=lambda p: p.name)
 def test_backups_and_snapshots_of_every_release_are_exported(stored, tmp_path, sql):

@@ -125,6 +125,7 @@ KINDS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("make", KINDS.values(), ids=KINDS)
 def test_columns_of_each_library_are_read_exactly_and_may_lack_only_optional_values(use, make):
     assert sent(**{name: make(use, values) for name, values in ROWS.items()}) == ROWS
@@ -139,6 +140,7 @@ def test_columns_of_each_library_are_read_exactly_and_may_lack_only_optional_val
         sent(sources=make(use, [1, 2]))
 
 
+@pytest.mark.slow
 def test_other_types_of_text_are_read(use):
     np, pl, pa, names = use.np, use.pl, use.pa, ROWS["targets"]
     raw = [name.encode() for name in names]
@@ -152,6 +154,7 @@ def test_other_types_of_text_are_read(use):
     assert sent(sources=np.str_("x"), amounts=np.int8(3)) == ROWS | {"sources": ["x", "x"], "amounts": [3, 3]}
 
 
+@pytest.mark.slow
 def test_what_only_looks_like_a_column_of_amounts_is_refused(use):
     np, pd, pl, pa = use.np, use.pd, use.pl, use.pa
     for column in (
@@ -171,12 +174,14 @@ def test_what_only_looks_like_a_column_of_amounts_is_refused(use):
         sent(amounts=np.array([1, 2**63], np.uint64))
 
 
+@pytest.mark.slow
 def test_series_with_different_indexes_are_refused(use):
     frame = use.pd.DataFrame(ROWS)
     with pytest.raises(InvalidArgument, match="targets and amounts have different pandas indexes"):
         sent(targets=frame["targets"], amounts=frame["amounts"].sort_values(ascending=False))
 
 
+@pytest.mark.slow
 def test_results_go_into_a_table_of_each_library(use, client):
     pd, pl, pa = use.pd, use.pl, use.pa
     rows, expected = {"to": ["b", "b"], "amount": [1, 5000]}, ["COMMITTED_OK", "COMMITTED_INSUFFICIENT_FUNDS"]
@@ -193,5 +198,6 @@ def test_results_go_into_a_table_of_each_library(use, client):
         assert make(done.to_dict()).shape == (2, 4)
 
 
+@pytest.mark.slow
 def test_examples_of_the_manual_print_what_their_comments_say(capsys):
     run_checked(python_of((ROOT / "docs/recipes/migrate.md").read_text().partition("\n## Bulk loads")[2]), {}, capsys)

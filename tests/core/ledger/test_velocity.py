@@ -31,7 +31,6 @@ def bank():
     return bank
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("offset_minutes", [-720, 0, 330, 840])
 def test_periods_end_when_the_calendar_says(offset_minutes):
     zone = timezone(timedelta(minutes=offset_minutes))

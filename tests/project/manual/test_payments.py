@@ -10,6 +10,7 @@ from tests.bankctl.harness import bankctl
 from tests.project.manual.examples import commands_of, is_shown, python_of, run_checked
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", ["guide/history.md", "finance/undo.md", "finance/reconcile.md"])
 def test_python_prints_what_its_comments_say(page, capsys):
     names = {}

@@ -9,7 +9,7 @@ import tomllib
 import pytest
 
 from tests import ROOT
-from tests.markers import QUICK
+from tests.markers import QUICK_OR_SLOW
 from tests.project.packaging.installing import install, run, uv
 from tests.project.packaging.installing import wheel as wheel
 from tests.requirements import needs
@@ -73,7 +73,7 @@ TRIALS = {
     "web": (
         *(f"tests/web/test_{of}.py" for of in ("guards", "api", "command")),
         "-m",
-        QUICK,
+        QUICK_OR_SLOW,
     ),
     "xlsx": ("tests/bankctl/commands/test_batch_workbooks.py",),
 }

@@ -10,6 +10,7 @@ import pytest
 
 from bankd.storage.archive import s3_store
 from bankd.storage.archive.location import open_store
+from tests.requirements import needs
 from tests.s3 import BUCKET, client_of, running_minio
 from tests.storage.archive.reading.archives import Archive, objects_in
 from tests.storage.archive.reading.banks import Moment, write_archive
@@ -29,6 +30,7 @@ def written(tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def minio(tmp_path_factory):
+    needs("minio")
     with running_minio(tmp_path_factory.mktemp("minio")) as environment:
         yield client_of(environment)
 
