@@ -114,8 +114,9 @@ format: $(SMALL)  ## format the sources with ruff
 	$(PY) -m ruff format .
 	$(PY) -m ruff check --fix .
 
-check: lint  ## format, lint, types, generated code, layers
-	$(PY) -m pytest -q tests/project/test_generated_code.py tests/project/test_layers.py
+check: lint  ## format, lint, types, generated code, layers, links, planted diffs
+	$(PY) -m pytest -q tests/project/test_generated_code.py tests/project/test_layers.py tests/project/test_docs.py \
+		tests/faults/planted_bugs/test_bugs.py::test_a_bug_fits_the_shipped_text
 
 lint: ruff types
 

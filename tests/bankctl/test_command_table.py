@@ -18,6 +18,7 @@ EVERYTHING = [*COMMANDS, *GROUPS]
 IDS = [subject.typed or "bankctl" for subject in EVERYTHING]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("subject", EVERYTHING, ids=IDS)
 def test_every_help_ends_in_two_examples_that_work(subject):
     *_, title, first, second = help_text(GRAMMAR, subject).splitlines()
@@ -30,6 +31,7 @@ def test_every_help_ends_in_two_examples_that_work(subject):
         assert asked.command.path[: len(subject.path)] == subject.path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("subject", EVERYTHING, ids=IDS)
 def test_every_help_fits_a_terminal_and_names_all_its_flags(subject):
     text = help_text(GRAMMAR, subject)

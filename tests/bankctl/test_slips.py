@@ -12,6 +12,8 @@ from bankd.core.versions import CLUSTER_VERSION_NEWEST, HOLDS_SINCE
 from bankd.errors import Exit
 from tests.bankctl.harness import Keyboard, bankctl
 
+pytestmark = pytest.mark.slow
+
 EFFECTS = {
     "period close 2023-10": "This closes all days up to 2023-10-31, and cannot be undone.",
     "currency add JPY --exponent 0": "This adds the currency JPY with 0 decimals, and cannot be undone.",

@@ -17,6 +17,8 @@ from tests.bankctl.harness import ask
 from tests.books.export.banks import Books
 from tests.core.ledger.bank import batch, create
 
+pytestmark = pytest.mark.slow
+
 CHART = Chart({"Assets:Bank": ["ext"], "Income:Fees": ["fees"]})
 SINCE = date(2020, 1, 1)
 PAYMENT = [legs.open("ext", floor=NO_FLOOR), legs.open("fees"), legs.transfer("ext", "fees", 7_00)]
@@ -52,7 +54,6 @@ def test_what_needs_an_end_says_so(bank):
         income_statement(bank, CHART, since=SINCE, until=date.max, compare=True)
 
 
-@pytest.mark.slow
 def test_bankctl(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "chart.toml").write_text('[accounts]\n"Assets:Bank" = ["ext"]\n"Income:Fees" = ["fees"]\n')

@@ -25,6 +25,8 @@ from tests.client.fake_server import (
 )
 from tests.client.snapshots import snapshot_of
 
+pytestmark = pytest.mark.slow
+
 
 @every_client
 async def test_call_reaches_the_node_that_it_names(connect):

@@ -12,7 +12,7 @@ from bankd.errors import TRY_LATER, AccountFrozen, InsufficientFunds, InvalidArg
 from bankd.types import Reason
 from tests import ROOT
 
-pytestmark = pytest.mark.bank(start="2026-11-01T12:00+01:00")
+pytestmark = [pytest.mark.slow, pytest.mark.bank(start="2026-11-01T12:00+01:00")]
 
 LISTS = ("accounts", "holds", "payments", "transfers")
 
@@ -149,7 +149,6 @@ def test_get_hold_finds_the_only_hold_of_a_transaction(bank):
         bank.get_hold(bank.submit([deposit, deposit]))
 
 
-@pytest.mark.slow
 def test_try_later_catches_a_lost_response_but_no_refusal(faulty_bank):
     faulty_bank.faults.lose_answer()
     with pytest.raises(TRY_LATER):

@@ -23,6 +23,8 @@ from bankd.storage.log.wal import Wal
 from tests.embedded.helpers import balances, fail_syncs, free_address, on_both_loops, share
 from tests.embedded.waiting import ONE_ATTEMPT_S, time_runs_out, time_runs_out_on, wait_until
 
+pytestmark = pytest.mark.slow
+
 
 def delete(folder):
     """A running host may add a file meanwhile, or notice the loss and remove its socket itself."""
@@ -46,7 +48,6 @@ def unanswered_transfer(host, guest, monkeypatch):
 # Sharing and taking over
 
 
-@pytest.mark.slow
 def test_bank_outlives_its_hosts_and_the_last_one_leaves_no_socket(folder):
     with ExitStack() as stack:
         banks = [stack.enter_context(share(folder)) for _ in range(3)]
@@ -91,7 +92,6 @@ def test_bank_whose_disk_has_failed_once_is_started_again(folder, monkeypatch):
         assert balances(bank) == {"ann": 99, "bob": 1}
 
 
-@pytest.mark.slow
 @on_both_loops
 def test_async_guest_takes_over_while_its_tasks_pay(backend, folder):
     async def main():
@@ -108,7 +108,6 @@ def test_async_guest_takes_over_while_its_tasks_pay(backend, folder):
     OsLock(folder).close()
 
 
-@pytest.mark.slow
 @on_both_loops
 def test_async_opening_that_is_cancelled_while_it_waits_never_takes_the_folder(backend, folder, monkeypatch):
     began, ended, real = threading.Event(), threading.Event(), shared.SharedNode.wait_ready
@@ -133,7 +132,6 @@ def test_async_opening_that_is_cancelled_while_it_waits_never_takes_the_folder(b
     OsLock(folder).close()
 
 
-@pytest.mark.slow
 def test_guest_never_dials_the_port_of_a_host(folder):
     """Another bank that listens there later has the same cluster id, so nothing else would tell them apart."""
     address = free_address()
@@ -149,7 +147,6 @@ def test_guest_never_dials_the_port_of_a_host(folder):
 # A folder that changes under its clients
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("then", ["nothing", "closed bank", "running bank"])
 def test_deleted_folder_is_not_made_again_and_no_new_bank_gets_old_calls(then, folder, monkeypatch):
     with share(folder) as host, share(folder) as guest, ExitStack() as stack:
@@ -169,7 +166,6 @@ def test_deleted_folder_is_not_made_again_and_no_new_bank_gets_old_calls(then, f
         assert folder.exists() == (then != "nothing")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_hosted", [False, True])
 def test_older_copy_in_the_place_of_the_bank_gets_no_calls(is_hosted, folder, tmp_path):
     copy = shutil.copytree(folder, tmp_path / "copy")
@@ -251,7 +247,6 @@ def test_socket_that_is_deleted_under_its_host_is_made_again(folder, monkeypatch
             assert guest.get_balance("ann").balance == 100
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_bank", [True, False])
 def test_socket_of_a_crashed_host_is_replaced(has_bank, folder, monkeypatch):
     if not has_bank:
@@ -280,7 +275,6 @@ def test_any_user_hosts_on_a_file_system_that_gives_all_files_one_owner(folder, 
         assert bank.get_balance("ann").balance == 100
 
 
-@pytest.mark.slow
 def test_bank_serves_its_own_process_where_no_socket_can_be_made(folder, caplog):
     (folder / "SOCKET").mkdir()
     with share(folder) as bank:
@@ -298,7 +292,6 @@ def test_folder_that_is_not_shared_says_so_in_both_directions(folder):
         open_bank(folder)
 
 
-@pytest.mark.slow
 def test_opening_and_calls_wait_for_a_lock_without_a_socket(folder):
     with share(folder) as host, share(folder) as guest, ThreadPoolExecutor() as threads:
         host.close()
@@ -353,7 +346,6 @@ def test_host_admits_no_more_clients_than_its_process_can_open_files(folder, mon
 # Arguments
 
 
-@pytest.mark.slow
 def test_memory_cannot_be_shared_and_a_url_always_is(folder):
     with pytest.raises(ValueError, match="cannot share ':memory:'"):
         share(":memory:")
@@ -362,7 +354,6 @@ def test_memory_cannot_be_shared_and_a_url_always_is(folder):
         assert remote.get_balance("ann").balance == 100
 
 
-@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
 @pytest.mark.parametrize("archive", [None, "archive"])
 def test_client_that_is_dropped_without_close_keeps_no_file_open(folder, archive):

@@ -17,6 +17,8 @@ from tests.project.compatibility.surface import ALSO_OFFERS, MODULES
 from tests.project.pages import shell_lines, understand
 from tests.project.python_page import FOLDER, INTERNAL, has_entry, python_pages, title_of
 
+pytestmark = pytest.mark.slow
+
 FAULTS_PAGE = ROOT / "tests" / "FAULTS.md"
 BUGS_PAGE = ROOT / "tests" / "faults" / "planted_bugs" / "README.md"
 PAGES = [
@@ -189,13 +191,11 @@ def written():
     return sources | {page: page.read_text() for page in PAGES}
 
 
-@pytest.mark.slow
 def test_every_fault_that_is_cited_has_its_entry():
     known = {fault.id for fault in FAULTS}
     assert [(id_, path.name) for id_, path in cited(FAULT, written()) if id_ not in known] == []
 
 
-@pytest.mark.slow
 def test_every_promise_that_is_cited_stands_in_the_contract():
     contract = MANUAL[ROOT / "docs/reference/rules.md"] + MANUAL[ROOT / "docs/reference/guarantees.md"]
     known = re.findall(r"^(?:- \*\*|### )([A-Z]\d+)\b", contract, re.MULTILINE)
@@ -219,7 +219,6 @@ def test_the_architecture_gives_the_size_of_the_core():
     assert sum(file.read_text().count("\n") for file in files) == pytest.approx(int(lines.replace(",", "")), rel=0.05)
 
 
-@pytest.mark.slow
 def test_no_document_is_cited_that_is_not_here():
     names = {(name, path) for path, text in written().items() for name in re.findall(r"[\w./-]*\b\w+\.md\b", text)}
     places = (ROOT, ROOT / "docs", ROOT / "docs" / "reference", ROOT / "tests")
@@ -228,7 +227,6 @@ def test_no_document_is_cited_that_is_not_here():
     ] == []
 
 
-@pytest.mark.slow
 def test_modules_that_comments_name_with_their_folder_exist():
     """A comment may leave out the upper folders, so only the end of a path is compared."""
     paths = [path.relative_to(ROOT).parts for path in [*TEXTS, *ROOT.glob("examples/**/*.py")]]

@@ -15,6 +15,8 @@ import pytest
 import bankd.client
 from tests import ROOT
 
+pytestmark = pytest.mark.slow
+
 # What is right below bankd/, from the top down. Each entry imports only from the rows below its own.
 LAYERS = (
     "__main__ demo",
@@ -253,7 +255,6 @@ def violations(module):
     return found + (list(impurities(module)) if innermost(module.place, PURE.split()) else [])
 
 
-@pytest.mark.slow
 def test_every_module_keeps_to_its_layer():
     found = {str(module.path): violations(module) for module in modules() if module.name != "bankd"}
     assert {path: texts for path, texts in found.items() if texts} == {}

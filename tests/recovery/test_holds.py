@@ -32,6 +32,8 @@ from tests.storage.replica.hotel import SECOND_NS, TRANSACTIONS, alone, apply_ne
 from tests.storage.replica.nodes import config_of
 from tests.storage.replica.shop import backup_of, submit
 
+pytestmark = pytest.mark.slow
+
 HOLDS = "4 open, 19 ended; 1.44 and 5000 JPY is held"
 
 
@@ -64,7 +66,6 @@ def test_inspect_shows_the_legs_of_holds_and_an_entry_without_commands(logged, c
     assert idle.endswith("no commands (an idle leader lets holds expire)")
 
 
-@pytest.mark.slow
 def test_inspect_shows_the_holds_and_limits_of_a_backup(tmp_path, capsys):
     path = backup_of(hotel(), tmp_path)
     shown = said(capsys, "inspect", "snapshot", path)
@@ -83,7 +84,6 @@ def test_bankctl_shows_the_holds_of_a_backup_and_only_if_the_bank_has_had_one(tm
     assert "hold" not in "".join([*lines_of("bank.snap", found), *row_of("bank.snap", found)])
 
 
-@pytest.mark.slow
 def test_a_backlog_of_due_holds_is_sound_and_counted(tmp_path):
     ledger = hotel(1)
     apply_next(ledger, [submit(*[hold(f"h{number}", 1, expires_in_ms=1) for number in range(1002)])])
@@ -92,7 +92,6 @@ def test_a_backlog_of_due_holds_is_sound_and_counted(tmp_path):
     assert totals.holds_text == "2 open (2 due), 1,000 ended; 0.02 is held"
 
 
-@pytest.mark.slow
 def test_a_restored_cluster_and_its_survivor_have_all_holds_and_answer_retries(tmp_path, capsys):
     config, ledger = config_of(tmp_path), hotel()
     assert f"holds    {HOLDS}. " in said(capsys, "restore", backup_of(hotel(), tmp_path), tmp_path / "n1.toml")

@@ -47,6 +47,8 @@ from tests.recovery.directories import (
     vote,
 )
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def bank(tmp_path):

@@ -40,6 +40,8 @@ from tests.recovery.directories import (
     tiny,
 )
 
+pytestmark = pytest.mark.slow
+
 OURS = cluster_id_of("main", list(MEMBERS))
 ALONE = encode_configuration(Configuration(voters=frozenset({"n1"})), {"n1": MEMBERS["n1"]})
 
@@ -411,7 +413,6 @@ def test_directory_without_meta_in_which_a_log_was_opened_is_refused(config):
     assert (report.start.outcome, report.is_sound) == (Outcome.REFUSED, False)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("apart", BITS_APART)
 def test_flipped_bits_of_a_marker_and_of_what_is_known_of_peers_are_found(bank, apart):
     mark(bank, RefillMarker("it forgot", state_is_void=True, first_sequence=1))
@@ -489,7 +490,6 @@ def test_only_member_gets_a_damaged_history_file_from_a_backup(config_of_one):
     )
 
 
-@pytest.mark.slow
 def test_entry_that_needs_a_damaged_history_file_is_no_damage_of_the_log(config):
     again = directories.commands(9, 3, directories.transfers(("t1", "alice", "bob", 1_250)))
     bank = compacted(Path(config.node.data_dir), [*long_history(), [(None, [again])]], file_rows=2)

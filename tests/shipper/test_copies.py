@@ -24,7 +24,7 @@ from tests.bankctl.harness import bankctl
 from tests.shipper.harness import ends, opened, pay, run
 from tests.waiting import GIVE_UP_S, wait_until
 
-pytestmark = pytest.mark.usefixtures("patience")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("patience")]
 
 
 def second_of(folder, archive, how="copy"):
@@ -100,7 +100,6 @@ def test_a_file_from_before_an_earlier_restore_needs_keep(folder, in_folder, tmp
     assert_refused(first, in_folder)
 
 
-@pytest.mark.slow
 def test_a_host_without_a_backup_follows_the_note_at_once(folder, in_folder):
     run(second_of(folder, in_folder), in_folder)
     with open_bank(folder, shared=True) as host:
@@ -111,7 +110,6 @@ def test_a_host_without_a_backup_follows_the_note_at_once(folder, in_folder):
         pay(host)
 
 
-@pytest.mark.slow
 def test_a_write_that_takes_no_socket_is_refused_too(folder, in_folder, monkeypatch):
     run(second_of(folder, in_folder), in_folder)
     with hung_store(monkeypatch):
@@ -125,7 +123,6 @@ def test_a_write_that_takes_no_socket_is_refused_too(folder, in_folder, monkeypa
     assert any(posted.args[1].direct_write for posted in post.call_args_list)
 
 
-@pytest.mark.slow
 def test_a_keep_overrules_an_earlier_restore_to_a_named_moment(folder, in_folder):
     archive, rewound = Archive(in_folder), folder.with_name("rewound")
     archive.restore(rewound, index=run(folder, in_folder))
@@ -149,7 +146,6 @@ def test_a_noted_folder_opens_for_reads_with_a_due_hold_and_does_not_grow(folder
         pay(bank)
 
 
-@pytest.mark.slow
 def test_the_first_answer_of_a_late_store_stops_the_bank_in_whichever_process(folder, in_folder, monkeypatch):
     run(second_of(folder, in_folder), in_folder)
     with hung_store(monkeypatch):
@@ -162,7 +158,6 @@ def test_the_first_answer_of_a_late_store_stops_the_bank_in_whichever_process(fo
     assert Archive(in_folder).check()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("how", ["copy", "restore"])
 def test_only_a_person_stops_a_bank_that_runs(folder, in_folder, how):
     second = second_of(folder, in_folder, how)
@@ -256,7 +251,6 @@ def test_older_files_under_newer_notes_are_refused(folder, in_folder):
     assert_refused(older, in_folder, "has writes that this folder lacks")
 
 
-@pytest.mark.slow
 def test_a_restore_is_refused_by_any_path_if_the_old_bank_has_paid_since(folder, in_folder, tmp_path):
     new = second_of(folder, in_folder, "restore")
     Archive(in_folder).restore(tmp_path / "back", index=Archive(in_folder).check().index)
@@ -298,7 +292,6 @@ def test_keep_needs_a_bank_and_obeys_its_timeout(folder, in_folder, monkeypatch)
         assert "did not end within 0.1 s" in keep(folder, in_folder, "--timeout", "100ms").err
 
 
-@pytest.mark.slow
 def test_a_restore_from_another_archive_takes_over_only_an_archive_without_later_writes(folder, tmp_path):
     oldest, former, newest = (tmp_path / name for name in ("oldest", "former", "newest"))
     for archive in oldest, former, newest:

@@ -6,6 +6,8 @@ from bankd.errors import ArchiveForked, MomentNotFound
 from bankd.storage.archive.timelines import Target, choose
 from tests.shipper.stories import Story, stories, tell
 
+pytestmark = pytest.mark.slow
+
 
 class TimedStory(Story):
     def note(self):

@@ -1,6 +1,10 @@
 """No folder takes over an archive with a write that it lacks, and doubt makes a fork. stories.py has the words."""
 
+import pytest
+
 from tests.shipper.stories import stories, tell
+
+pytestmark = pytest.mark.slow
 
 FORGET = "forget a; forget a"
 OUTDATED = f"run a; copy a b; run b; pay a; {FORGET}"

@@ -77,6 +77,7 @@ def test_overtaken_mirror_applies_nothing_twice(app, ledger):
         assert app.balances() == balances_of(ledger)
 
 
+@pytest.mark.slow
 @on_each_adapter
 def test_mirror_that_dies_at_any_step_shows_whole_transactions(app, ledger, monkeypatch):
     monkeypatch.setattr(mirror_module, "BATCH_ROWS", 2)

@@ -80,6 +80,7 @@ def test_resend_finds_the_order_within_a_log_entry(app, site):
     assert site.bank.get_transaction("never-sent") is None
 
 
+@pytest.mark.slow
 @once
 def test_resend_may_die_at_every_step_and_meet_a_second_restore(app, site):
     backups = [site.backup(), site.backup()]

@@ -107,6 +107,7 @@ def test_a_reversal_beyond_their_limit_is_marked_when_it_is_repeated(api):
         assert (status, answer["metadata"]["limit"], answer.get("repeated")) == (402, str(REVERSALS_MAX), repeated)
 
 
+@pytest.mark.slow
 def test_a_key_with_other_fields_is_a_conflict(api):
     api.post("transfers", "k", PAYMENT)
     status, answer = api.post("transfers", "k", {**PAYMENT, "amount": "101"})
@@ -119,6 +120,7 @@ def test_a_refusal_that_is_not_sent_has_no_row_of_another_write(api):
     assert (status, "transaction" in answer) == (402, False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "amount", ["12.00", '"12.00"', "1e3", '"1e3"', "true", "null", '""', '" 12"', '"١٢"', '"12\\n"', "NaN"]
 )
@@ -138,6 +140,7 @@ def test_an_amount_keeps_all_its_64_bits(api):
         assert api.post("transfers", key, {**PAYMENT, "source": "world", "amount": amount})[1]["amount"] == str(amount)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "body", "detail"),
     [

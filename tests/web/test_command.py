@@ -57,6 +57,7 @@ def test_flags_decide_what_callers_without_a_token_may_do(start, line, anonymous
     assert start(line) == (0, anonymous, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "message"),
     [
@@ -85,6 +86,7 @@ def test_a_wrong_start_is_one_line(start, tmp_path, line, message):
     assert not [*(tmp_path / "folder").iterdir(), *tmp_path.glob("foldr")]
 
 
+@pytest.mark.slow
 def test_without_the_extra_it_says_what_to_install(start, monkeypatch):
     monkeypatch.setitem(sys.modules, "uvicorn", None)
     assert "uvicorn>=" in start("folder")[2]
@@ -200,6 +202,7 @@ def test_workers_serve_tls_and_end_with_their_parent(tmp_path):
         wait_until("the workers have ended", lambda: not answers(server.process.address))
 
 
+@pytest.mark.slow
 def test_servers_share_a_session_key_only_if_they_are_given_one(start, monkeypatch):
     keys = []
     monkeypatch.setattr(serve, "serve", lambda arguments, *_, **__: keys.append(arguments["session_key"]))

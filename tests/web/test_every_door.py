@@ -106,6 +106,7 @@ def test_reconcile_books_what_the_list_of_the_account_shows(url, caller, tmp_pat
     assert [(one["reference"], one["status"], int(one["difference"])) for one in items] == expected
 
 
+@pytest.mark.slow
 def test_tenant_finds_and_undoes_nothing_by_what_it_does_not_see(url):
     with client(url, "admin") as admin, client(url, "acme") as tenant:
         assert totals(admin.iter_payments(prefix="acme:", text="secret")) == [("mixed", 3)]
@@ -115,6 +116,7 @@ def test_tenant_finds_and_undoes_nothing_by_what_it_does_not_see(url):
         assert refused.error.reason == "PERMISSION_DENIED"
 
 
+@pytest.mark.slow
 def test_undo_of_a_tenant_is_whole_even_if_each_step_of_its_scan_runs_out_of_time(url, monkeypatch):
     monkeypatch.setattr("bankd.client.payments.undo.PROGRESS_S", 0)
     monkeypatch.setattr("bankd.client.payments.search.STEP_LEGS_MAX", 2)
@@ -128,6 +130,7 @@ def test_undo_of_a_tenant_is_whole_even_if_each_step_of_its_scan_runs_out_of_tim
     assert steps.count("search") > 3
 
 
+@pytest.mark.slow
 def test_undo_of_a_tenant_by_label_reads_only_the_matches(url, monkeypatch):
     looked_up, read_rows = set(), PaymentReader.read
 
@@ -144,6 +147,7 @@ def test_undo_of_a_tenant_by_label_reads_only_the_matches(url, monkeypatch):
     assert (totals(plan.payments), totals(plan.left_out)) == (totals(scanned.payments), totals(scanned.left_out))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prefix", ["ac", "acme:", "acme:shop"])  # The hold of "bill" does not name the shop.
 def test_pages_of_a_tenant_by_label_have_each_payment_once(url, prefix):
     with client(url, "acme") as bank:
@@ -153,6 +157,7 @@ def test_pages_of_a_tenant_by_label_have_each_payment_once(url, prefix):
     assert sorted(totals(one for page in pages for one in page.payments)) == sorted(TOTALS.items())
 
 
+@pytest.mark.slow
 def test_tenant_lists_its_held_payments_and_several_states(url):
     with client(url, "acme") as bank:
         assert totals(bank.iter_payments(prefix="ac", state="held")) == [("open", TOTALS["open"])]
@@ -166,6 +171,7 @@ def test_tenant_lists_its_held_payments_and_several_states(url):
     ]
 
 
+@pytest.mark.slow
 def test_reader_may_plan_but_not_undo(url):
     with client(url, "reader") as bank:
         plan = bank.plan_undo(caller="admin", since=date(2020, 1, 1), prefix="other:")
@@ -174,6 +180,7 @@ def test_reader_may_plan_but_not_undo(url):
             bank.undo(plan)
 
 
+@pytest.mark.slow
 def test_http_list_goes_on_at_next(url):
     with console(url) as web:
         web.headers["authorization"] = f"Bearer {TOKENS['acme']}"

@@ -11,6 +11,8 @@ from bankd.web.clients import Clients
 from bankd.web.guard import BODY_BYTES_MAX
 from tests.web.conftest import TOKENS
 
+pytestmark = pytest.mark.slow
+
 
 async def reason_of(lender, token="", writes=False):
     try:
@@ -32,7 +34,6 @@ async def test_a_bank_without_tokens_is_served_only_as_far_as_allowed(open_url, 
     await lender.aclose()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("anonymous", [None, "read", "write"])
 async def test_a_bank_with_tokens_decides_by_itself(secured_url, anonymous):
     lender = Clients(secured_url, anonymous, {})

@@ -15,6 +15,8 @@ from bankd.types import DEFAULT_CURRENCY, Currency
 from tests.bankctl.harness import bankctl
 from tests.client.fake_server import Answer, FakeServer, Refuse
 
+pytestmark = pytest.mark.slow
+
 CLEAN = "account,initial_balance\nJosé,1250.00\nMüller GmbH,12.50\nalice,0.00\n"
 ACCOUNTS = [("José", 125000), ("Müller GmbH", 1250), ("alice", 0)]
 CSV_FORMS = {

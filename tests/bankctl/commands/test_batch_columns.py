@@ -9,6 +9,8 @@ import pytest
 from bankd.client import SyncBankClient, legs
 from bankd.errors import Exit
 
+pytestmark = pytest.mark.slow
+
 CLEAN = b"from,to,amount\nacct1,acct2,2.00\nacct1,acct2,3.50\n"
 MAPPED = "--from acct1 --column employee=to --column Net-Pay=amount"
 

@@ -203,6 +203,7 @@ def test_long_ids_that_count_on_are_not_taken_for_rounded_ones(send, ids, is_ref
     assert ("PAID_BEFORE" in send(with_ids(*ids)).err) is is_refused
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("more", ["", ",1"])
 @pytest.mark.parametrize(
     ("days", "amounts", "flags", "is_refused"),

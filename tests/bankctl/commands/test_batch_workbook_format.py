@@ -8,6 +8,8 @@ import pytest
 from bankd.errors import Exit
 from tests.bankctl.workbooks import SHEET, STRICT, USUAL, parts_of, workbook, zipped
 
+pytestmark = pytest.mark.slow
+
 HEADER = ["from", "to", "amount"]
 ROW = ["acct1", "acct2", 2.5]
 TOTAL_OF_TABLE = "this is the total row of the table 'Pay'"
@@ -124,7 +126,6 @@ def test_parts_that_could_grow_without_a_limit_are_refused(ask):
     assert "document type declaration" in ask("batch -", stdin=zipped(parts)).err
 
 
-@pytest.mark.slow
 def test_small_workbook_cannot_become_a_huge_csv(ask):
     far_right = '<c r="XFD1" t="inlineStr"><is><t>note</t></is></c>'
     ran = ask("batch - --ignore note", stdin=workbook([[*HEADER, far_right], *[[1]] * 1500]))

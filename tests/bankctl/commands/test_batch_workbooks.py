@@ -16,6 +16,8 @@ import pytest
 from bankd.client import SyncBankClient
 from bankd.errors import Exit
 
+pytestmark = pytest.mark.slow
+
 PAYROLL = Path(__file__).with_name("payroll.xlsx")
 HEADER = ["from", "to", "amount", "value_date", "tx_id"]
 ROW = ["acct1", "acct2", 2.5, None, "a"]
@@ -41,7 +43,6 @@ def with_xlsxwriter(rows, **options):
     return stream.getvalue()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("write", [with_openpyxl, with_xlsxwriter, lambda rows: with_xlsxwriter(rows, date_1904=True)])
 def test_sheet_gives_what_csv_gives(ask, write):
     rows = [

@@ -9,6 +9,8 @@ from bankd.client import SyncBankClient
 from bankd.errors import Exit
 from tests.bankctl.workbooks import workbook
 
+pytestmark = pytest.mark.slow
+
 HEADER = ["from", "to", "amount"]
 ROW = ["acct1", "acct2", "1.00"]
 

@@ -16,6 +16,8 @@ from bankd.errors import Exit
 from bankd.types import AccountId, LogIndex, TimeNs, TransferStatus, TxId
 from tests.client.fake_server import Answer, DropAfter, FakeBank, FakeServer, NeverAnswer
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.seeds
 @given(st.lists(st.integers(0, 2**30), min_size=1, max_size=200), st.sampled_from([50, 95, 99, 100]))
@@ -92,7 +94,6 @@ async def test_a_right_bank_passes():
         assert await verdict_on(server) == Verdict(changed=0, lost=0, doubled=0, wrong=0)
 
 
-@pytest.mark.slow
 async def test_acknowledged_and_forgotten_is_lost():
     with FakeServer(ForgetfulBank()) as server:
         assert (await verdict_on(server)).lost > 0
@@ -103,7 +104,6 @@ async def test_done_twice_is_seen_in_the_balances():
         assert (await verdict_on(server)).wrong > 0
 
 
-@pytest.mark.slow
 async def test_a_repeat_that_is_done_again_is_doubled():
     with FakeServer(RepeatingBank()) as server:
         assert (await verdict_on(server)).doubled > 0
@@ -162,7 +162,6 @@ async def test_an_unknown_outcome_may_be_settled_as_refused():
 # The command
 
 
-@pytest.mark.slow
 def test_a_run_prints_a_line_a_second_and_a_total_with_its_verdict(ask):
     ran = ask("bench run --duration 100ms --concurrency 4 --accounts 10 --verify")
     assert ran.exit is Exit.OK
@@ -175,7 +174,6 @@ def test_a_run_prints_a_line_a_second_and_a_total_with_its_verdict(ask):
     assert total.index("  total") == len(HEADING)
 
 
-@pytest.mark.slow
 def test_a_run_in_json_gives_numbers_to_compare(ask):
     run = ask("bench run --duration 100ms --concurrency 2 --batch 10 --accounts 10 --verify -o json").json
     assert run["verified"] is True
@@ -191,7 +189,6 @@ def test_json_lines_end_in_the_total(ask):
     assert "verified" not in json.loads(ran.lines[-1])
 
 
-@pytest.mark.slow
 def test_a_run_in_which_every_transfer_fails_is_no_success(ask, monkeypatch):
     monkeypatch.setattr("bankctl.commands.bench.load_generator.INITIAL_BALANCE", 0)
     ran = ask("bench run --duration 200ms --concurrency 2 --accounts 2 -q")

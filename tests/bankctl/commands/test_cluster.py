@@ -15,6 +15,8 @@ from tests.bankctl.harness import ask, bankctl
 from tests.bankctl.statuses import MEMBERS
 from tests.client.fake_server import FakeBank
 
+pytestmark = pytest.mark.slow
+
 
 def test_status_shows_the_whole_and_every_node(cluster):
     ran = ask(cluster, "cluster status", terminal=True)

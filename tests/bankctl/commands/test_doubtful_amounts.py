@@ -11,6 +11,8 @@ from bankd.client import NO_FLOOR, SyncBankClient, legs
 from bankd.errors import Exit
 from tests.bankctl.harness import bankctl
 
+pytestmark = pytest.mark.slow
+
 MEMO = "from,to,amount,memo\n"
 IMPORT = "account import"
 
@@ -145,7 +147,6 @@ def test_json_counts_cents_anyway_but_its_keys_name_a_currency(send, bank):
     assert received(bank) == {"ann": 12_50, "ben": 12_50, "kai": 1250}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("heading", "said"), [("Cents", "says cents"), ("Net (£)", "says £")])
 def test_workbook_and_parquet_have_headings_too(send, bank, tmp_path, heading, said):
     book = import_module("openpyxl").Workbook()

@@ -22,6 +22,8 @@ from tests.bankctl.harness import bankctl, read_modes
 from tests.client.fake_server import FakeServer
 from tests.client.older_server import ServerWithoutSuffixes
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def paid(server, monkeypatch):
@@ -46,7 +48,6 @@ def rows_of(file):
         return list(csv.DictReader(stream))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["history.csv", "history.jsonl"])
 @pytest.mark.parametrize("account", ["", " --account acct2"])
 def test_a_file_that_was_cut_anywhere_is_continued_without_a_gap_or_a_repeat(ask, tmp_path, name, account):

@@ -13,6 +13,8 @@ from tests.bankctl.commands.paid_bank import paid as paid
 from tests.bankctl.commands.paid_bank import server as server
 from tests.bankctl.harness import bankctl
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.usefixtures("paid")
 def test_a_statement_shows_all_that_changed_the_balance_in_a_month(ask):
@@ -142,7 +144,6 @@ def test_a_balance_in_the_past_says_to_which_moment_it_belongs(ask):
     assert ask("balance acct1 --at 2025-11-01 -o json").json["before"] == "2025-11-01T00:00:00.000000000Z"
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("paid")
 def test_times_before_and_after_all_transfers_mean_what_they_say(ask):
     """0 means "no end" between client and node, and 64 bits end in 2554."""

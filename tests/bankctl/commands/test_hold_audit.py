@@ -16,6 +16,8 @@ from bankd.errors import Code, Exit, Refusal
 from bankd.types import NO_FLOOR
 from bankd.wire.methods import Method
 
+pytestmark = pytest.mark.slow
+
 HOUR_NS = 3600 * 10**9
 HOLD = {"kind": "hold", "asked": 200, "held": 200}
 

@@ -14,6 +14,8 @@ from bankctl.commands.books.reconcile.file import Fees, FileReader
 from bankd.types import Currency
 from tests import ROOT
 
+pytestmark = pytest.mark.slow
+
 USD, JPY = Currency("USD", 2), Currency("JPY", 0)
 HEAD = "reference,amount\n"
 BOTH = [("a1", 125_00), ("b2", -30_00)]
@@ -414,7 +416,6 @@ def test_a_tab_may_follow_a_closing_quote():
     assert read(text) == (BOTH, "")
 
 
-@pytest.mark.slow
 @given(st.lists(st.lists(st.text('"\t ,\na', max_size=6), min_size=1), max_size=4), st.sampled_from(["", "\t"]))
 def test_a_tab_inside_quotes_stays(rows, padding):
     text = "\n".join(",".join('"' + cell.replace('"', '""') + '"' + padding for cell in row) for row in rows)

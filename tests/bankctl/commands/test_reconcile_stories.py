@@ -13,6 +13,8 @@ from tests.bankctl.harness import bankctl
 from tests.books.export.banks import Books
 from tests.storage.replica.shop import leg, pay, submit
 
+pytestmark = pytest.mark.slow
+
 FEES = ("--fee-column", "fee", "--fee-reference", "fees")
 UNDECIDED = "neither a running balance nor the ledger decides that"
 

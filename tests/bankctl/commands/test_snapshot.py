@@ -31,6 +31,8 @@ from tests.client.fake_server import (
 )
 from tests.client.snapshots import SnapshotFile, snapshot_of
 
+pytestmark = pytest.mark.slow
+
 DISK_FULL = Refusal(Code.RESOURCE_EXHAUSTED, "DISK_FULL", "no room")
 
 

@@ -13,6 +13,8 @@ from bankd.server.auth.tenants import narrow
 from tests.bankctl.commands.asking import asker, legs_of, state
 from tests.client.fake_server import WAITED_OUT_S, Answer, FakeServer, NeverAnswer
 
+pytestmark = pytest.mark.slow
+
 # The clock of the fake bank shows November 2023.
 ENDED = "the credit of ann:old had ended on 2023-11-01T00:00:00.000Z"
 BANK = (
@@ -52,7 +54,6 @@ def test_sources_pay_in_order_and_a_retry_moves_nothing(ask):
     assert ask("balance shop").out.startswith("shop  36.00 ")
 
 
-@pytest.mark.slow
 def test_a_reservation_is_charged_beyond_its_holds(ask):
     assert ask("hold reserve --prefix ann: shop 5 --tx-id job").exit is Exit.OK
     assert "add --beyond-hold" in ask("hold settle job 14").err
@@ -61,7 +62,6 @@ def test_a_reservation_is_charged_beyond_its_holds(ask):
         assert ask("balance shop").out.startswith("shop  16.00 ")  # It had 2.00.
 
 
-@pytest.mark.slow
 def test_a_reservation_is_settled_and_refunded_in_part(ask):
     assert ask("hold reserve --prefix ann: shop 50 --tx-id job").exit is Exit.OK
     assert "job reserved 50.00, which is less than 60.00" in ask("hold settle job 60").err
@@ -170,7 +170,6 @@ def test_legs_of_submit_continue_and_set_an_end(ask):
     ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "jsonl"])
 def test_a_copy_has_the_same_balances_and_its_ended_credit_stays_ended(ask, form):
     ask("spend --from ann:old --from ann:promo --from ann:paid shop 13 --tx-id job")
@@ -191,7 +190,6 @@ def test_a_copy_has_the_same_balances_and_its_ended_credit_stays_ended(ask, form
         assert state(new)["ann:old"] == ("5.00", "2023-11-01T00:00:00.000000000Z", "true")
 
 
-@pytest.mark.slow
 def test_an_import_reads_and_compares_the_ends_of_accounts(ask):
     Path("list.csv").write_text(ask("account list -o csv").out)
     with FakeServer() as other:

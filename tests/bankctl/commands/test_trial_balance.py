@@ -16,7 +16,7 @@ from tests.bankctl.commands.paid_bank import (
     server,  # noqa: F401
 )
 
-pytestmark = pytest.mark.usefixtures("paid")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("paid")]
 
 MOMENT = "balances before 2025-12-01T00:00:00.000Z\n"
 SUM = "0.00   3 accounts   index 6   positive 12.50   negative -12.50"

@@ -35,6 +35,8 @@ from tests.markers import marked
 from tests.wire.tls.certificates import Certificates, node
 from tests.wire.tls.sessions import context
 
+pytestmark = pytest.mark.slow
+
 BUSY = Refusal(Code.RESOURCE_EXHAUSTED, "TOO_MANY_CALLS", "busy", retryable=True, retry_after_ms=1)
 BROKEN = Refusal(Code.INTERNAL, "BROKEN", "a bug")
 

@@ -17,6 +17,8 @@ from bankd.wire.tls.session import TlsSession
 from tests.wire.tls.certificates import Certificates, client, node
 from tests.wire.tls.sessions import context
 
+pytestmark = pytest.mark.slow
+
 WAYS = ["blocking", "trio", "asyncio"]
 
 
@@ -49,7 +51,6 @@ def pay(way, address, rows=1, **arguments):
     return anyio.run(main, backend=way)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("way", WAYS)
 def test_every_client_speaks_tls_and_says_who_it_is(way, server, certificates):
     files = certificates.issue(client("web"))

@@ -20,6 +20,7 @@ MISFITS = ("AttributeError", "ImportError", "NameError", "TypeError")
 VICTIM = "sum-off-by-one: sums are wrong\n@@ planted_victim.py\n-    return a + b\n+    return a + b + 1\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", [*BUGS.values(), *EDGE_BUGS.values()], ids=lambda bug: bug.name)
 def test_a_bug_fits_the_shipped_text(bug):
     for change in bug.changes:

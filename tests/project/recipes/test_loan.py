@@ -17,6 +17,8 @@ from tests.markers import for_all
 from tests.project.recipes.history import History, for_seeds
 from tests.project.recipes.page import REFUSED, START, copied, deliveries, event, several
 
+pytestmark = pytest.mark.slow
+
 LENT, FEE = 1000_00, 20_00
 END = 100  # a day after all events
 DAYS = st.integers(0, END - 10)
@@ -96,7 +98,6 @@ def deliver(loans, delivered):
             loans.bounce("8", one[1])
 
 
-@pytest.mark.slow
 @for_all(histories(80_00), st.data())
 def test_debt_does_not_depend_on_when_the_events_are_booked(events, data):
     with lender() as loans:
@@ -105,7 +106,6 @@ def test_debt_does_not_depend_on_when_the_events_are_booked(events, data):
         assert (owed(loans), loans.balances("ben", "unclaimed")) == (debt_after(honoured(events), END), [LENT, 0])
 
 
-@pytest.mark.slow
 @for_all(histories(80_00), DAYS, st.data())
 def test_loan_that_is_paid_in_full_owes_nothing(events, last_day, data):
     events = [one for one in events if one[0] != "bounce"]
@@ -117,7 +117,6 @@ def test_loan_that_is_paid_in_full_owes_nothing(events, last_day, data):
         assert loans.balances(*loans.debts("8"), "ben") == [0, 0, 0, LENT]
 
 
-@pytest.mark.slow
 @for_all(histories(80_00), DAYS, st.data())
 def test_interest_stops_at_a_write_off_and_later_money_is_a_recovery(events, last_day, data):
     with lender() as loans:
@@ -126,7 +125,6 @@ def test_interest_stops_at_a_write_off_and_later_money_is_a_recovery(events, las
         assert loans.balances(*loans.claims("8"), "ben") == [0, 0, 0, -debt_after(honoured(events), last_day), LENT]
 
 
-@pytest.mark.slow
 @for_all(histories(1500_00), st.data())
 def test_overpayments_reach_the_customer_and_only_the_rest_stops_interest(events, data):
     with lender() as loans:
@@ -161,7 +159,6 @@ def test_payment_in_full_just_after_a_bounce_leaves_no_cent(loans, paid_on):
     assert loans.balances(*loans.debts("8"), "ben") == [0, 0, 0, LENT]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("last_closed_day", [5, 40])
 @pytest.mark.parametrize("settings", [{"state": "frozen"}, {"state": "closed"}, {"ceiling": 0}])
 def test_overpayment_that_the_customer_cannot_take_pays_the_loan_and_can_bounce(loans, settings, last_closed_day):
@@ -205,7 +202,6 @@ def test_interest_is_charged_once_if_another_worker_accrues_between_read_and_wri
     assert owed(loans) == debt_after([], max(20, other_day))
 
 
-@pytest.mark.slow
 def test_repayments_and_bounces_of_a_closed_month_are_booked_once(loans):
     loans.repay("8", "ben", "before", 100_00, day(30))
     loans.bank.close_period("2027-01")
@@ -236,7 +232,6 @@ def test_recipe_starts_in_a_bank_that_has_an_account_for_fees_already():
             assert loans.balances("fees") == [FEE]
 
 
-@pytest.mark.slow
 def test_twenty_concurrent_repayments_leave_no_refused_row():
     together = Barrier(20, timeout=60)
 
@@ -257,7 +252,6 @@ def test_interest_below_a_cent_a_day_adds_up_whichever_days_are_run(loans):
         assert loans.balances("loan:9:interest") == [-cents]
 
 
-@pytest.mark.slow
 def test_bounce_takes_back_a_spent_overpayment_and_interest_runs_as_if_nothing_was_paid(loans):
     loans.repay("8", "ben", "d2", 1100_00, day(0))
     loans.bank.transfer("ben", "cards", 1080_00)
@@ -268,7 +262,6 @@ def test_bounce_takes_back_a_spent_overpayment_and_interest_runs_as_if_nothing_w
     assert sum(row.amount for row in loans.bank.iter_transfers(labels={"loan": "8"}) if row.reverses) == 1100_00
 
 
-@pytest.mark.slow
 def test_loan_that_is_written_off_earns_no_more_and_leaves_the_assets(loans):
     loans.write_off("8", "ben", day(365))
     loans.lend("9", "ben", 10_00, 1_00, day(365))

@@ -11,6 +11,8 @@ from bankd.testing import open_faulty_bank
 from tests.project.recipes.history import History, for_seeds
 from tests.project.recipes.page import copied
 
+pytestmark = pytest.mark.slow
+
 DOLLAR = 1_000_000
 
 

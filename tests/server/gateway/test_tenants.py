@@ -16,7 +16,7 @@ from tests.server.gateway.harness.calls import DEADLINE_S, Bank, refused
 from tests.server.gateway.harness.secured import TENANT, TOKENS, run_secured
 from tests.server.gateway.helpers import get
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 
 def client_of(secured, token, **options):

@@ -24,6 +24,8 @@ from tests.storage.crashes import every_interruption
 from tests.storage.histories import flips, new_disk
 from tests.storage.history.samples import HIST, OK, UUID7, uuid_of, write
 
+pytestmark = pytest.mark.slow
+
 ROWS = 40
 
 
@@ -107,7 +109,6 @@ def drafts(history):
     return [name for name in history.disk.listdir(HIST) if not name.endswith((".rows", ".ids"))]
 
 
-@pytest.mark.slow
 def test_a_long_merge_is_spread_over_the_next_files_while_short_ones_go_on(merging_long):  # K3
     history, seen = merging_long, []
     for _ in range(3):
@@ -139,7 +140,6 @@ def test_only_merges_that_nothing_waits_for_pause():
     assert pauses(history.restarted().indexer.add(history.files)) == 0
 
 
-@pytest.mark.slow
 def test_a_long_merge_ends_without_new_files_and_keeps_up_with_many_at_once(merging_long):
     history = merging_long
     for _ in range(3):
@@ -160,7 +160,6 @@ def test_a_long_merge_begins_again_after_a_start(merging_long):
     assert (again.segments(), drafts(again)) == ([(0, 7)], [])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("finder", ["look-up", "merge"])
 def test_a_long_merge_begins_again_when_one_of_its_segments_is_lost(merging_long, finder):
     history = merging_long
@@ -414,7 +413,6 @@ def test_files_are_added_twice_at_once_and_during_a_merge(seed):
     assert history.segments() == [(0, 7)]
 
 
-@pytest.mark.slow
 def test_a_crash_at_any_point_of_a_merge_leaves_an_index_that_needs_no_history_file():  # D12
     history = History()
     history.grow(1)
@@ -443,7 +441,6 @@ def test_a_crash_at_any_point_of_a_merge_leaves_an_index_that_needs_no_history_f
     assert found == {1, 2}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("bits", "named_max"), [(8, 330), (13, 40), (24, 4)])
 def test_a_filter_names_each_hash_that_was_added_and_as_few_others_as_its_table_says(bits, named_max):
     draw = np.random.default_rng(3)

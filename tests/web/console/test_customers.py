@@ -16,6 +16,8 @@ from bankd.web.console import finding, payment_list, prefix
 from tests.ages import aged
 from tests.web.console.browsing import console, follow, lines, read, text_of
 
+pytestmark = pytest.mark.slow
+
 EXPONENTS = {"EUR": 2, "JPY": 0, "ETH": 9}
 OWNERS = ("seller:4:main", "seller:4:reserve", "seller:42:main", "fees", "cards")
 
@@ -97,7 +99,6 @@ def check_page(web, bank, path, name):
     assert added == stated, name
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "age", "steps"),
     [

@@ -8,6 +8,8 @@ from bankd import NO_FLOOR, books, legs, open_bank
 from bankd.web.console import finding, notation
 from tests.web.console.browsing import console, follow, lines, read, text_of
 
+pytestmark = pytest.mark.slow
+
 CHART = books.Chart({"Assets:Cash": ["cards"], "Liabilities:Credit": ["wallet:*"], "Income:Sales": ["shop", "fees"]})
 ONE = 10**9
 
@@ -34,7 +36,6 @@ def web(tmp_path_factory):
         yield web
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("report", ["balance-sheet", "income-statement"])
 def test_reports_take_the_currency_in_use(web, report):
     assert "129.125 " in read(web, f"/{report}")
@@ -48,7 +49,6 @@ def test_the_overview_leaves_out_the_unused_default_currency(web):
     assert re.findall(r"Balances above 0 (\S+ \S+)", read(web, "/")) == ["507.00 USD"]
 
 
-@pytest.mark.slow
 def test_reports_ask_if_several_named_currencies_are_in_use(tmp_path):
     with open_bank(tmp_path) as bank:
         fill(bank)
@@ -114,7 +114,6 @@ def test_the_turnover_leaves_out_the_unused_default_currency(web):
     assert "@opening" not in read(web, "/turnover")
 
 
-@pytest.mark.slow
 def test_one_currency_adds_no_zeros_to_another(tmp_path):
     with open_bank(tmp_path) as bank:
         fill(bank)

@@ -26,7 +26,7 @@ from tests.web.conftest import TOKENS
 from tests.web.console.browsing import HOME, console, follow, lines, links, read, sign_in, text_of
 from tests.web.console.conftest import CHART, EVIL, HTML
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 OK = TransferStatus.COMMITTED_OK
 ALWAYS = {"from": "2020-01-01", "to": "2200-12-31"}
@@ -57,7 +57,6 @@ def crawl(web):
     return answers
 
 
-@pytest.mark.slow
 def test_every_link_leads_to_a_page_on_which_html_stays_text(web):
     answers = crawl(web)
     assert {address: one.status_code for address, one in answers.items() if one.status_code not in (200, 404)} == {}
@@ -67,13 +66,11 @@ def test_every_link_leads_to_a_page_on_which_html_stays_text(web):
     assert sum("&lt;img src=x" in one for one in pages) > 10
 
 
-@pytest.mark.slow
 def test_every_listed_account_has_a_page(web):
     listed = [address for address, _ in links(web.get("/accounts")) if address.startswith("/account?")]
     assert {web.get(address).status_code for address in listed[:3]} == {200}
 
 
-@pytest.mark.slow
 def test_tenant_sees_only_its_own(tenant):
     pages = [text_of(answer) for answer in crawl(tenant).values()]
     assert [one for one in pages if re.search("wallet:|shop:|yen:|Tulips", one)] == []
@@ -135,7 +132,6 @@ def test_list_of_refusals_has_the_leg_with_the_cause(web):
     assert "Other leg refused" not in shown
 
 
-@pytest.mark.slow
 def test_total_state_and_command_of_a_tenant_come_from_the_legs_that_it_sees(web, tenant):
     assert lines(web.get("/search?q=43.33")) == [("shared", "Partly refunded 2.22 EUR refunded 43.33 EUR")]
     assert lines(tenant.get("/search?q=41.11")) == [("shared", "Paid 41.11 EUR")]
@@ -145,7 +141,6 @@ def test_total_state_and_command_of_a_tenant_come_from_the_legs_that_it_sees(web
     assert "fee" not in shown
 
 
-@pytest.mark.slow
 def test_tenant_sees_only_its_classes_of_the_chart(bank_url, tenant):
     chart = Chart(
         {"Assets:Acme": ["acme:t*"], "Income:Acme": ["acme:*"], "Assets:Globex": ["*"], "Income:Globex": ["fees"]}
@@ -296,7 +291,6 @@ def test_statements_beyond_a_few_wait_for_their_turn(bank_url, monkeypatch):
     assert steps == ["begin", "end"] * 2
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("report", ["/balance-sheet", "/income-statement"])
 def test_each_figure_of_a_report_is_the_total_of_the_accounts_that_it_leads_to(web, report):
     answer = web.get(report, params=ALWAYS | {"currency": "EUR"})
@@ -365,7 +359,6 @@ def test_slow_page_says_that_it_is_working_before_it_has_read_anything(web, monk
         assert re.search("Working on it.*Total Assets", read(slow, "/balance-sheet", currency="EUR"))
 
 
-@pytest.mark.slow
 def test_bank_without_tokens_needs_no_signing_in_and_reports_need_a_chart():
     with console(":memory:", anonymous="read") as web:
         assert "No payments yet" in read(web, "/")
@@ -396,7 +389,6 @@ def test_chart_of_a_month_has_the_balance_of_each_day(web, monkeypatch):
     assert "".join(points) == "0" * 23 + "99555222"
 
 
-@pytest.mark.slow
 def test_bank_that_is_down_gets_a_page_to_try_again():
     with console(f"bank://127.0.0.1:{free_ports(1)[0]}?timeout=200ms", anonymous="read") as web:
         answer = web.get("/turnover")
@@ -404,7 +396,6 @@ def test_bank_that_is_down_gets_a_page_to_try_again():
     assert re.search("The bank cannot answer now .* Try again", text_of(answer))
 
 
-@pytest.mark.slow
 def test_signing_in_leads_back_to_the_page_and_keeps_the_token_secret(bank_url):
     with console(bank_url) as web:
         form = web.get("/account?id=fees")
@@ -434,7 +425,6 @@ def test_signing_in_leads_to_no_other_site(web, then):
     assert sign_in(web, TOKENS["reader"], then=then).headers["location"] == "./"
 
 
-@pytest.mark.slow
 def test_session_needs_the_same_key_and_ends(bank_url, monkeypatch):
     with console(bank_url, "reader", session_key="k" * 32) as first:
         cookies = first.cookies
@@ -459,7 +449,6 @@ def test_mounted_console_keeps_its_cookie_below_its_path_and_under_tls(bank_url)
         web.portal.call(inner.state.clients.aclose)
 
 
-@pytest.mark.slow
 def test_a_report_names_its_moment_by_the_time_and_a_refund_its_largest_payer(bank_url):
     with SyncBankClient.from_url(bank_url, token=TOKENS["admin"]) as bank, console(bank_url, "admin") as web:
         paid = bank.get_transaction("yen")

@@ -20,7 +20,7 @@ from tests.ages import AGES, aged
 from tests.waiting import wait_until
 from tests.web.console.browsing import console, follow, lines, read, text_of
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 ORDER = [legs.transfer("ann", "shop", 45_00), legs.transfer("ann", "fees", 4_90)]
 LINES = {
@@ -112,17 +112,14 @@ def steps(request, monkeypatch):
         take_small_steps(monkeypatch)
 
 
-@pytest.mark.slow
 def test_each_payment_has_one_line_with_its_total_and_its_state_now(web, steps):
     assert [line for line in all_lines(web, "/payments") if line[0] in LINES] == list(LINES.items())
 
 
-@pytest.mark.slow
 def test_legs_unfold_below_their_payment(web):
     assert "2 legs ann → shop 45.00 EUR ann → fees (4.90 EUR refunded) 4.90 EUR" in read(web, "/search", q="partly")
 
 
-@pytest.mark.slow
 def test_account_has_its_own_total_state_and_balance(web):
     assert all_lines(web, "/account?id=ann")[0] == ("paid", "Paid −49.90 EUR 450.10")
     assert all_lines(web, "/account?id=fees")[1] == ("partly", "Refunded +4.90 EUR 9.80")
@@ -131,7 +128,6 @@ def test_account_has_its_own_total_state_and_balance(web):
     ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("address", "found"),
     [
@@ -167,7 +163,6 @@ def test_filter_selects_payments(web, query, found):
     assert ids(all_lines(web, f"/payments?{query}")) == found
 
 
-@pytest.mark.slow
 def test_new_payments_do_not_shift_the_next_page(web, bank):
     bank.create_account("busy")
     for number in range(27):
@@ -178,7 +173,6 @@ def test_new_payments_do_not_shift_the_next_page(web, bank):
     assert [tx_id for tx_id, _ in lines(follow(web, first, "Show more"))] == ["busy-1", "busy-0"]
 
 
-@pytest.mark.slow
 def test_saved_address_of_a_later_page_of_rows_opens_at_the_same_payment(web, bank):
     kinds, index = ["transfer", "capture", "hold"], bank.get_transaction("bill").index
     of_bank = bank.list_transfers(prefix="ann", kinds=kinds, newest_first=True, limit=2)
@@ -199,14 +193,12 @@ def test_saved_address_with_an_account_and_words_opens_at_the_same_payment(web, 
         assert ids(lines(web.get(f"/account?id=ann&words=shoes&page={page}"))) == "paid"
 
 
-@pytest.mark.slow
 def test_captured_hold_has_no_line_but_is_found_by_its_id(web):
     assert "captured" not in dict(all_lines(web, "/payments"))
     assert lines(web.get("/search?q=captured")) == [("captured", "Captured 15.00 EUR captured 20.00 EUR hold")]
     assert lines(web.get("/search?q=returned")) == [("returned", "Refunded 20.00 EUR captured 20.00 EUR hold")]
 
 
-@pytest.mark.slow
 def test_amount_and_day_take_one_search_or_one_more_click(web, bank, monkeypatch):
     day = bank.get_transaction("refused").time.date()
     monkeypatch.setattr(notation, "today", lambda: day + timedelta(days=3))
@@ -242,7 +234,6 @@ def test_search_without_time_for_all_totals_still_finds_a_single_leg(web, monkey
     assert "The search has not reached the end" in text_of(answer)
 
 
-@pytest.mark.slow
 def test_page_of_a_payment_has_all_that_followed(web, monkeypatch):
     assert ids(lines(web.get("/transaction?id=partly"))) == "fee-back too-much"
     assert ids(lines(web.get("/transaction?id=refunded"))) == "all-back"
@@ -257,7 +248,6 @@ def test_page_of_a_payment_has_all_that_followed(web, monkeypatch):
     assert ids(lines(follow(web, first, "Keep searching"))) == "fee-back"
 
 
-@pytest.mark.slow
 def test_texts_of_a_payment_are_found_although_its_legs_have_their_own(web, bank):
     bank.create_account("florist")
     bank.transfer_many([TransferRequest("cards", "florist", 1)] * 310)

@@ -23,6 +23,8 @@ from tests.wire.tls.certificates import Certificates, client, node
 from tests.wire.tls.chains import LAYOUTS, Chain
 from tests.wire.tls.sessions import Pair, context, let_days_pass
 
+pytestmark = pytest.mark.slow
+
 MID_HAS_EXPIRED = "depends on the CA 'CN=mid,O=Acme', which has expired (renew or replace that CA)"
 
 
@@ -124,7 +126,6 @@ def test_client_connects_with_the_cas_of_the_node(tmp_path, layout):
     assert (pair.dialer.peer, pair.acceptor.established) == (node("n1"), True)
 
 
-@pytest.mark.slow
 def test_client_need_not_know_the_ca_that_signed_its_own_certificate(tmp_path):
     chain, of_clients = Chain(tmp_path), Certificates(tmp_path, "clients")
     files = chain.write()
@@ -134,7 +135,6 @@ def test_client_need_not_know_the_ca_that_signed_its_own_certificate(tmp_path):
     assert Pair(web.dialing, of_node(files).accepting).run().acceptor.peer == client("web")
 
 
-@pytest.mark.slow
 async def test_gateway_shows_the_expiry_of_its_ca_and_is_not_ready_after_it(tmp_path, monkeypatch, autojump_clock):
     class Leader:
         async def run(self, call, timeout_s):

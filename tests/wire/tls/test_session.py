@@ -12,6 +12,8 @@ from bankd.wire.tls.session import RECORD_BYTES_MAX, TlsSession, is_tls
 from tests.wire.tls.certificates import Certificates, client, node
 from tests.wire.tls.sessions import Pair, context
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory):
@@ -22,7 +24,6 @@ def pair_of(certificates):
     return Pair(certificates.credentials(node("n2")).dialing, certificates.credentials(node("n1")).accepting)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("piece", [1, 5, 1000, 1 << 20])
 def test_both_sides_know_each_other_and_read_what_was_sent(certificates, piece):
     pair = pair_of(certificates)
@@ -49,7 +50,6 @@ def test_nothing_is_said_to_a_dialled_side_before_it_is_known(certificates):
     assert pair.received[pair.acceptor] == b""
 
 
-@pytest.mark.slow
 def test_client_needs_no_certificate(certificates):
     pair = Pair(context(certificates.issue(node("x")), dials=True), certificates.credentials(node("n1")).accepting)
     bare = Pair(_without_certificate(certificates), certificates.credentials(node("n1")).accepting)
@@ -128,7 +128,6 @@ def test_older_tls_is_refused(certificates):
     assert pair.failures[pair.acceptor] == "it does not speak TLS 1.3"
 
 
-@pytest.mark.slow
 def test_close_notify_ends_the_data(certificates):
     pair = pair_of(certificates).run()
     last = pair.dialer.send(b"last")

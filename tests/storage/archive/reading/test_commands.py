@@ -25,6 +25,8 @@ from tests.faults.processes.harness.pages import fits, outputs
 from tests.storage.archive.reading.archives import bankd, objects_in
 from tests.storage.archive.reading.banks import shipped_bank
 
+pytestmark = pytest.mark.slow
+
 BACKUP_COMMANDS = {command.path[1]: command for command in COMMANDS if command.path[0] == "backup"}
 UNTIL = "--until 2025-01-05T14:01"
 
@@ -106,7 +108,6 @@ def test_a_global_flag_has_its_effect_or_a_warning(archive, old_bank, line):
     assert archive.run(f"{line} --excel").out.startswith("\N{BYTE ORDER MARK}")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("line", ["prune --keep 30d --yes", "extract b.snap --timezone=UTC"])
 def test_a_flag_without_an_effect_has_a_warning(archive, line):
     ran = archive.run(line)
@@ -147,7 +148,6 @@ def test_a_restore_leaves_an_existing_bank_alone(archive, old_bank):
     assert objects_in(old_bank) == before
 
 
-@pytest.mark.slow
 def test_the_shapes_of_json(archive, old_bank, moments):
     def json_of(line):
         return archive.run(f"{line} -o json").json
@@ -178,7 +178,6 @@ def test_the_shapes_of_json(archive, old_bank, moments):
     assert [*json_of("run --once --data old")] == ["archive", "index", "time", "log_objects", "bases", "size_bytes"]
 
 
-@pytest.mark.slow
 def test_a_shipper_whose_clock_is_ahead_does_not_pass_for_recent(archive, old_bank):
     with shipped_bank(old_bank, archive, minute=100 * 365 * 24 * 60) as shipped:
         shipped.ship()
@@ -189,7 +188,6 @@ def replaying_commands(archive):
     return [archive.run("extract b.snap"), archive.run("check --replay"), archive.restore("new")]
 
 
-@pytest.mark.slow
 def test_ctrl_c_during_a_replay_leaves_nothing_behind(archive, monkeypatch):
     def interrupt(*_):
         raise KeyboardInterrupt

@@ -13,6 +13,8 @@ from bankd.storage.archive.replay import Replay
 from tests.storage.archive.reading.archives import in_both_stores, index_in
 from tests.storage.archive.reading.banks import go_on_in_a_second_timeline, shipped_bank
 
+pytestmark = pytest.mark.slow
+
 PRUNED = "error: MOMENT_NOT_FOUND: a prune has just deleted that moment of timeline 1"
 
 
@@ -42,7 +44,6 @@ def test_a_moment_that_a_prune_takes_away_is_not_found(archive, moments, before)
     assert restore_while(archive, flags, lambda: prune(archive), before=before).startswith(PRUNED)
 
 
-@pytest.mark.slow
 def test_the_last_moment_can_be_restored_again_after_a_new_base_and_a_prune(archive, old_bank):
     def go_on():
         with shipped_bank(old_bank, archive, minute=60) as shipped:
