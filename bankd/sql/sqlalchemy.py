@@ -1,6 +1,6 @@
 """The outbox and the mirror for SQLAlchemy, blocking and async. They need the extra `sqlalchemy`."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import AbstractAsyncContextManager
 from typing import Any, NamedTuple
 
@@ -14,7 +14,7 @@ from bankd.sql.core.outbox import BlockingOutbox, OutboxOperations
 
 try:
     import sqlalchemy as sa
-    from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker
+    from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_scoped_session, async_sessionmaker
     from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
     from bankd.sql.core.sessions import AsyncDatabase, BlockingDatabase
@@ -90,6 +90,8 @@ class Outbox(BlockingOutbox[Session]):
         `schema_translate_map` for the default schema raises ValueError. So does a version of SQLAlchemy that has
         changed a name on which the outbox relies.
       name: marks the payments of this outbox in the bank. Give each database its own name, and never change it.
+      replicas: the engines of all replicas of the outbox's database. Blocks and handlers read that database in place
+        of these, and all other reads keep their route. Pass it if your sessions have several engines, even as `[]`.
     """
 
     def __init__(
@@ -98,8 +100,9 @@ class Outbox(BlockingOutbox[Session]):
         sessions: sessionmaker[Any] | scoped_session[Any],
         *,
         name: str,
+        replicas: Iterable[sa.Engine] | None = None,
     ) -> None:
-        super().__init__(bank, BlockingDatabase(sessions), name)
+        super().__init__(bank, BlockingDatabase(sessions, replicas), name)
 
     add = blocking(OutboxOperations[Session].add)
     has = blocking(OutboxOperations[Session].has)
@@ -114,8 +117,9 @@ class AsyncOutbox(OutboxOperations[AsyncSession]):
         sessions: async_sessionmaker[Any] | async_scoped_session[Any],
         *,
         name: str,
+        replicas: Iterable[AsyncEngine | sa.Engine] | None = None,
     ) -> None:
-        super().__init__(bank, AsyncDatabase(sessions), name)
+        super().__init__(bank, AsyncDatabase(sessions, replicas), name)
 
     def begin(self, key: TextLike, *more_keys: TextLike) -> AbstractAsyncContextManager[AsyncSession]:
         """Open a transaction as `Outbox.begin` does, for `async with`."""

@@ -55,13 +55,23 @@ def postgres_url(postgres_server):
 
 @pytest.fixture
 def encoded_postgres_url(postgres_server, postgres_folder, encoding):
-    """The URL of a server whose databases have the test's `encoding`. It listens only on a Unix socket."""
+    """The URL of a server whose databases have the test's `encoding`."""
+    yield from _own_postgres(postgres_folder / encoding, encoding)
+
+
+@pytest.fixture(scope="session")
+def superuser_postgres_url(postgres_folder):
+    yield from _own_postgres(postgres_folder / "superuser", "UTF8")
+
+
+def _own_postgres(folder, encoding):
+    """Yield the URL of a new server for its superuser. It listens only on a Unix socket."""
 
     def run(program, *arguments):
         command = [needs_postgres() / program, "-D", "data", *arguments]
         subprocess.run(command, cwd=folder, user=user, check=True, stdout=subprocess.DEVNULL, timeout=300)
 
-    (folder := postgres_folder / encoding).mkdir(0o700)
+    folder.mkdir(0o700)
     if user := "postgres" if os.geteuid() == 0 else None:
         shutil.chown(folder, user)
     run("initdb", "--no-sync", "--auth=trust", "--username=shop", f"--encoding={encoding}", "--locale=C")

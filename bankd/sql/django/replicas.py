@@ -1,6 +1,6 @@
 """Keep Django from reading the outbox's database through a replica, in a block of `begin` or in a handler.
 
-The rule and its reasons are those of core/replicas.py. Django has no public way to change the routing for a while, so
+The rule and its reasons are those of core/routing.py. Django has no public way to change the routing for a while, so
 the outbox puts a router of its own before those of the application.
 """
 
@@ -9,48 +9,95 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
+import attrs
 import django
 from django.db import connections, router
 
 from bankd.sql.core.database import Misconfigured, in_dialect
+from bankd.sql.core.routing import Routing, checked_replicas, never_had_a_row
 
 _HAS_TABLE: Final = {  # Both take a quoted name, which may have a schema in PostgreSQL, and also find a view.
-    "postgresql": "SELECT 1 WHERE to_regclass(%s) IS NOT NULL",
-    "sqlite": """SELECT 1 FROM pragma_table_info(trim(%s, '"'))""",
+    "postgresql": "SELECT 1 WHERE to_regclass(:name) IS NOT NULL",
+    "sqlite": """SELECT 1 FROM pragma_table_info(trim(:name, '"'))""",
 }
+
+
+@attrs.define
+class _Transaction:
+    """An open transaction of an outbox."""
+
+    alias: str
+    routing: Routing
+    _known: dict[str, bool] = attrs.Factory(dict)  # whether the database uses each table, where that cannot change
+
+    def uses_table(self, table: str) -> bool:
+        """Return whether the database has this table, unless it provably never had a row."""
+
+        def finds_row(query: str) -> bool:
+            with connection.cursor() as cursor:
+                cursor.execute(query.replace(":name", "%s"), [name])
+                return cursor.fetchone() is not None
+
+        if table not in self._known:
+            connection = connections[self.alias]
+            name = connection.ops.quote_name(table)
+            if never_had_a_row(connection.vendor, name, finds_row):
+                return False
+            self._known[table] = finds_row(in_dialect(_HAS_TABLE, connection.vendor))
+        return self._known[table]
 
 
 class _Router(threading.local):
     """Has an opinion only in a thread that is in a transaction of an outbox."""
 
     def __init__(self) -> None:
-        self.open: dict[str, dict[str, bool]] = {}  # for the alias of each transaction, whether it has a table
+        self.open: dict[str, _Transaction] = {}  # by alias
 
     def db_for_read(self, model: Any, **hints: Any) -> str | None:
         if not (opened := self.open):
             return None
-        self.open = {}  # Only the application's routers answer the next two questions.
+        self.open = {}  # Only the application's routers answer our own questions.
         try:
-            usual: str = router.db_for_read(model, **hints)
-            written = None if usual in opened else _db_for_write(model, hints)
+            return _route(opened, model, hints)
         finally:
             self.open = opened
-        if written is None or written not in opened:
-            return usual
-        if (table := model._meta.db_table) not in opened[written]:
-            opened[written][table] = _has_table(connections[written], table)
-        return written if opened[written][table] else usual
 
 
 _ROUTER: Final = _Router()
 
 
+def _route(opened: dict[str, _Transaction], model: Any, hints: dict[str, Any]) -> str:
+    usual: str = router.db_for_read(model, **hints)
+    if usual in opened:
+        return usual
+    for alias, transaction in opened.items():
+        if usual in (transaction.routing.replicas or ()):
+            return alias
+    for alias, transaction in opened.items():
+        if transaction.routing.replicas is None:
+            transaction.routing.warn_once()
+            is_other_make = usual in connections and connections[usual].vendor != connections[alias].vendor
+            may_be_replica = not is_other_make and _db_for_write(model, hints) == alias
+            if may_be_replica and transaction.uses_table(model._meta.db_table):
+                return alias
+    return usual
+
+
+def routing_for(replicas: object) -> Routing:
+    """Check the argument `replicas`. With a mistyped alias, blocks would read the replica without an error."""
+    aliases = checked_replicas(replicas, (str,), "aliases")
+    if unknown := [alias for alias in aliases or () if alias not in connections]:
+        raise Misconfigured(f"replicas: the setting DATABASES has no {unknown[0]!r} (it has {', '.join(connections)})")
+    return Routing(aliases)
+
+
 @contextmanager
-def reading_own_writes(alias: str) -> Iterator[None]:
+def reading_own_writes(alias: str, routing: Routing) -> Iterator[None]:
     """Surround a transaction of the outbox."""
-    if router.routers and router.routers[0] is not _ROUTER:  # A test that overrides the setting replaces the list.
+    is_needed = router.routers or routing.replicas  # Without a router, an object is read again from where it came.
+    if is_needed and _ROUTER not in router.routers[:1]:  # A test that overrides the setting replaces the list.
         router.routers = [_ROUTER, *(other for other in router.routers if other is not _ROUTER)]
-    outer, _ROUTER.open = _ROUTER.open, {**_ROUTER.open, alias: {}}
+    outer, _ROUTER.open = _ROUTER.open, {**_ROUTER.open, alias: _Transaction(alias, routing)}
     try:
         yield
     finally:
@@ -78,9 +125,3 @@ def _db_for_write(model: Any, hints: dict[str, Any]) -> str | None:
         return str(router.db_for_write(model, **hints))
     except Exception:  # This is how a program forbids writes to a model.
         return None
-
-
-def _has_table(connection: Any, table: str) -> bool:
-    with connection.cursor() as cursor:
-        cursor.execute(in_dialect(_HAS_TABLE, connection.vendor), [connection.ops.quote_name(table)])
-        return cursor.fetchone() is not None

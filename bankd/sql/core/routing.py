@@ -1,0 +1,71 @@
+"""Say where a block or a handler reads, if the program's router sends a read away from the outbox's database.
+
+A replica may lack what the previous handler has committed, so a block would pay the old owner of an item. A second
+database has rows that the outbox's database lacks, so its reads must keep their route. Both can look exactly alike.
+
+With `replicas=`, the program says which is which. Without it, a read goes to the outbox's database if a write of its
+model would go there, and its tables exist there. Three kinds of reads keep their route all the same:
+
+- those of a table that has never had a row in the outbox's database, since a replica could have no row of it either;
+- those of a database of another make;
+- a text whose words have chosen its database.
+
+core/replicas.py applies this rule to SQLAlchemy, and django/replicas.py to Django.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final
+
+from bankd.sql.core.background import log
+
+# An empty table is no proof, because a replica may still have the deleted rows. TRUNCATE and VACUUM FULL give a table a
+# new file. A plain VACUUM can cut the file to 0 bytes, but leaves a free space map. Statistics can be lost in a crash.
+_UNUSED_IN_POSTGRESQL: Final = """
+    SELECT 1 FROM pg_class WHERE oid = to_regclass(:name) AND relkind = 'r' AND NOT relhassubclass
+    AND relfilenode = oid AND pg_relation_size(oid) = 0 AND pg_relation_size(oid, 'fsm') = 0
+    AND pg_stat_get_tuples_inserted(oid) = 0"""
+# SQLite remembers a first row only in `sqlite_sequence`, which exists once any table has AUTOINCREMENT.
+_COUNTS_ITS_ROWS: Final = """
+    SELECT 1 FROM sqlite_master WHERE type = 'table' AND name = trim(:name, '"') AND instr(upper(sql), ' AUTOINCREMENT')
+    AND EXISTS (SELECT 1 FROM sqlite_master WHERE name = 'sqlite_sequence')"""
+_HAS_COUNTED: Final = """SELECT 1 FROM sqlite_sequence WHERE name = trim(:name, '"')"""
+
+
+class Routing:
+    """The replicas of one outbox. `replicas` is None if the program has not named them."""
+
+    def __init__(self, replicas: Sequence[Any] | None) -> None:
+        self.replicas = replicas
+        self._has_warned = False
+
+    def warn_once(self) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            log.warning(
+                "a router sends a read of a block or a handler to another database than the outbox's. The outbox must "
+                "guess whether that is a replica, and a wrong guess reads wrong rows: give the outbox replicas=[...] "
+                "with all replicas of its database, or replicas=[] if it has none"
+            )
+
+
+def checked_replicas(replicas: object, kinds: tuple[type, ...], plural: str) -> list[Any] | None:
+    """Return the argument `replicas` as a list. Raises TypeError."""
+    if replicas is None:
+        return None
+    if isinstance(replicas, str) or not isinstance(replicas, Iterable):
+        raise TypeError(f"replicas must be a list of {plural}, not {type(replicas).__name__}")
+    listed = list(replicas)
+    if strangers := [replica for replica in listed if not isinstance(replica, kinds)]:
+        raise TypeError(f"replicas must be a list of {plural}, not of {type(strangers[0]).__name__}")
+    return listed
+
+
+def never_had_a_row(dialect: str, quoted_name: str, finds_row: Callable[[str], bool]) -> bool:
+    """Return whether a table provably never had a row. `finds_row` runs a query, with `quoted_name` as `:name`.
+
+    Only False may be remembered, because the block itself can add the first row.
+    """
+    if dialect == "postgresql":
+        return finds_row(_UNUSED_IN_POSTGRESQL)
+    is_uncounted = finds_row(_COUNTS_ITS_ROWS) and not finds_row(_HAS_COUNTED)
+    return is_uncounted and not finds_row(f"SELECT :name FROM {quoted_name} LIMIT 1")
