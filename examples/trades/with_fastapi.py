@@ -21,6 +21,8 @@ outbox = AsyncOutbox(lambda: app.state.bank, Session, name="game")
 
 @outbox.on_done("sale")
 async def deliver(session: AsyncSession, tx: Transaction, data: dict[str, str]) -> None:
+    if 0 < tx.legs[0].reversed == tx.legs[0].amount:
+        return  # It was refunded while this handler was failing.
     await session.merge(Item(id=data["item"], owner=data["buyer"]))
 
 

@@ -19,6 +19,8 @@ outbox = Outbox(bank, db.session, name="game")
 
 @outbox.on_done("sale")
 def deliver(session: Session, tx: Transaction, data: dict[str, str]) -> None:
+    if 0 < tx.legs[0].reversed == tx.legs[0].amount:
+        return  # It was refunded while this handler was failing.
     session.merge(Item(id=data["item"], owner=data["buyer"]))
 
 

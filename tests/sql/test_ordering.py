@@ -106,3 +106,71 @@ def test_no_queue_lets_a_refund_overtake_and_the_other_entries_of_a_key_keep_the
         assert outcomes.index(sale) < min(outcomes.index(first), outcomes.index(second))
         if keys is key_sets[0]:
             assert [tx_id for tx_id in outcomes if tx_id != sale] == [ids[place] for place in order if place]
+
+
+@pytest.mark.parametrize("start", ["send", "flush", "begin"])
+def test_plain_refund_passes_a_failing_handler_whose_later_runs_see_it(app, ledger, start, caplog):
+    def deliver(session, tx, data):
+        seen.append([leg.reversed for leg in tx.legs])
+        assert is_fixed
+
+    seen, is_fixed = [], False
+    app.on("done", "sale", deliver)
+    app.promise("sale", move("ann", "bob", 27) + move("ann", "cy", 3), then="sale", key="item")
+    app.promise("refund", calls.reverse_transaction("sale", account="bob"), then=None, key="k")
+    app.promise("next", 90, key="k")
+    {"send": lambda: app.outbox.send("next"), "flush": app.outbox.flush, "begin": lambda: begin(app)}[start]()
+    assert app.states() == {"sale": "pending", "refund": "done", "next": "done"}
+    assert "the handler of sale" in caplog.text
+    is_fixed = True
+    assert app.outbox.flush()
+    assert (seen[0], seen[-1], balances_of(ledger)) == ([0, 0], [27, 0], {"ann": 7, "bob": 90, "cy": 3})
+    assert app.outbox.check().ok
+
+
+@once
+def test_plain_refund_lets_a_sound_handler_run_first(app, ledger):
+    app.on("done", "sale", lambda session, tx, data: app.note(session, str(balances_of(ledger)["bob"])))
+    app.promise("sale", then="sale")
+    app.pay("refund", move("bob", "ann", 10, reverses="sale"), then=None)
+    assert (app.notes(), balances_of(ledger)["bob"]) == (["10"], 0)
+
+
+@once
+@pytest.mark.parametrize(
+    ("sale", "later", "options"),
+    [
+        (10, calls.reverse_transaction("sale"), {"then": "note"}),
+        (10, calls.reverse_transaction("sale"), {"then": None, "key": "k"}),
+        (HOLD, calls.settle("sale", 20), {"then": None}),
+    ],
+    ids=["refund with a handler", "refund with the key", "settlement"],
+)
+def test_other_entries_wait_for_a_failing_handler_and_name_the_way_out(app, ledger, sale, later, options):
+    runs = []
+    app.on("done", "broken", lambda session, tx, data: runs.append(tx) or 1 / 0)
+    app.promise("sale", sale, then="broken", key="k")
+    with pytest.raises(Pending, match=r"'broken'.*dismiss\('sale'\)"):
+        app.pay("later", later, **options)
+    assert (len(runs), ledger.get_transaction("later")) == (1, None)
+    app.outbox.dismiss("sale")
+    assert app.outbox.send("later").ok
+
+
+@once
+def test_plain_refund_waits_for_an_unpaid_sale_behind_a_failing_handler(app, ledger):
+    app.on("done", "broken", lambda session, tx, data: 1 / 0)
+    app.promise("earlier", then="broken", key="k")
+    app.promise("sale", key="k")
+    assert reason_of(Pending, app.pay, "refund", calls.reverse_transaction("sale"), then=None) == "NOT_RECORDED"
+    assert ledger.get_transaction("refund") is None
+
+
+@once
+def test_refund_that_has_passed_its_sale_is_sent_again_after_a_restore(app, ledger, restored):
+    app.on("done", "broken", lambda session, tx, data: 1 / 0)
+    app.promise("sale", then="broken")
+    app.pay("refund", calls.reverse_transaction("sale", amount=4), then=None)
+    app.client = restored
+    app.outbox.resend()
+    assert balances_of(restored) == {"ann": 94, "bob": 6, "cy": 0}

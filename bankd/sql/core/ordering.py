@@ -9,19 +9,28 @@ An entry waits for two kinds of entries:
 A named entry may be younger than the refund, as the capture that a handler adds is. If they share a key, each waits for
 the other. The name wins, and the named entry overtakes the key's queue. In a cycle of names alone, the last name is
 ignored. The bank then refuses that entry, and the others follow.
+
+A refund without a handler does not wait for a named entry whose handler has just failed. The bank has decided that
+entry, and an order that cannot be delivered is the very one to refund. A refund with a handler still waits, because
+its handler may undo what the failing one has yet to do.
 """
+
+from collections.abc import Set
 
 from bankd.sql.core import requests
 from bankd.sql.core.database import S
 from bankd.sql.core.entries import Entries, Entry, Situation, State
 
 
-async def next_to_send(entries: Entries[S], session: S, tx_id: str) -> Situation:
-    """Return the entry that must end next before this one can, which may be the entry itself."""
+async def next_to_send(entries: Entries[S], session: S, tx_id: str, failed: Set[str]) -> Situation:
+    """Return the entry that must end next before this one can, which may be the entry itself.
+
+    `failed` has the ids of the entries whose handlers have failed in this call.
+    """
     waiting: set[str] = set()
-    situation = await _follow_names(entries, session, tx_id, waiting)
+    situation = await _follow_names(entries, session, tx_id, waiting, failed)
     assert situation is not None, "no entry is waiting yet"
-    while (ahead := await _first_ahead(entries, session, situation, waiting)) is not None:
+    while (ahead := await _first_ahead(entries, session, situation, waiting, failed)) is not None:
         situation = ahead
     return situation
 
@@ -31,21 +40,28 @@ async def pending_named(entries: Entries[S], session: S, entry: Entry) -> list[s
     return await entries.pending_among(session, requests.named_ids(entry)) if entry.state == State.PENDING else []
 
 
-async def _first_ahead(entries: Entries[S], session: S, situation: Situation, waiting: set[str]) -> Situation | None:
+async def _first_ahead(
+    entries: Entries[S], session: S, situation: Situation, waiting: set[str], failed: Set[str]
+) -> Situation | None:
     """Return what an entry waits for because of its keys. Skip each entry that in turn waits for one of `waiting`."""
     for tx_id in situation.ahead:
-        if tx_id not in waiting and (ahead := await _follow_names(entries, session, tx_id, waiting)) is not None:
+        if tx_id not in waiting and (ahead := await _follow_names(entries, session, tx_id, waiting, failed)):
             return ahead
     return None
 
 
-async def _follow_names(entries: Entries[S], session: S, tx_id: str, waiting: set[str]) -> Situation | None:
+async def _follow_names(
+    entries: Entries[S], session: S, tx_id: str, waiting: set[str], failed: Set[str]
+) -> Situation | None:
     """Return the end of a chain of names, and add the chain to `waiting`. Return None if it leads into `waiting`."""
     chain: set[str] = set()
     while True:
         chain.add(tx_id)
         situation = await entries.situation(session, tx_id)
         named = [other for other in await pending_named(entries, session, situation.entry) if other not in chain]
+        if named and not situation.entry.handler:
+            settled = requests.named_ids(situation.entry, requests.HOLD_FIELDS)
+            named = [other for other in named if other not in failed or other in settled]
         if not named:
             waiting |= chain
             return situation
