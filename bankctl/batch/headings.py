@@ -54,15 +54,26 @@ def find_misfit(
 
 def misfit_of(heading: str, source: Source, currency: Currency, codes: Collection[str]) -> str | None:
     """Return why amounts in this currency do not belong under the heading. `codes` are those of the bank."""
+    if sign := other_currency(heading, currency, codes):
+        advice = "if the accounts and the amounts are right, correct the heading"
+        return f"says {sign}, and the accounts have {name_of(currency)} ({advice})"
+    return other_units(heading, source, currency)
+
+
+def other_currency(heading: str, currency: Currency, codes: Collection[str]) -> str | None:
+    """Return the sign or the code of a currency that the heading names, unless it also names this one."""
     signs = [*named_currencies(heading, codes)]
     if not currency.code:  # It may be any currency, except the other ones of the bank.
         signs = signs if all(sign in codes for sign in signs) else []
     elif not is_known_sign(currency.code):  # The $ of many currencies may be its own, and EURC has the sign of EUR.
         peg = currency.code[:3] if len(currency.code) == len("EURC") else ""
         signs = [] if any(sign == "$" or is_sign_of(sign, peg) for sign in signs) else signs
-    if signs and not any(is_sign_of(sign, currency.code) for sign in (*signs, *words_of(heading))):
-        advice = "if the accounts and the amounts are right, correct the heading"
-        return f"says {signs[0]}, and the accounts have {name_of(currency)} ({advice})"
+    names_own = any(is_sign_of(sign, currency.code) for sign in (*signs, *words_of(heading)))
+    return signs[0] if signs and not names_own else None
+
+
+def other_units(heading: str, source: Source, currency: Currency) -> str | None:
+    """Return what to do if the heading says cents, and the amounts are read as major units by default."""
     assumes_major_units = source.has_decimals and not source.has_stated_units
     if assumes_major_units and currency.exponent and says_minor_units(heading):
         return "says cents or other minor units (add --units minor; if 1250 means 1250.00, add --units major)"

@@ -6,7 +6,7 @@ import attrs
 
 from bankctl.command_table.read_flags import FILE, FILE_FLAGS, MONTH, ORDERS, PREFIX, READ, TIMEZONE
 from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.parsing.values import one_of, parse_code, parse_count
+from bankctl.parsing.values import one_of, parse_code, parse_count, parse_heading, to_headings
 from bankd.base.text.moments import parse_moment
 
 BACKUP: Final = Flag("--backup", "read this backup, and no cluster", "FILE")
@@ -45,13 +45,14 @@ default currency without a code is called NO-CODE.
 TURNOVER_ABOUT: Final = """\
 Debits are what an account paid, and credits what it received. The figures agree with its statement. The totals of
 each currency follow the list: in a table, under "totals" in JSON, and on stderr with CSV or tab-separated text."""
+MINUS: Final = ("debit=ordinary", "debit=correction", "credit=ordinary", "credit=correction")
 SIGNS: Final = ("same", "opposite")
 RECONCILE_ABOUT: Final = """\
 The file has the columns reference and amount, or reference, debit and credit, and perhaps direction and currency.
 -12.50, 12.50-, (12.50) and 12.50 DR are the same amount. If --column gives several headings one meaning, the first
 that has a value counts. Notices, balances and totals are left out, and a warning says so. An unbooked row called
 Total or Subtotal must equal the sum of the rows. A last row without a reference counts as the total if it equals
-that sum, and either has no date or says Total.
+that sum, and either has no date or says Total, also after a period, as in Monthly total.
 
 All rows with one reference are added up. A reversal counts under its own reference if the file has that, and
 otherwise under the reference of its original. A capture without a reference counts under that of its hold. The exit
@@ -148,6 +149,15 @@ BOOKS_COMMANDS: Final = (
                 "SIGNS",
                 one_of(SIGNS),
                 offers=SIGNS,
+            ),
+            Flag(
+                "--minus",
+                "what a figure with a minus is in the column debit or credit: ordinary, or a correction, as in "
+                "debit=ordinary; may be repeated (default: as the file suggests)",
+                "COLUMN=MEANING",
+                one_of(MINUS),
+                offers=MINUS,
+                collect=lambda given: to_headings([*map(parse_heading, given)]),
             ),
             Flag(
                 "--fee-column",

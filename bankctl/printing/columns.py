@@ -20,7 +20,7 @@ from bankd.types import AGE_UNKNOWN_MS, DEFAULT_CURRENCY, NO_CEILING, NO_END, NO
 
 Labels = tuple[tuple[str, str], ...]
 Velocity = tuple[Limit, ...] | tuple[LimitUse, ...] | LimitUse
-Value = str | int | float | bool | Labels | Velocity | None  # None means unknown or not applicable
+Value = str | int | float | bool | Labels | tuple[Labels, ...] | Velocity | None  # None means unknown or not applicable
 Row = Mapping[str, Value]  # by column key
 JsonValue = str | int | float | bool | Mapping[str, object] | Sequence[object]
 

@@ -73,6 +73,9 @@ class ReconciledItem:
 
     Each of `rows` has a `reference`, an `amount` and a `line`. Each of `bookings` has a `tx_id`, a `day`, and an
     `amount` that is below 0 if the account paid.
+
+    An item that is "only-in-file" has up to three `other_bookings` of its reference, from the account's whole history.
+    The nearest to the period comes first. One of them may be this payment with a wrong date.
     """
 
     reference: str
@@ -80,6 +83,7 @@ class ReconciledItem:
     bookings: list[Booking] = attrs.Factory(list)
     other_day: date | None = None  # when the difference was booked outside the period
     sign: int = 1  # -1 if the rows have the opposite signs of the account
+    other_bookings: tuple[Booking, ...] = ()
 
     @property
     def in_file(self) -> int:

@@ -4,16 +4,17 @@ The period and its neighbours are read at one log index.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
-from datetime import UTC, date, timedelta, tzinfo
-from typing import Final, Literal, Unpack
+from datetime import UTC
+from typing import Literal, Unpack
 
 import attrs
 
 from bankd.base.text.tidy import tidy
+from bankd.books.bookings import Books, NearestBookings
 from bankd.books.matching import (
-    Booking,
     ForeignRow,
     ReconciledItem,
+    Status,
     count_signs,
     explain,
     is_usable,
@@ -22,14 +23,11 @@ from bankd.books.matching import (
 )
 from bankd.books.reading import Month, PeriodOptions
 from bankd.client.toolkit.arguments import money, one_of, text, whole
-from bankd.client.toolkit.periods import Period, period_of, time_zone
-from bankd.client.toolkit.reads import Client, NodeReads, PaymentReader, read_account, read_statement
-from bankd.errors import AccountNotFound, BankError, Code, InvalidArgument, Refusal
-from bankd.types import LINEARIZABLE, AtLeast, LogIndex
+from bankd.client.toolkit.periods import period_of, time_zone
+from bankd.client.toolkit.reads import Client, read_account
+from bankd.errors import BankError, Code, InvalidArgument, Refusal
+from bankd.types import LINEARIZABLE
 from bankd.values.json_result import Json, fields_json, json_result
-
-NEIGHBOUR: Final = timedelta(days=31)  # before and after the period; it covers a whole month on each side
-FIRST_DAY: Final = date(1970, 1, 2)  # no time of the ledger is earlier, in any zone
 
 GivenRows = Iterable[tuple[str, int] | tuple[str, int, int]]
 Rows = GivenRows | Callable[[Collection[str]], GivenRows]
@@ -60,58 +58,6 @@ class Reconciliation:
         return fields_json(self)
 
 
-@attrs.frozen
-class Books:
-    """The payments of one account as of one log index."""
-
-    client: Client
-    account: str
-    zone: tzinfo
-    by: Literal["time", "value-date"]
-    index: int
-    timeout_s: float | None
-
-    async def bookings(self, since: int | date, until: int | date | None) -> list[Booking]:
-        mode = AtLeast(LogIndex(self.index))
-        try:
-            statement = await read_statement(
-                self.client,
-                self.account,
-                since=since,
-                until=until,
-                timezone=self.zone,
-                by=self.by,
-                at_index=None if self.by == "time" else self.index,
-                read=mode,
-                timeout_s=self.timeout_s,
-            )
-        except AccountNotFound:  # The account was opened after these days.
-            return []
-        paid = [
-            (line, line.transfer)
-            for line in statement.lines
-            if line.amount and line.transfer is not None and line.transfer.index <= self.index
-        ]
-        node = NodeReads(self.client, mode, lambda: self.timeout_s)
-        reader = PaymentReader(node, [row for _, row in paid], with_originals=False)
-        await reader.read_rows([row.reverses for _, row in paid if row.reverses])
-        originals = [reader.rows.get(row.reverses, row) for _, row in paid]
-        await reader.read([row for row in originals if not row.reference and (row.hold or row.named_hold or row.legs)])
-        references = [tidy(reader.reference_of(row)) for row in originals]
-        return [
-            Booking(row.tx_id, original.tx_id, reference, line.day, line.amount, tidy(row.reference))
-            for (line, row), original, reference in zip(paid, originals, references, strict=True)
-        ]
-
-    async def before(self, span: Period) -> list[Booking]:
-        since = max(span.first_day - NEIGHBOUR, FIRST_DAY)
-        return await self.bookings(since, span.since_ns) if since < span.first_day else []
-
-    async def after(self, span: Period) -> list[Booking]:
-        end_ns = span.until_ns
-        return [] if end_ns is None else await self.bookings(end_ns, span.day_of(end_ns) + NEIGHBOUR)
-
-
 async def read_reconciliation(
     client: Client, account: str, given: Rows, month: Month, **options: Unpack[ReconcileOptions]
 ) -> Reconciliation:
@@ -131,6 +77,9 @@ async def read_reconciliation(
         item.sign = -1 if signs == "opposite" else 1
     if unexplained := [item for item in items if item.reference in in_file and item.difference]:
         explain(unexplained, await books.before(span), await books.after(span), in_file)
+    if unbooked := {item.reference: item for item in unexplained if item.status is Status.ONLY_IN_FILE}:
+        for reference, nearest in (await NearestBookings(books, span, in_file).find(unbooked)).items():
+            unbooked[reference].other_bookings = tuple(nearest)
     return Reconciliation(tuple(items), signs, books.index)
 
 

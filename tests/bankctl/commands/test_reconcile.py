@@ -272,3 +272,28 @@ def test_every_format_has_the_items_and_a_spreadsheet_gets_no_formula(run):
 def test_a_period_may_reach_the_ends_of_the_clock_or_lie_before_the_opening(run, period):
     ran = run(f"{CLEAN}ch_9,1.00\n", period=("--account", "ext:cards", *period.split()))
     assert ran.exit == Exit.UNHEALTHY, ran.err
+
+
+@pytest.mark.parametrize(
+    ("heading", "account", "flags", "warning"),
+    [
+        ("amount_cents", "ext:cards", [], "says cents or other minor units (add --units minor"),
+        ("amount_cents", "ext:cards", ["--units", "minor"], None),
+        ("Amount (USD)", "ext:yen", [], "says USD, and the account has JPY"),
+        ("Amount (JPY)", "ext:yen", [], None),
+    ],
+)
+def test_heading_in_other_units_gets_a_warning(run, heading, account, flags, warning):
+    period = ("--account", account, "--month", "2026-11")
+    ran = run(f"reference,{heading}\nch_1,120000\n", "--column", f"{heading}=amount", *flags, period=period)
+    assert ran.exit == Exit.UNHEALTHY
+    assert warning in ran.err if warning else "the heading" not in ran.err
+
+
+def test_row_that_is_only_in_the_file_shows_the_days_of_its_reference(run, books):
+    book(books, 5, "swapped", 80_00, reference="ch_3", value_date="2026-03-11")
+    [item] = run(f"{CLEAN}ch_3,80.00\n", "--only-open", "-o", "json").json["items"]
+    assert (item["status"], item.get("other_day")) == ("only-in-file", None)
+    assert item["other_bookings"] == [{"tx_id": "swapped", "day": "2026-03-11", "amount": "8000"}]
+    assert "this reference was booked on 2026-03-11" in run(None, terminal=True).out
+    assert run(None, "-o", "csv").out.splitlines()[-1].endswith(",2026-03-11")

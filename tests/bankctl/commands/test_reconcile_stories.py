@@ -63,10 +63,32 @@ EVERY_COLUMN = pytest.mark.parametrize(("column", "figures", "moved"), COLUMNS.v
 
 @EVERY_COLUMN
 @pytest.mark.parametrize("signs", [("--signs", "opposite"), ()])
-def test_the_matched_rows_decide_the_sign_of_a_column(compare, column, figures, moved, signs):
-    ran, differences = compare(in_column(column, figures), moved, signs=signs)
-    assert (differences, ran.json["signs"]) == ({}, "opposite")
-    assert "as the ledger has them" in ran.err
+def test_a_flag_decides_the_sign_of_a_column(compare, column, figures, moved, signs):
+    ran, differences = compare(in_column(column, figures), moved, "--minus", meaning(column, moved), signs=signs)
+    assert (differences, ran.json["signs"], "minus" in ran.err) == ({}, "opposite", False)
+
+
+def meaning(column, moved):
+    """The row `a` always has a minus."""
+    return f"{column}={'ordinary' if (moved['a'] > 0) == (column == 'credit') else 'correction'}"
+
+
+@EVERY_COLUMN
+def test_the_ledger_changes_no_sign_but_the_flag_that_would_match_is_named(compare, column, figures, moved):
+    as_read = compare(in_column(column, figures), {})[1]
+    ran, differences = compare(in_column(column, figures), moved)
+    assert differences == {name: euros - moved[name] for name, euros in as_read.items() if euros != moved[name]}
+    assert (f"would match with --minus {meaning(column, moved)} " in ran.err) == bool(differences)
+
+
+def test_the_only_debit_that_was_booked_as_income_is_open(compare):
+    for flags in [], ["--minus", "debit=ordinary"]:
+        ran, differences = compare(in_column("debit", [-800]), {"a": 800, "x": 7}, *flags)
+        assert (ran.exit, differences, "would match" in ran.err) == (Exit.UNHEALTHY, {"a": -1600}, not flags)
+
+
+def test_a_flag_for_a_missing_column_is_not_ignored_in_silence(compare):
+    assert "has no effect" in compare("reference,amount\na,-5\n", {"a": -5}, "--minus", "debit=ordinary")[0].err
 
 
 @pytest.mark.parametrize(("column", "figures", "moved"), [story for story in COLUMNS.values() if len(story[1]) > 1])
@@ -85,18 +107,19 @@ def test_the_running_balance_decides_and_shows_what_was_booked_the_wrong_way_rou
     assert "as the running balance shows" in ran.err
 
 
-def test_a_running_balance_beside_one_column_decides_unless_the_ledger_contradicts_it(compare):
-    refunds = "reference,debit,credit,balance\na,,-30,970\nb,,-200,770\nc,,4,774\n"
-    ran, differences = compare(refunds, {})
-    assert (differences, "if it rises when money comes in" in ran.err) == ({"a": -30, "b": -200, "c": 4}, True)
+def test_a_running_balance_decides_nothing_unless_other_rows_show_its_direction(compare):
     owed_on_a_card = "reference,debit,credit,balance\na,50,,1050\nb,-200,,850\n"
-    ran, differences = compare(owed_on_a_card, {"a": -50, "b": 200})
-    assert (differences, UNDECIDED in ran.err) == ({}, True)
+    ran, differences = compare(owed_on_a_card, {})
+    assert (differences, "confirm: --minus debit=correction" in ran.err) == ({"a": -50, "b": 200}, True)
+    assert compare(owed_on_a_card, {"a": -50, "b": 200})[1] == {}
+    refunds = "reference,debit,credit,balance\na,,-30,970\nb,,-200,770\nc,,4,774\n"
+    assert "if that is wrong: --minus credit=correction" in compare(refunds, {})[0].err
+    assert compare(refunds, {}, "--minus", "credit=correction")[1] == {"a": -30, "b": -200, "c": 4}
 
 
 @EVERY_COLUMN
 def test_a_sign_that_nothing_decides_is_said_to_be_a_guess(compare, column, figures, moved):
-    assert UNDECIDED in compare(in_column(column, figures), {"x": moved["x"]})[0].err
+    assert f"confirm: --minus {column}=" in compare(in_column(column, figures), {"x": moved["x"]})[0].err
 
 
 def test_one_correction_does_not_turn_unbooked_credits_round(compare):
@@ -129,8 +152,8 @@ def test_fees_whose_sign_nothing_decides_are_said_to_be_a_guess(compare, balance
 
 
 def test_a_running_balance_that_includes_fees_decides_about_credits(compare):
-    text = "reference,debit,credit,fee,balance\na,,-30,1,969\nb,,-200,1,768\nc,,4,1,771\n"
-    assert compare(text, {"fees": -3}, *FEES)[1] == {"a": -30, "b": -200, "c": 4}
+    text = "reference,debit,credit,fee,balance\na,,-30,1,969\nb,,-200,1,768\nc,,4,1,771\nx,7,,,764\n"
+    assert compare(text, {"fees": -3, "x": -7}, *FEES)[1] == {"a": -30, "b": -200, "c": 4}
 
 
 def test_one_large_returned_fee_does_not_turn_two_small_ones_round(compare):
@@ -191,3 +214,14 @@ def test_a_booked_fee_without_a_reference_says_why_it_stays_open(compare, refere
         ("only-in-ledger", "no reference"),
     ]
     assert "stay open even if they are booked: line 4 " in ran.err
+
+
+@pytest.mark.parametrize("text", ["Monthly total", "DAILY TOTALS:", "November 2026 total (EUR)", "End of month total"])
+def test_a_dated_total_of_a_period_is_left_out_if_it_is_the_sum_and_has_no_reference(compare, text):
+    for reference, euros, left in ("", 620, {}), ("", 600, {None: 600}), ("c", 620, {"c": 620}):
+        assert compare(f"{DUES}2026-11-30,{reference},{text},{euros}\n", {"a": 310, "b": 310})[1] == left
+
+
+@pytest.mark.parametrize("text", ["Card payment Total", "Monthly Total Fitness", "Holiday Total", "Card 2026 Total"])
+def test_a_payment_to_a_firm_called_total_stays_a_payment(compare, text):
+    assert compare(f"{DUES}2026-11-30,,{text},620\n", {"a": 310, "b": 310})[1] == {None: 620}

@@ -12,14 +12,13 @@ A column may write its ordinary figures with either sign, and corrections with t
 That is certain enough if the sum and most figures have that sign, and the sign is plus or comes from incoming payments.
 Otherwise one correction may have decided it. Then the `Evidence` decides, and a warning says so, or that it could not.
 
-The ledger is asked about no other column, because a column that was booked the wrong way round would then match. For
-the same reason it is not asked about two or more debits that all have a minus, or fees that all have one sign: many
-files look like that. These get only a warning.
+For debits and credits, only `--minus` and the file itself are evidence. If the ledger decided, a payment that was
+booked the wrong way round would match. For the same reason it is not asked about several fees that all have one sign.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from functools import cached_property
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cached_property, partial
 from itertools import accumulate, product, zip_longest
 from typing import Final, NamedTuple
 
@@ -33,9 +32,11 @@ UNDECIDED: Final = "neither a running balance nor the ledger decides that: check
 BY_BALANCE: Final = "as the running balance shows"
 BY_RISING_BALANCE: Final = f"{BY_BALANCE}, if it rises when money comes in"
 BY_LEDGER: Final = "as the ledger has them (check that they were not booked the wrong way round)"
+MEANINGS: Final = {1: "correction", -1: "ordinary"}  # what --minus calls a figure with a minus, by the ordinary sign
 
 Warn = Callable[[str], None]
 Reading = tuple[int, ...]  # the ordinary sign of each column
+Advise = Callable[[Sequence[Booking]], str | None]  # names the flags with which more of these bookings would match
 
 
 class Guess(NamedTuple):
@@ -45,10 +46,11 @@ class Guess(NamedTuple):
 
 
 class Column(NamedTuple):
-    title: str  # such as "debits"
+    name: str
     amounts: Sequence[int]  # what each row's figure brings in, if the ordinary figures have no minus
     guess: Guess
     reference: str = ""  # under which the ledger has the column's sum, if not under those of the rows
+    has_minus: bool = False
 
 
 class Payment(NamedTuple):
@@ -66,6 +68,7 @@ class Evidence:
 
     bookings: Callable[[], Sequence[Booking]] = tuple  # returns the payments of the period
     ledger_signs: Sequence[int] = (1, -1)  # 1 if the ledger may have the signs of the file, and -1 if the opposite ones
+    minus: Mapping[str, str] = attrs.Factory(dict)  # one of MEANINGS, by the name of the column
     figure_of: Callable[[object], int | None] = lambda cell: None  # returns a cell in minor units, if it is an amount
 
 
@@ -99,26 +102,77 @@ def guess_of_fees(name: str, fees: Sequence[int], amounts: Sequence[int]) -> Gue
     return Guess(sign)
 
 
-def ordinary_signs(columns: Sequence[Column], payments: Sequence[Payment], evidence: Evidence, warn: Warn) -> Reading:
-    """Return the sign of the ordinary figures of each column. `payments` has the same rows as each column."""
-    guesses = [column.guess for column in columns]
-    doubtful = [place for place, guess in enumerate(guesses) if guess.is_doubtful][:DOUBTFUL_COLUMNS_MAX]
-    choices = [(one.sign, -one.sign) if place in doubtful else (one.sign,) for place, one in enumerate(guesses)]
+def payment_signs(
+    columns: Sequence[Column], payments: Sequence[Payment], evidence: Evidence, warn: Warn
+) -> tuple[Reading, Advise]:
+    """Return the sign of the ordinary debits and credits. `payments` has the same rows as each column."""
+    stated = {meaning: Guess(sign) for sign, meaning in MEANINGS.items()}
+    guesses = [stated[evidence.minus[one.name]] if one.name in evidence.minus else one.guess for one in columns]
     scores = _Scores(columns, payments, evidence)
-    # The balance of a credit card may be what is owed, which falls when money comes in. Rows with a certain sign show
-    # whether it does. Without such rows, a balance that contradicts the ledger decides nothing.
-    possible = _best(list(product(*choices)), lambda one: scores.fits_balance(one, 1) or scores.fits_balance(one, -1))
+    possible = _possible_readings(guesses, scores)
+    reading, guessed = possible[0], []
+    for place, (column, guess) in enumerate(zip(columns, guesses, strict=True)):
+        chosen = f"{column.name}s {_how_read(reading[place])}"
+        if guess.is_doubtful and _agree(possible, place):
+            warn(f"{chosen}, {BY_BALANCE}")
+            continue
+        if guess.warning:
+            flags = f"confirm: {_flag(column, reading[place])}; if that is wrong: {_flag(column, -reading[place])}"
+            warn(f"{guess.warning if reading[place] == guess.sign else chosen} ({flags})")
+        if column.has_minus and column.name not in evidence.minus:
+            guessed.append(place)
+
+    def advise(bookings: Sequence[Booking]) -> str | None:
+        best = _best(_readings(reading, guessed), partial(scores.matched_references, bookings))[0]
+        flags = " ".join(_flag(columns[place], best[place]) for place in guessed if best[place] != reading[place])
+        caution = "add it only if the file means that, and not if these payments were booked the wrong way round"
+        return f"more references would match with {flags} ({caution})" if flags else None
+
+    return reading, advise
+
+
+def fee_signs(columns: Sequence[Column], payments: Sequence[Payment], evidence: Evidence, warn: Warn) -> Reading:
+    """Return the sign of a charged fee in each column. `payments` has the same rows as each column."""
+    guesses, scores = [column.guess for column in columns], _Scores(columns, payments, evidence)
+    possible = _possible_readings(guesses, scores)
     by_balance = _best(possible, lambda one: scores.fits_balance(one, 1))
-    readings = [one for one in _best(possible, scores.matched_references) if one in by_balance] or possible
+    by_ledger = _best(possible, lambda one: scores.matched_references(evidence.bookings(), one))
+    readings = [one for one in by_ledger if one in by_balance] or possible  # If they disagree, neither decides.
     for place, column in enumerate(columns):
-        if place in doubtful and _agree(readings, place):
-            meaning = "corrections" if readings[0][place] > 0 else "ordinary ones"
+        if place in _doubtful(guesses) and _agree(readings, place):
             sources = ((possible, BY_BALANCE), (by_balance, BY_RISING_BALANCE), (readings, BY_LEDGER))
             source = next(words for left, words in sources if _agree(left, place))
-            warn(f"{column.title} with a minus are read as {meaning}, {source}")
+            warn(f"in the column {column.name}, fees {_how_read(readings[0][place])}, {source}")
         elif column.guess.warning:
             warn(f"{column.guess.warning} ({UNDECIDED})" if column.guess.is_doubtful else column.guess.warning)
-    return readings[0]  # In `product` the guesses come first, so they win a tie.
+    return readings[0]
+
+
+def _possible_readings(guesses: Sequence[Guess], scores: "_Scores") -> list[Reading]:
+    """Return the readings that fit a running balance, or else all.
+
+    The balance of a credit card may be what is owed, which falls when money comes in. Only rows with a certain sign
+    show whether it does.
+    """
+    readings = _readings([guess.sign for guess in guesses], _doubtful(guesses))
+    return _best(readings, lambda one: scores.fits_balance(one, 1) or scores.fits_balance(one, -1))
+
+
+def _doubtful(guesses: Sequence[Guess]) -> list[int]:
+    return [place for place, guess in enumerate(guesses) if guess.is_doubtful][:DOUBTFUL_COLUMNS_MAX]
+
+
+def _readings(signs: Sequence[int], open_places: Sequence[int]) -> list[Reading]:
+    """Return all readings that differ from `signs` only at these places. `signs` comes first, and so wins a tie."""
+    return [*product(*[(sign, -sign) if place in open_places else (sign,) for place, sign in enumerate(signs)])]
+
+
+def _how_read(sign: int) -> str:
+    return f"with a minus are read as {'corrections' if sign > 0 else 'ordinary ones'}"
+
+
+def _flag(column: Column, sign: int) -> str:
+    return f"--minus {column.name}={MEANINGS[sign]}"
 
 
 def _best(readings: list[Reading], score_of: Callable[[Reading], int]) -> list[Reading]:
@@ -164,14 +218,14 @@ class _Scores:
         filled = ({row: figure for row, figure in column if figure is not None} for column in figures)
         return [column for column in filled if len(column) > 1]
 
-    def matched_references(self, reading: Reading) -> int:
+    def matched_references(self, bookings: Sequence[Booking], reading: Reading) -> int:
         in_file, in_ledger = Counter[str](), Counter[str]()
         for row, payment in enumerate(self._payments):
             in_file[payment.reference] += payment.amount
             for column, sign in zip(self._columns, reading, strict=True):
                 in_file[column.reference or payment.reference] += sign * column.amounts[row]
         usable = set(filter(is_usable, in_file))
-        for booking in self._evidence.bookings():
+        for booking in bookings:
             in_ledger[booking.reference_among(usable)] += booking.amount
         sums = [(in_file[reference], in_ledger[reference]) for reference in usable & in_ledger.keys()]
         return max(sum(amount == sign * booked for amount, booked in sums) for sign in self._evidence.ledger_signs)

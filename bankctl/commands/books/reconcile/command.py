@@ -3,7 +3,7 @@
 All amounts are shown with the signs of the file.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime, tzinfo
 from functools import cache
 from typing import Final, Literal, Unpack
@@ -21,7 +21,7 @@ from bankctl.commands.books.reconcile.signs import Fees
 from bankctl.errors import refusal, usage
 from bankctl.ledger.lookups import Lookups
 from bankctl.ledger.outcomes import named_values
-from bankctl.printing.columns import CURRENCY, EXACT_TEXT, INT, MONEY, TIME, WORD, Column, Row, currency_values
+from bankctl.printing.columns import CURRENCY, EXACT_TEXT, INT, MONEY, TIME, WORD, Column, Kind, Row, currency_values
 from bankctl.printing.output import Format, Listing, Record
 from bankctl.printing.table import GAP
 from bankctl.session.command_context import HISTORY_S, CommandContext
@@ -34,12 +34,16 @@ from bankd.client.toolkit.periods import Period
 from bankd.errors import Exit, InvalidArgument
 from bankd.types import LINEARIZABLE, Currency
 
+BOOKINGS: Final = Kind(
+    json=lambda bookings: [*map(dict, bookings)], cell=lambda bookings: " ".join(dict(one)["day"] for one in bookings)
+)
 SUMS: Final = (Column("file", MONEY), Column("ledger", MONEY), Column("difference", MONEY))
 ITEMS: Final = (
     *(Column("status", WORD), Column("reference", EXACT_TEXT), *SUMS),
     *(Column("line", INT), Column("tx_id", EXACT_TEXT, "TX ID", aside=True), Column("note", WORD, aside=True)),
     *(Column("file_rows", INT, in_table=False), Column("ledger_rows", INT, in_table=False)),
     *(Column("day", WORD, in_table=False), Column("other_day", WORD, in_table=False), *CURRENCY),
+    Column("other_bookings", BOOKINGS, in_table=False, rare=True),
 )
 TOTALS: Final = (Column("status", WORD), Column("items", INT), *SUMS, *CURRENCY)
 HEAD: Final = (
@@ -65,6 +69,7 @@ def reconcile(
     by: Literal["time", "value-date"],
     at_index: int | None,
     signs: Literal["same", "opposite"] | None,
+    minus: Mapping[str, str],
     skip_other_currencies: bool,
     only_open: bool,
     fee_column: Sequence[str],
@@ -78,7 +83,8 @@ def reconcile(
     found = context.bank.get_account(account, read=LINEARIZABLE, timeout_s=context.left_s() or HISTORY_S)
     if at_index is not None and at_index > found.index:
         raise refusal("NOT_APPLIED", f"the log has not reached index {at_index}", f"it ends at {found.index}")
-    currency = Lookups(context).currencies_of([account])[account]
+    lookups = Lookups(context)
+    currency = lookups.currencies_of([account])[account]
     if skip_other_currencies and not currency.code:
         raise usage(f"the currency of {account} needs a code before others can be skipped", "see bankctl currency add")
     source = open_file(context, file, flags, fees)
@@ -99,11 +105,14 @@ def reconcile(
 
     @cache
     def bookings() -> list[Booking]:
-        """Read the period a second time, at the same log index. Only a column with a doubtful sign needs that."""
+        """Read the period a second time, at the same log index. Only fees with a doubtful sign need that."""
         return [booking for item in compare((), "same").items for booking in item.bookings]
 
+    evidence, codes = Evidence(bookings, LEDGER_SIGNS[signs], minus), [one.code for one in lookups.currencies()]
+    reader = FileReader(currency, skip_other_currencies, fees, (), evidence, codes)
+
     def rows(booked: Collection[str]) -> list[tuple[str, int, int]]:
-        reader = FileReader(currency, skip_other_currencies, fees, booked, Evidence(bookings, LEDGER_SIGNS[signs]))
+        reader.booked = booked
         return [(row.reference, row.amount, row.line) for row in read_rows(context, file, source, flags, reader)]
 
     try:
@@ -115,6 +124,8 @@ def reconcile(
         raise usage(error.refusal.message, hint) from None
     if signs is None:
         context.printer.warn(assumed_signs(account, result))
+    if result.open and (advice := reader.advise_on_signs([one for item in result.items for one in item.bookings])):
+        context.printer.warn(advice)
     head = head_of(context, account, span, by, result)
     context.printer.listing(attrs.evolve(listing_of(result, currency, only_open=only_open), head=head))
     if lines := [row.line for item in result.open if not is_usable(item.reference) for row in item.rows]:
@@ -186,7 +197,8 @@ def listing_of(result: Reconciliation, currency: Currency, *, only_open: bool) -
     totals.append(total("total", result.items))
     shown = [status for status in groups if status.is_open or not only_open]
     rows = ({**row_of(item, status), **money} for status in shown for item in groups[status])
-    return Listing("items", ITEMS, rows, is_wide=bool(money), foot=lambda: Listing("totals", TOTALS, totals, in_words))
+    is_wide = bool(money) or any(item.other_bookings for item in result.items)
+    return Listing("items", ITEMS, rows, is_wide=is_wide, foot=lambda: Listing("totals", TOTALS, totals, in_words))
 
 
 def row_of(item: ReconciledItem, status: Status) -> Row:
@@ -200,7 +212,12 @@ def row_of(item: ReconciledItem, status: Status) -> Row:
         row |= {"file": item.in_file, "line": item.rows[0].line}
     if item.bookings:
         row |= {"ledger": item.in_ledger, "tx_id": item.bookings[0].tx_id, "day": str(item.bookings[0].day)}
+    if others := item.other_bookings:
+        fields = [{"tx_id": one.tx_id, "day": str(one.day), "amount": str(item.sign * one.amount)} for one in others]
+        row |= {"other_bookings": tuple(tuple(booking.items()) for booking in fields)}
+    other_days = sorted({str(booking.day) for booking in others})
     notes = [
+        f"this reference was booked on {words(other_days)}" if others else "",
         "no reference" if status.is_open and not is_usable(item.reference) else "",
         f"booked on {item.other_day}" if item.other_day else "",
         f"{len(item.rows)} rows in the file" if len(item.rows) > 1 else "",

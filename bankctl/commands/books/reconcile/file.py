@@ -13,11 +13,12 @@ import attrs
 
 from bankctl.batch.amounts import Amounts, name_of
 from bankctl.batch.cell_reading import Reading
+from bankctl.batch.headings import other_currency, other_units
 from bankctl.batch.layout import TOTAL, BatchInvalid, Fault, Layout, words
 from bankctl.batch.payment_file import to_text
 from bankctl.batch.source.numbers import in_units
 from bankctl.batch.source.table import Source, Table
-from bankctl.commands.books.reconcile.column_signs import BALANCE_ROWS, Evidence
+from bankctl.commands.books.reconcile.column_signs import BALANCE_ROWS, Advise, Evidence
 from bankctl.commands.books.reconcile.notices import (
     LeftOut,
     Notices,
@@ -71,7 +72,9 @@ class FileReader:
     fees: Fees
     booked: Collection[str]  # the references in the ledger
     evidence: Evidence = attrs.Factory(Evidence)
+    codes: Collection[str] = ()  # of all currencies of the bank
     warnings: list[str] = attrs.Factory(list)
+    advise_on_signs: Advise = attrs.field(init=False)  # `read` sets it
     _left_out: LeftOut = attrs.Factory(LeftOut)
 
     def read(self, source: Source) -> list[FileRow]:
@@ -98,15 +101,11 @@ class FileReader:
         has_directions = any(entry.direction for entry in entries)
         if is_unsigned and not has_directions:
             self._point_to_directions(rows)
-        settle_signs(entries, evidence, self.warnings.append)
+        self.advise_on_signs = settle_signs(entries, evidence, self.warnings.append)
         # The total of amounts without signs says nothing about their sum with signs.
         entries = self._without_totals(entries, is_checked=not skipped and not (is_unsigned and has_directions))
         self.warnings += [*self._left_out.warnings(), *dict.fromkeys(rows.warnings)]
-        self.warnings += [
-            f"--column {heading}={name} has no effect: the file has no such column"
-            for heading, name in source.naming.renamed.items()
-            if name in COLUMNS and name in rows.names and heading not in rows.headings  # Another heading means it too.
-        ]
+        self.warnings += self._column_warnings(rows, source)
         if fee_lines := [entry.line for entry in entries if entry.is_only_fee]:
             self.warnings.append(f"there is no amount in {line_list(fee_lines)}, so only the fee is compared")
         payments = [FileRow(entry.line, entry.reference, entry.amount) for entry in entries if not entry.is_only_fee]
@@ -117,6 +116,19 @@ class FileReader:
             self._point_to_fee_directions(rows, has_directions=has_directions)
         fees = signed_fees(entries, self.fees, evidence, self.warnings.append)
         return payments + [FileRow(line, self.fees.reference, amount) for line, amount in fees]
+
+    def _column_warnings(self, rows: CsvRows | JsonRows, source: Source) -> Iterator[str]:
+        for heading, name in source.naming.renamed.items():
+            if name in COLUMNS and name in rows.names and heading not in rows.headings:  # Another heading means it too.
+                yield f"--column {heading}={name} has no effect: the file has no such column"
+        for name, meaning in self.evidence.minus.items():
+            if name not in rows.names or name in source.naming.ignored:
+                yield f"--minus {name}={meaning} has no effect: the file has no such column"
+        for heading in sorted(map(tidy, rows.money_headings)):
+            if sign := other_currency(heading, self.currency, self.codes):
+                yield f"the heading {heading!r} says {sign}, and the account has {name_of(self.currency)}"
+            if misfit := other_units(heading, source, self.currency):
+                yield f"the heading {heading!r} {misfit}"
 
     def _entries(
         self, rows: CsvRows | JsonRows, source: Source, notices: Notices, amounts: Amounts

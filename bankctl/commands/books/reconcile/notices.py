@@ -10,6 +10,7 @@ from typing import Final
 
 import attrs
 
+from bankctl.batch.cells import MONTHS
 from bankctl.batch.layout import TOTAL
 from bankctl.commands.books.reconcile.rows import MONEY, Row
 from bankctl.commands.books.reconcile.signs import ZERO, side_of
@@ -49,6 +50,14 @@ _DATE: Final = re.compile(
     | 4\d{4} \Z | 1\d{9} (?:\d{3})? \Z                          # a spreadsheet's days, and Unix time
     """,
     re.VERBOSE,
+)
+_MONTH: Final = "|".join(f"{month}|{month[:3]}" for month in MONTHS)
+_PERIOD: Final = rf"(?:week|month|quarter|year)(?:ly|'s|[- ]end)?|day|daily|annual|period|statement|q[1-4]|{_MONTH}"
+# "Monthly total" and "November 2026 total (EUR)", but not "Card payment Total" or "Monthly Total Fitness".
+_TOTAL_OF_PERIOD: Final = re.compile(
+    rf"\b(?:{_PERIOD})[\W\d]+(?:net |gross )?{TOTAL.pattern}"
+    rf"(?:[\W\d]|\b(?:{_PERIOD}|amount|for|in|(?-i:[A-Z]{{3}}))\b)*+\Z",
+    re.IGNORECASE,
 )
 _UNTIL: Final = re.compile(r" ?– ?| (?:-|to|bis) |-(?=\d\d?[./]\d\d?[./]\d{4})")  # between the days of a period
 _FIGURE: Final = re.compile(r"(?<![\d.,])\d+(?:[.,']\d{3})*[.,]\d\d?(?![.,]?\d)")  # 1,250.00, but not 30.11.2026
@@ -130,6 +139,8 @@ def may_be_total(row: Row, reference: str) -> bool:
     if reference and not TOTAL.match(reference):
         return False
     if not any(_is_day(tidy(str(cell))) for cell in row.unread if cell is not None):
+        return True
+    if not reference and any(_TOTAL_OF_PERIOD.search(text[:TEXT_CHARS_MAX]) for text in row.texts):
         return True
     # "Total November" stands alone in its row. A payment of Total Fitness mostly has a further text.
     has_name = any(_NAME.fullmatch(text) and not TOTAL.match(text) and not side_of(text) for text in row.texts)

@@ -86,6 +86,7 @@ class Columns:
             else:
                 self._others.append((name, places[key]))
             seen[name] += 1
+        self.money_headings = [headings[place] for key, place in places.items() if naming.key(key) in layout.amounts]
         self.money_places = [place for choice in self._money.values() for place in choice.values()]
 
     def pick(self, cells: Sequence[object]) -> NamedCells:
@@ -119,6 +120,7 @@ class CsvRows:
         if has_cents and (split := find_split_amounts(self._text, header, layout, may_be_cents)):
             raise BatchInvalid([Fault(*split)])
         self.headings = set(self._columns.keys)
+        self.money_headings = set(self._columns.money_headings)
         self.names = set(header.keys)
         self._width = max(place for place, key in enumerate(header.keys, 1) if key)
         self._ignores_directions = "direction" in naming.ignored
@@ -205,6 +207,7 @@ class JsonRows:
         self._columns = lru_cache(REMEMBERED_KEYS)(self._new_columns)
         self.warnings: list[str] = []
         self.headings: set[str] = set()  # of the rows that were read so far
+        self.money_headings: set[str] = set()  # likewise, but as the file spells them
         self.names = set(table.keys(layout))
 
     def __iter__(self) -> Iterator[Row | Fault]:
@@ -261,6 +264,7 @@ class JsonRows:
     def _new_columns(self, headings: tuple[str, ...]) -> Columns:
         columns = Columns(headings, self._layout, self._naming)
         self.headings.update(columns.keys)
+        self.money_headings.update(columns.money_headings)
         return columns
 
 

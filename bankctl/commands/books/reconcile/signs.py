@@ -12,14 +12,17 @@ import attrs
 
 from bankctl.batch.layout import BatchInvalid, Fault
 from bankctl.commands.books.reconcile.column_signs import (
+    Advise,
     Column,
     Evidence,
     Guess,
     Payment,
+    Reading,
     Warn,
+    fee_signs,
     guess_of_fees,
     guess_of_payments,
-    ordinary_signs,
+    payment_signs,
 )
 from bankd.base.text.currency_signs import AMOUNT_CHARS_MAX
 from bankd.base.text.tidy import tidy
@@ -113,7 +116,7 @@ def with_leading_minus(cell: str, code: str) -> tuple[str, bool]:
     return ("-" if side == DEBIT else _LEADING[signs]) + unsigned, side is not None
 
 
-def settle_signs(entries: Sequence[Entry], evidence: Evidence, warn: Warn) -> None:
+def settle_signs(entries: Sequence[Entry], evidence: Evidence, warn: Warn) -> Advise:
     """Make `amount` the whole movement of each entry, with its sign. Raises BatchInvalid."""
     if any(entry.direction for entry in entries):
         _follow_directions(entries, warn)
@@ -121,22 +124,29 @@ def settle_signs(entries: Sequence[Entry], evidence: Evidence, warn: Warn) -> No
         warn(ONLY_CREDITS)
         for entry in entries:
             entry.amount = -entry.amount
-    debit_sign, credit_sign = _signs_of_debits_and_credits([one for one in entries if not one.is_total], evidence, warn)
+    payments = [entry for entry in entries if not entry.is_total]
+    (debit_sign, credit_sign), advise = _signs_of_debits_and_credits(payments, evidence, warn)
     for entry in entries:
         debit, credit = entry.debit * debit_sign, entry.credit * credit_sign
         if entry.is_total and debit_sign < 0:  # The total of negative debits may have no minus.
             debit = abs(debit)
         entry.amount += entry.marked + credit - debit
+    return advise
 
 
-def _signs_of_debits_and_credits(entries: Sequence[Entry], evidence: Evidence, warn: Warn) -> Sequence[int]:
+def _signs_of_debits_and_credits(entries: Sequence[Entry], evidence: Evidence, warn: Warn) -> tuple[Reading, Advise]:
     debits, credits = [entry.debit for entry in entries], [entry.credit for entry in entries]
     columns = [
-        Column("debits", [-debit for debit in debits], guess_of_payments("debit", debits)),
-        Column("credits", credits, guess_of_payments("credit", credits)),
+        Column(
+            "debit",
+            [-debit for debit in debits],
+            guess_of_payments("debit", debits),
+            has_minus=min(debits, default=0) < 0,
+        ),
+        Column("credit", credits, guess_of_payments("credit", credits), has_minus=min(credits, default=0) < 0),
     ]
     payments = [Payment(one.reference, one.amount + one.marked, one.unread, sum(one.fees)) for one in entries]
-    return ordinary_signs(columns, payments, evidence, warn)
+    return payment_signs(columns, payments, evidence, warn)
 
 
 def _follow_directions(entries: Sequence[Entry], warn: Warn) -> None:
@@ -213,9 +223,9 @@ def _signs_of_fees(entries: Sequence[Entry], fees: Fees, evidence: Evidence, war
         charged = -sum(entry.fees[place] * (side_of(entry.fee_direction) or 0) for entry in entries)
         if guess.is_doubtful and charged:  # The directions of the fees leave no doubt.
             guess = Guess(1 if charged > 0 else -1)
-        columns.append(Column(f"in the column {name}, fees", [-fee for fee in figures], guess, fees.reference))
+        columns.append(Column(name, [-fee for fee in figures], guess, fees.reference))
     payments = [Payment(entry.reference, entry.amount, entry.unread) for entry in entries]
-    return ordinary_signs(columns, payments, evidence, warn)
+    return fee_signs(columns, payments, evidence, warn)
 
 
 def has_unsigned_fees(entries: Sequence[Entry]) -> bool:

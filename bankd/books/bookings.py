@@ -1,0 +1,137 @@
+"""Read the payments of one account with their references: those of a period, and those of a reference at any time."""
+
+from collections.abc import Collection, Sequence
+from datetime import date, timedelta, tzinfo
+from heapq import nsmallest
+from math import inf
+from typing import Final, Literal
+
+import attrs
+
+from bankd.base.text.tidy import tidy
+from bankd.books.matching import Booking
+from bankd.client import Transfer
+from bankd.client.toolkit.argument_types import Conditions
+from bankd.client.toolkit.periods import Period
+from bankd.client.toolkit.reads import Client, NodeReads, PaymentReader, read_statement
+from bankd.errors import AccountNotFound, BankError, InvalidArgument
+from bankd.types import PAYMENT_KINDS, AtLeast, LegKind, LogIndex
+
+NEIGHBOUR: Final = timedelta(days=31)  # before and after the period; it covers a whole month on each side
+FIRST_DAY: Final = date(1970, 1, 2)  # no time of the ledger is earlier, in any zone
+NEAREST_MAX: Final = 3  # of one reference: a misdated rent, and the rents before and after the period
+LOOKUPS_PER_PAGE: Final = 50  # So many searches in the index cost roughly as much as a full page of the history.
+
+
+@attrs.frozen
+class Books:
+    """The payments of one account as of one log index."""
+
+    client: Client
+    account: str
+    zone: tzinfo
+    by: Literal["time", "value-date"]
+    index: int
+    timeout_s: float | None
+
+    def node(self) -> NodeReads:
+        return NodeReads(self.client, AtLeast(LogIndex(self.index)), lambda: self.timeout_s)
+
+    async def bookings(self, since: int | date, until: int | date | None) -> list[Booking]:
+        try:
+            statement = await read_statement(
+                self.client,
+                self.account,
+                since=since,
+                until=until,
+                timezone=self.zone,
+                by=self.by,
+                at_index=None if self.by == "time" else self.index,
+                read=AtLeast(LogIndex(self.index)),
+                timeout_s=self.timeout_s,
+            )
+        except AccountNotFound:  # The account was opened after these days.
+            return []
+        paid = [(line.transfer, line.day) for line in statement.lines if line.amount and line.transfer is not None]
+        return await self.bookings_of(paid)
+
+    async def bookings_of(self, paid: Sequence[tuple[Transfer, date]]) -> list[Booking]:
+        """Return payments of the account, each given with its day, with the references that they inherit."""
+        paid = [(row, day) for row, day in paid if row.index <= self.index]
+        reader = PaymentReader(self.node(), [row for row, _ in paid], with_originals=False)
+        await reader.read_rows([row.reverses for row, _ in paid if row.reverses])
+        originals = [reader.rows.get(row.reverses, row) for row, _ in paid]
+        await reader.read([row for row in originals if not row.reference and (row.hold or row.named_hold or row.legs)])
+        references = [tidy(reader.reference_of(row)) for row in originals]
+        amounts = [row.amount if row.target == self.account else -row.amount for row, _ in paid]
+        return [
+            Booking(row.tx_id, original.tx_id, reference, day, amount, tidy(row.reference))
+            for (row, day), original, reference, amount in zip(paid, originals, references, amounts, strict=True)
+        ]
+
+    async def before(self, span: Period) -> list[Booking]:
+        since = max(span.first_day - NEIGHBOUR, FIRST_DAY)
+        return await self.bookings(since, span.since_ns) if since < span.first_day else []
+
+    async def after(self, span: Period) -> list[Booking]:
+        end_ns = span.until_ns
+        return [] if end_ns is None else await self.bookings(end_ns, span.day_of(end_ns) + NEIGHBOUR)
+
+
+@attrs.define
+class NearestBookings:
+    """Searches the whole history for the bookings of some references that are nearest to a period."""
+
+    _books: Books
+    _span: Period
+    _in_file: Collection[str]
+    _nearest: dict[str, list[Booking]] = attrs.field(init=False)
+
+    async def find(self, references: Collection[str]) -> dict[str, list[Booking]]:
+        """Return at most NEAREST_MAX bookings of each reference, the nearest first."""
+        self._nearest = {reference: [] for reference in references}
+        # A tenant may use no index, so each of its searches would scan the history again. For other callers, one pass
+        # is quicker only if the history is short for so many references.
+        is_tenant = bool(await self._books.node().read_prefixes())
+        if await self._search(Conditions(), inf if is_tenant else len(references) // LOOKUPS_PER_PAGE):
+            return self._nearest
+        for reference in references:
+            try:
+                await self._search(Conditions(reference=reference, kinds=(*PAYMENT_KINDS, LegKind.HOLD)), inf)
+            except InvalidArgument:  # No booking can have this reference, because it is too long, for example.
+                continue
+            except BankError as error:
+                if error.reason != "PROGRAM_TOO_OLD":
+                    raise
+                await self._search(Conditions(), inf)
+                break
+        return self._nearest
+
+    async def _search(self, conditions: Conditions, pages_left: float) -> bool:
+        """Keep the nearest bookings among these rows of the account. Return whether the pages were enough."""
+        node, token = self._books.node(), ""
+        while pages_left > 0:
+            page = await node.list_rows(self._books.account, conditions, token)
+            reader = PaymentReader(node, page.transfers)
+            if conditions and page.transfers:  # Captures and refunds inherit a reference, which the index lacks.
+                await reader.read_with_followers(page.transfers)
+            await self._keep(reader.rows.values())
+            if not (token := page.next_page_token):
+                return True
+            pages_left -= 1
+        return False
+
+    async def _keep(self, rows: Collection[Transfer]) -> None:
+        moved = [row for row in rows if row.ok and row.amount and row.kind in PAYMENT_KINDS]
+        paid = [(row, self._day_of(row)) for row in moved if self._books.account in (row.source, row.target)]
+        for booking in await self._books.bookings_of(paid):
+            kept = self._nearest.get(booking.reference_among(self._in_file))
+            if kept is not None and booking not in kept:
+                kept[:] = nsmallest(NEAREST_MAX, [*kept, booking], key=self._rank)
+
+    def _day_of(self, row: Transfer) -> date:
+        return row.value_date if row.value_date and self._books.by != "time" else self._span.day_of(row.time_ns)
+
+    def _rank(self, booking: Booking) -> tuple[timedelta, date, str]:
+        distance = max(self._span.first_day - booking.day, booking.day - self._span.last_day)
+        return distance, booking.day, booking.tx_id

@@ -1,0 +1,31 @@
+"""A row that is only in the file comes with the bookings of its reference that are nearest to the period."""
+
+import pytest
+
+from bankd import NO_FLOOR, legs
+from bankd.books import reconcile
+
+pytestmark = pytest.mark.bank(start="2027-06-01T12:00+00:00")
+
+
+@pytest.mark.parametrize("unbooked", [0, 60], ids=["by the index", "in one pass"])
+def test_nearest_bookings_of_this_account_are_named(bank, unbooked):
+    def nearest(**options):
+        rows = [(name, -1) for name in ("rent", "stay", "x" * 500, *(f"new-{number}" for number in range(unbooked)))]
+        items = reconcile(bank, "giro", rows, "2026-11", **options).items
+        assert {(item.status, item.other_day) for item in items} == {("only-in-file", None)}
+        return [(one.tx_id, str(one.day), one.amount) for item in items for one in item.other_bookings]
+
+    bank.submit([legs.open("giro", floor=NO_FLOOR), legs.open("other", floor=NO_FLOOR), legs.open("ann")])
+    for tx_id, day in {"a": "2026-09-01", "b": "2025-11-01", "c": "2027-01-05", "d": "2026-03-11"}.items():
+        last = bank.transfer("giro", "ann", 500, reference="rent", value_date=day, tx_id=tx_id)
+    bank.transfer("other", "ann", 500, reference="rent", value_date="2026-10-01")
+    assert not bank.try_transfer("ann", "giro", 9999, reference="rent").ok
+    bank.hold("giro", "ann", 70, reference="stay", tx_id="hold")
+    bank.capture("hold", tx_id="paid")
+    bank.reverse("paid", amount=20, tx_id="refund")
+
+    rents = [("c", "2027-01-05", -500), ("a", "2026-09-01", -500), ("d", "2026-03-11", -500)]
+    assert nearest() == [*rents, ("paid", "2027-06-01", -70), ("refund", "2027-06-01", 20)]
+    assert nearest(at_index=last.index) == rents
+    assert {day for _, day, _ in nearest(by="time")} == {"2027-06-01"}
