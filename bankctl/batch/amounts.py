@@ -98,7 +98,10 @@ class Amounts:
         text = tidy(cell)
         number, signs = split_signs(text)
         if signs and (cents := _CENTS_AFTER_SYMBOL.match(text)):
-            raise ValueError(f"{text} has no digit before its point (write 0.{cents[1]} or {cents[1]})")
+            if not self.stated:
+                advice = "or add --decimal-mark with the mark that the file has before its decimals"
+                raise ValueError(f"{text} has no digit before its point (write 0.{cents[1]} or {cents[1]}), {advice}")
+            number = number.replace(cents[1], f"0.{cents[1]}") if self.stated == "." else number
         minus = "-" if signed and number.startswith(("-", "−")) else ""
         number, exponents = self._with_one_meaning(number[len(minus) :], minus)
         decimals = min(decimals_of(without_zeros(number, 0)), EXPONENT_MAX)

@@ -1,6 +1,6 @@
 """Read the dates and the labels in the cells of a file. This module does no I/O.
 
-A date with points has the day first, unless its file shows otherwise (`PointedDates`).
+A date with points has the day first, unless its file shows otherwise (`FileDates`).
 
 Each `read_` function takes the text of a CSV cell or a JSON value, and raises ValueError with the cause.
 """
@@ -21,6 +21,8 @@ YEAR_DIGITS: Final = 4
 DATE_CHARS_MAX: Final = 60
 LABELS_CHARS_MAX: Final = 4096  # of a cell; far more than the ledger takes
 REMEMBERED_DAYS: Final = 1024  # a large file has few different days
+DAY_FIRST, MONTH_FIRST = "day-first", "month-first"
+FIRST_SHORT_YEAR: Final = 1970  # A year of two digits is one of the hundred from this one on.
 AS_ISO: Final = "write it as 2026-11-30"
 
 _MIDNIGHT: Final = re.compile(r"[T ,]+(?:0?0:00(?::00(?:\.0+)?)?|12:00(?::00)? ?AM)\Z", re.IGNORECASE)
@@ -32,33 +34,77 @@ _IN_DIGITS: Final = re.compile(r"([0-9]{1,2})[-/., ]+([0-9]{1,2})[-/., ]+[0-9]{4
 _WITH_POINTS: Final = re.compile(r"([0-9]{1,2})\. ?([0-9]{1,2})\. ?([0-9]{4})\.?")
 
 
-class PointedDates:
-    """Reads the dates with points of one file. `cells` returns all its dates, and is called only if one is ambiguous.
+class UnclearOrder(ValueError):
+    """A date could be read if the order of its day and its month were known."""
+
+
+class FileDates:
+    """Reads the dates of one file. `cells` returns all of them, and is called only if one is ambiguous.
 
     03.11.2026 is 3 November, unless another date can only have the month first, as 11.25.2026 and 11/25/2026 do. Then
     it stays ambiguous. It is not read as 11 March: one mistyped or deleted row would change the days of all others.
+
+    `order` is that of --date-order. It decides only the dates that would be refused without it.
     """
 
-    def __init__(self, cells: Callable[[], Iterable[object]]) -> None:
+    def __init__(self, cells: Callable[[], Iterable[object]], order: str | None) -> None:
+        self._order = order
         self._cells = cells
         self._known = lru_cache(REMEMBERED_DAYS)(self._read)
 
     def as_iso(self, cell: object) -> object:
-        """Return a date with points as 2026-11-30 if it has one meaning in this file, and any other cell as it is."""
+        """Return a date as 2026-11-30 if its file or the order decides it, and any other cell as it is.
+
+        Raises ValueError if the order does not fit.
+        """
         return self._known(cell) if isinstance(cell, str) else cell
 
     def _read(self, cell: str) -> str:
         match = _WITH_POINTS.fullmatch(bare_date(cell))
         days = possible_days(*match.groups()) if match else set()
-        if match and len(days) > 1 and not self._has_month_first:
+        if match and len(days) > 1 and MONTH_FIRST not in self._examples:
+            if self._order == MONTH_FIRST:
+                advice = f"leave --date-order out; if the month is first, {AS_ISO}"
+                raise ValueError(f"{tidy(cell)} has points, and so the day first ({advice})")
             return date(int(match[3]), int(match[2]), int(match[1])).isoformat()
+        if self._order and has_unclear_order(cell):
+            return self._in_stated_order(cell)
         return days.pop() if len(days) == 1 else cell
 
+    def _in_stated_order(self, cell: str) -> str:
+        if against := [example for order, example in self._examples.items() if order != self._order]:
+            raise ValueError(f"{tidy(cell)} stays ambiguous, because {against[0]} is not --date-order {self._order}")
+        match = parts_of(bare_date(cell))
+        assert match is not None, "only a date with three parts has an order"
+        day, month, year = match.group(1, 2, 3) if self._order == DAY_FIRST else match.group(2, 1, 3)
+        if len(year) == 2:
+            year = str(FIRST_SHORT_YEAR + (int(year) - FIRST_SHORT_YEAR) % 100)
+        if len(year) != YEAR_DIGITS or not (days := possible_days(year, month, day)):
+            raise ValueError(f"{tidy(cell)} is not a day of the calendar with --date-order {self._order}")
+        return days.pop()
+
     @cached_property
-    def _has_month_first(self) -> bool:
-        texts = {cell for cell in self._cells() if isinstance(cell, str)}
-        matches = (_IN_DIGITS.fullmatch(bare_date(text)) for text in texts)
-        return any(int(match[1]) <= len(MONTHS) < int(match[2]) for match in matches if match)
+    def _examples(self) -> dict[str, str]:
+        """For each order that the file shows, a date that can have no other."""
+        texts = dict.fromkeys(cell for cell in self._cells() if isinstance(cell, str))
+        examples: dict[str, str] = {}
+        for match in filter(None, (_IN_DIGITS.fullmatch(bare_date(text)) for text in texts)):
+            first, second = int(match[1]), int(match[2])
+            if min(first, second) <= len(MONTHS) < max(first, second):
+                examples.setdefault(MONTH_FIRST if first < second else DAY_FIRST, match[0])
+        return examples
+
+
+def has_unclear_order(cell: str) -> bool:
+    try:
+        read_date(cell)
+    except ValueError as error:
+        return isinstance(error, UnclearOrder)
+    return False
+
+
+def parts_of(text: str) -> re.Match[str] | None:
+    return _PARTS.fullmatch(re.sub(r"(?<=[0-9])(?:st|nd|rd|th)\b", "", text)) or _COMPACT.fullmatch(text)
 
 
 def is_pointed_date(cell: str) -> bool:
@@ -84,17 +130,17 @@ def read_date(cell: object) -> str:
 @lru_cache(REMEMBERED_DAYS)
 def day_of(shown: str) -> str:
     text = bare_date(shown)
-    match = _PARTS.fullmatch(re.sub(r"(?<=[0-9])(?:st|nd|rd|th)\b", "", text)) or _COMPACT.fullmatch(text)
+    match = parts_of(text)
     if match is None:
         raise ValueError(why_no_date(shown))
     if not any(len(part) == YEAR_DIGITS and part.isdecimal() for part in (match[1], match[3])):
-        raise ValueError(f"{shown} has no year of four digits, so the order of its parts is not known ({AS_ISO})")
+        raise UnclearOrder(f"{shown} has no year of four digits, so the order of its parts is not known ({AS_ISO})")
     days = sorted(possible_days(*match.groups()))
     if not days:
         raise ValueError(f"{shown} is not a day of the calendar ({AS_ISO})")
     if len(days) > 1:
         why = ", because another date in the file has the month first" if _WITH_POINTS.fullmatch(text) else ""
-        raise ValueError(f"{shown} is ambiguous{why}: write {days[0]} or {days[1]}")
+        raise UnclearOrder(f"{shown} is ambiguous{why}: write {days[0]} or {days[1]}")
     return days[0]
 
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 from bankctl.batch.amounts import Written, name_of
-from bankctl.batch.headings import find_misfit
+from bankctl.batch.headings import find_misfit, how_to_confirm, is_confirmed
 from bankctl.batch.layout import BatchInvalid, Fault, words
 from bankctl.batch.payment import PAYMENTS, Payment
 from bankctl.batch.source.table import Source
@@ -56,17 +56,18 @@ def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Curr
         raise BatchInvalid([fault])
 
 
-def check_shown_signs(payments: Sequence[Payment], signs: Mapping[int, str]) -> None:
-    """Raise BatchInvalid if the format of a cell shows another currency than the accounts have. `signs` are by line.
+def check_shown_signs(payments: Sequence[Payment], source: Source) -> None:
+    """Raise BatchInvalid if the format of a cell shows another currency than the accounts have.
 
     Many sheets format all money with a currency sign. So if the currency has no code, any sign is accepted, unlike in
     CSV.
     """
-    faults = [
-        Fault(row.line, f"amount: the sheet shows {sign}, and the accounts have {code} (correct the row or its format)")
-        for row in (payments if signs else ())
-        if (sign := signs.get(row.line)) and (code := row.currency.code) and not is_sign_of(sign, code)
-    ]
+    faults = []
+    for row in payments if source.shown_signs else ():
+        sign, code = source.shown_signs.get(row.line), row.currency.code
+        if sign and code and not is_sign_of(sign, code) and not is_confirmed(row.currency, source):
+            advice = f"correct the row or its format, or {how_to_confirm(row.currency)}"
+            faults.append(Fault(row.line, f"amount: the sheet shows {sign}, and the accounts have {code} ({advice})"))
     if faults:
         raise BatchInvalid(faults)
 

@@ -4,7 +4,8 @@ A heading never changes an amount. It only refuses a file that would be paid in 
 Only a heading that `--column` maps can say anything, because all others are plain names such as `amount`.
 
 Many codes and signs are also words: "second try", "PHP course", "Mo-Fr". These count only where a unit stands, as in
-`amount_try`, `Net PHP` and `Betrag (Fr.)`.
+`amount_try`, `Net PHP` and `Betrag (Fr.)`. SSP is Statutory Sick Pay where it names a part of the amount, as in
+`Net pay incl. SSP`. That is no rule for all codes, because `Amount incl. USD` means "with tax, in dollars".
 """
 
 import re
@@ -15,7 +16,7 @@ from unicodedata import normalize
 from bankctl.batch.amounts import name_of
 from bankctl.batch.layout import Fault, Layout
 from bankctl.batch.source.table import Source
-from bankd.base.text.currency_signs import is_known_sign, is_sign_of
+from bankd.base.text.currency_signs import SIGNS, is_known_sign, is_sign_of, split_signs
 from bankd.base.text.tidy import tidy
 from bankd.types import Currency
 
@@ -28,6 +29,9 @@ _MINOR_UNITS: Final = re.compile(
 _NAMES: Final = {"dollar": "$", "dollars": "$", "euro": "€", "euros": "€", "pounds": "£", "yen": "¥"}
 _ALSO_WORDS: Final = frozenset({"ARS", "CAD", "COP", "PHP", "RON", "RUB", "TRY"})
 _BEFORE_UNIT: Final = frozenset({"(", "[", "in", "amount", "net", "total"})
+_BEFORE_PART: Final = re.compile(
+    r"(?:in|ex)c(?:l|luding)?|inkl|exkl|zzgl|plus|less|with|without|and|[+&]", re.IGNORECASE
+)
 _AFTER_UNIT: Final = frozenset({")", "]", "", "cents"})
 
 
@@ -46,18 +50,30 @@ def find_misfit(
     for line, currency in amounts if headings else ():
         if currency not in checked:
             checked.add(currency)
-            misfits = [misfit_of(heading, source, currency, codes) for heading in headings]
+            misfits = [misfit_of(heading, source, layout, currency, codes) for heading in headings]
             if all(misfits):
                 return Fault(line, f"{column}: the heading {headings[0]!r} {misfits[0]}")
     return None
 
 
-def misfit_of(heading: str, source: Source, currency: Currency, codes: Collection[str]) -> str | None:
+def misfit_of(heading: str, source: Source, layout: Layout, currency: Currency, codes: Collection[str]) -> str | None:
     """Return why amounts in this currency do not belong under the heading. `codes` are those of the bank."""
-    if sign := other_currency(heading, currency, codes):
+    if (sign := other_currency(heading, currency, codes)) and not is_confirmed(currency, source):
         advice = "if the accounts and the amounts are right, correct the heading"
+        advice += f", or {how_to_confirm(currency)}" if layout.takes_total else ""
         return f"says {sign}, and the accounts have {name_of(currency)} ({advice})"
     return other_units(heading, source, currency)
+
+
+def is_confirmed(currency: Currency, source: Source) -> bool:
+    """Whether an --expect-total names this currency, by its code or by a sign that no other currency has."""
+    signs = [sign for total in source.expected_totals for sign in split_signs(tidy(total))[1]]
+    return any(currency.code in (sign.upper(), SIGNS.get(sign)) for sign in signs)
+
+
+def how_to_confirm(currency: Currency) -> str:
+    first = "" if currency.code else "give their currency a code with bankctl currency add, and "
+    return f"{first}add --expect-total 'SUM {currency.code or 'CODE'}', with the sum from your own records"
 
 
 def other_currency(heading: str, currency: Currency, codes: Collection[str]) -> str | None:
@@ -94,6 +110,8 @@ def named_currencies(heading: str, codes: Collection[str]) -> Iterator[str]:
     for before, word, after in zip(words, words[1:], words[2:], strict=False):
         code, is_last = word.upper(), after.lower() in _AFTER_UNIT
         is_unit = is_last and before.lower() in _BEFORE_UNIT
+        if word == "SSP" and _BEFORE_PART.fullmatch(before):
+            continue
         if code in _ALSO_WORDS:
             is_named = (is_unit and not word.istitle()) or (is_last and word.isupper())
         elif len(word) < 3 and word.isalpha():  # a sign such as kr

@@ -14,6 +14,8 @@ Cells = Sequence[object]  # what a row holds of each column of its layout, as it
 _ID_HEADING: Final = re.compile(r"(?:(?:client_?tx|tx|txn|trans[a-z]*|payment|payout|end_?to_?end)_?)?(?:id|uuid)")
 
 TOTAL: Final = re.compile(r"(?:grand |sub)?(?:totals?|sum|summe|gesamt|somme|suma|totaal|totale)\b:?", re.IGNORECASE)
+# It names no figure, because a total that was copied from our own reading would confirm nothing.
+CONFIRM_TOTAL: Final = "if the file is right, add --expect-total with the sum from your own records"
 TOTAL_ADVICE: Final = "is the total of the other rows (delete this row)"
 
 
@@ -48,6 +50,11 @@ class Layout:
     is_record: bool = False  # bankctl wrote the file, so its rows have ids, which may be nothing but spaces
     # A bank or a processor wrote the file, and nothing of it is sent. It may have any title, other columns and totals.
     is_foreign: bool = False
+    takes_total: bool = False  # Its command has --expect-total.
+
+    def suspicion(self, sentence: str) -> str:
+        """Return the sentence of a fault that a right file can have, too, with the flag that answers it."""
+        return f"{sentence}; {CONFIRM_TOTAL}" if self.takes_total else sentence
 
 
 @attrs.frozen
@@ -63,10 +70,11 @@ class Naming:
         key = to_key(heading)
         return self.renamed.get(key, key)
 
-    def headings(self, cells: Sequence[str]) -> list[str]:
+    def headings(self, cells: Sequence[str], layout: Layout) -> list[str]:
         """Return a row of headings, with the number of its column for each empty one that the user has named so."""
+        named = self.renamed if layout.is_foreign else self.ignored
         numbered = ((str(number), cell) for number, cell in enumerate(cells, 1))
-        return [number if number in self.renamed and not to_key(cell) else cell for number, cell in numbered]
+        return [number if number in named and not to_key(cell) else cell for number, cell in numbered]
 
     def missing(self, keys: Collection[str], layout: Layout) -> list[str]:
         """Return the required columns that a file with these keys lacks."""

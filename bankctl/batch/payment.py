@@ -22,7 +22,7 @@ AS_WRITTEN: Final = tuple(column for column in OPTIONAL if column.kind is not Ki
 DETAILS: Final = ("currency", "value_date", "labels", "transaction")
 COLUMNS: Final = (*REQUIRED, "tx_id", *(column.name for column in AS_WRITTEN), *DETAILS)
 FIRST_DETAIL: Final = len(COLUMNS) - len(DETAILS)
-PAYMENTS: Final = Layout(COLUMNS, REQUIRED, ("amount",), "a payment")
+PAYMENTS: Final = Layout(COLUMNS, REQUIRED, ("amount",), "a payment", takes_total=True)
 # What `bankctl export`, `watch` and `history` write besides: the outcome of each row, and the fields of legs.
 RECORD_ONLY: Final = ("status", "change", "position", "time", "balance", "index", "available", "missing")
 # What the rows of the JSON API have besides.
@@ -41,6 +41,7 @@ RECORDED: Final = Layout(
     ("amount",),
     "a change",
     is_record=True,
+    takes_total=True,
 )
 
 

@@ -14,7 +14,7 @@ Limits: the file is held in memory, which takes about 800 bytes for each row.
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final
 
@@ -22,7 +22,7 @@ import attrs
 
 from bankctl.batch.amounts import Amounts, Written, hundredths
 from bankctl.batch.cell_reading import Reading
-from bankctl.batch.cells import read_date, read_labels
+from bankctl.batch.cells import UnclearOrder, read_date, read_labels
 from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Cells, Fault
 from bankctl.batch.older_versions import reading_in_0_2_0, with_reading_of_0_2_0
 from bankctl.batch.payment import (
@@ -58,6 +58,8 @@ from bankd.core.labels import pack_labels
 from bankd.core.ledger.validation import ids_well_formed
 from bankd.types import BALANCE_MAX, ID_BYTES_MAX
 
+SKIP_ZERO: Final = "to leave such rows out, add --skip-zero-rows"
+STATE_ORDER: Final = "if the year is last, you can add --date-order day-first or month-first"
 CHECKED_ROWS: Final = 8192  # in one step
 # What databases, spreadsheets and programming languages write in place of a value.
 _NO_VALUE: Final = frozenset(
@@ -67,16 +69,16 @@ _NO_VALUE: Final = frozenset(
 _ORDINARY_AMOUNT: Final = re.compile(r"[0-9]{1,16}(?:[.,][0-9]{1,2})?")
 
 
-def read_batch(source: Source) -> list[Payment]:
-    """Return all payments of the file.
+def read_batch(source: Source, note_skipped: Callable[[int], None] = lambda line: None) -> list[Payment]:
+    """Return all payments of the file. `note_skipped` gets the line of each row that --skip-zero-rows leaves out.
 
     Raises:
       BatchInvalid: with every fault that was found.
     """
-    return source.read(read_payments, is_ascii)
+    return source.read(partial(read_payments, note_skipped=note_skipped), is_ascii)
 
 
-def read_payments(table: Table) -> list[Payment]:
+def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Payment]:
     """Parse all payments of a table. Raises BatchInvalid."""
     source, ignored = table.source, table.source.naming.ignored
     is_recorded = has_records(table)
@@ -115,35 +117,49 @@ def read_payments(table: Table) -> list[Payment]:
                 payment = as_recorded(payment, record, forced_holds, keeps_transactions="transaction" not in skipped)
             payments.append(payment)
         except ValueError as error:
-            faults.append(Fault(line, str(error)))
+            if is_recorded or isinstance(cells, ValueError) or not is_zero(cells[2], amounts):
+                faults.append(Fault(line, str(error)))
+            elif source.skips_zero_rows:
+                note_skipped(line)
+            else:
+                faults.append(Fault(line, f"{error}; {SKIP_ZERO}"))
     if is_recorded and not faults:  # otherwise the missing leg may just be a faulty row
         faults += incomplete(payments, unpaid_ids)
     if not is_recorded and not faults:
         faults += unpaid_rows(table)
     faults += number_legs(payments)
-    total = None if is_recorded else find_total(payments, has_payer="from" in source.naming.supplied)
+    total = None if is_recorded else find_total(payments, source)
     faults += [total, *check(payments[:-1])] if total else check(payments)
     if faults:
         raise BatchInvalid(sorted([*faults, *likely_faults(payments)], key=lambda fault: fault.line), payments)
-    if source.is_csv and (doubt := find_split_thousands(table.text, layout, source.naming)):
+    is_suspect = source.is_csv and not source.expected_totals
+    if is_suspect and (doubt := find_split_thousands(table.text, layout, source.naming)):
         return [attrs.evolve(row, doubt=doubt[row.line]) if row.line in doubt else row for row in payments]
     return payments
 
 
-def find_total(payments: Sequence[Payment], *, has_payer: bool) -> Fault | None:
-    """Return a fault if the last row is the sum of the others. `has_payer` says that a flag supplies its `from`."""
+def is_zero(cell: object, amounts: Amounts) -> bool:
+    try:
+        return not amounts.read(str(cell), signed=True).units
+    except ValueError:
+        return False
+
+
+def find_total(payments: Sequence[Payment], source: Source) -> Fault | None:
+    """Return a fault if the last row is the sum of the others."""
     if len(payments) < 2:
         return None
+    has_payer, sentence = "from" in source.naming.supplied, f"amount: {TOTAL_ADVICE}"
     last, is_label = payments[-1], TOTAL.match if has_payer else TOTAL.fullmatch
     if last.source and last.target:
         # An account may be called "total". A sum has several rows above it, with one payer, and no other row pays it.
-        rows = payments[:-1]
-        if not is_label(last.target) or not (has_payer or len(rows) > 1):
+        rows, sentence = payments[:-1], PAYMENTS.suspicion(sentence)
+        if source.expected_totals or not is_label(last.target) or not (has_payer or len(rows) > 1):
             return None
         if any(row.source != last.source or row.target == last.target for row in rows):
             return None
     is_sum = last.amount * 2 == sum(row.amount for row in payments)
-    return Fault(last.line, f"amount: {TOTAL_ADVICE}") if is_sum else None
+    return Fault(last.line, sentence) if is_sum else None
 
 
 def likely_faults(payments: Sequence[Payment]) -> Iterator[Fault]:
@@ -222,6 +238,8 @@ def to_details(cells: Cells, reading: Reading) -> tuple[str, str, str, str]:
     currency, value_date, labels, transaction = ("" if cell is None else cell for cell in cells)
     try:
         day = read_date(value_date)
+    except UnclearOrder as error:
+        raise ValueError(f"value_date: {error}; {STATE_ORDER}") from None
     except ValueError as error:
         raise ValueError(f"value_date: {error}") from None
     return tidy(to_text("currency", currency)).upper(), day, to_labels(labels, reading), to_group(transaction, reading)

@@ -9,7 +9,7 @@ The ledger pays an id only once. So a file without ids is paid again exactly if 
 | has a sender with an id prefix | It gets its old ids. |
 | has gained or lost a HASHED column | It is refused, and the error says how to go on with it. |
 | has gained value dates or labels, or has other labels | It is refused, too. |
-| has other value dates | It is a new file, and is paid. |
+| has other value dates | It is a new file, and is paid. But see `other_order`. |
 | has another row, or is sent under another run | It is a new file, and is paid. |
 """
 

@@ -24,6 +24,7 @@ from bankctl.command_table.transactions import (
 )
 from bankctl.parsing.command_types import Argument, Command, Flag
 from bankctl.parsing.values import (
+    one_of,
     parse_count,
     parse_run,
 )
@@ -36,6 +37,7 @@ TX_ID_ABOUT: Final = (
     "The id is an idempotency key: it moves money once. With --tx-id it is safe to run the same command again."
 )
 KEEP_DATES: Final = Flag("--keep-dates", "for an export: give each payment without a value date the day of its time")
+DATE_ORDERS: Final = ("day-first", "month-first")
 BATCH_ABOUT: Final = """\
 A file names its columns: from, to, amount, and optionally tx_id, memo, reference, reverses, currency, value_date,
 labels and transaction. Files are read as spreadsheets and Windows save them. All rows are checked before the first
@@ -143,6 +145,14 @@ BATCH: Final = Command(
             collect=tuple,
         ),
         Flag("--expect-rows", "refuse a file with another number of payments", "COUNT", parse_count),
+        Flag(
+            "--date-order",
+            "day-first or month-first: how to read value dates such as 03/11/2026 and 30.11.26",
+            "ORDER",
+            one_of(DATE_ORDERS),
+            offers=DATE_ORDERS,
+        ),
+        Flag("--skip-zero-rows", "leave out the rows with the amount 0, as if the file did not have them"),
         Flag(
             "--refuse-lookalikes",
             "refuse a file if a row is a possible duplicate of a payment of the last 40 days, or if that cannot be "

@@ -59,7 +59,9 @@ def test_the_refusal_names_the_cause(read):
     with pytest.raises(BatchInvalid) as refusal:
         read(["03.11.2026", "11.25.2026"])
     [fault] = refusal.value.faults
-    assert fault.sentence.endswith("another date in the file has the month first: write 2026-03-11 or 2026-11-03")
+    cause, _, advice = fault.sentence.partition("; ")
+    assert cause.endswith("another date in the file has the month first: write 2026-03-11 or 2026-11-03")
+    assert ("--date-order" in advice) == (read in (of_payments, of_json))
 
 
 def test_a_date_in_another_column_stays_text_and_decides_nothing():

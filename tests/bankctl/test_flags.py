@@ -31,6 +31,7 @@ from tests.base.terminal.terminals import Window
 from tests.client.fake_server import FakeServer
 
 FILES = {
+    "zero.csv": b"from,to,amount\nann,bob,0.00\n",
     "pay.csv": b"from,to,amount\nann,bob,1.00\n",
     "copy.csv": b"from,to,amount,tx_id,status,time\nann,bob,1.00,copied,COMMITTED_OK,2024-03-31T23:00:00Z\n",
     "pay.txt": b"from,to,amount\nann,bob,1.00\n",
@@ -240,6 +241,7 @@ EFFECTS = {
     f"reconcile euro.csv {ANN} --encoding cp1252 [--ignore currency]": "café",
     f"reconcile pay.csv {ANN} [--column to=reference]": "only-in-file",
     f"reconcile bank.csv {ANN} [--decimal-mark ,]": "as --decimal-mark says",
+    f"reconcile bank.csv {ANN} [--minus debit=ordinary]": "has no effect",
     f"reconcile bank.csv {ANN} [--units minor]": "not in minor units",
     f"reconcile euro.csv {ANN} --encoding cp1252 [--skip-other-currencies]": "needs a code",
     **{
@@ -300,6 +302,8 @@ EFFECTS = {
     "batch pay.csv [--confirm]": "asks for",
     "batch pay.csv --confirm [--yes]": "asks for",
     "batch pay.csv [--expect-total 2.00]": "NOT_AS_EXPECTED",
+    "batch pay.csv [--date-order day-first]": "no row has a value_date",
+    "batch zero.csv [--skip-zero-rows]": "are left out",
     "batch pay.csv [--expect-rows 2]": "NOT_AS_EXPECTED",
     "batch pay.csv [--refuse-lookalikes]": "LOOKALIKES",
     "batch pay.csv --refuse-lookalikes [--allow-lookalikes]": "LOOKALIKES",

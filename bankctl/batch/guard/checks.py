@@ -109,9 +109,13 @@ def unexpected(plan: Plan, options: BatchOptions) -> Iterator[str]:
     """Yield a sentence for each figure that differs. Raises CommandFailed (usage): a total cannot be understood."""
     if options.rows not in (None, len(plan.payments)):
         yield f"the file has {rows_in_words(len(plan.payments))}, and --expect-rows says {options.rows}"
-    totals = totals_of(plan.payments) if options.totals else {}
+    yield from unexpected_totals(plan, options.totals)
+
+
+def unexpected_totals(plan: Plan, expected: Sequence[str]) -> Iterator[str]:
+    totals = totals_of(plan.payments) if expected else {}
     stated = set[Currency]()
-    for text in options.totals:
+    for text in expected:
         try:
             written = Amounts(lambda: ()).read(text)
             named = [one for one in totals if all(is_sign_of(sign, one.code) for sign in written.signs)]

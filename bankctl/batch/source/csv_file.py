@@ -11,6 +11,7 @@ Rules
   amounts in two. That is one fault for the whole file. Ids that count up (10, 11, 12) are not cents. Three digits, as
   in `firm,ann,1,630`, are such a fault only in a currency that is written so, which the caller knows.
 - A single row is a fault if `typing_slips` finds an unquoted 1,250.00 in it, or ditto marks that swallow a row.
+- These faults are only suspicions. Each would make the sum of the file wrong, so an expected total answers them.
 - A column that is not known is a fault, unless the caller ignores it by name: it could be the id, or another currency.
 - Tabs and spaces after a closing quote are left out. Some banks write them so that a spreadsheet keeps a cell as text.
 - The file of a bank may have no column names. The user then names its columns by their numbers.
@@ -37,7 +38,9 @@ SEPARATORS: Final = (",", ";", "\t", "|")
 TITLE_ROWS_MAX: Final = 50
 # Row numbers must not become ids. They would pay a file again that was sent without them, and conflict with the next
 # file's numbers.
-UNNAMED_ADVICE: Final = " (if it only numbers the rows, delete it; if it has the ids, call it tx_id)"
+UNNAMED_ADVICE: Final = (
+    " (if it only numbers the rows, delete it, or add --ignore {}; if it has the ids, call it tx_id)"
+)
 BY_NUMBER: Final = "if columns have no headings, name each by its number, as in --column 2=reference --column 3=amount"
 # Pandas writes row numbers in a first column without a name, and reads it under this name.
 _ROW_NUMBERS: Final = "unnamed:_0"
@@ -51,6 +54,10 @@ _COMMA_IN_NUMBER: Final = re.compile(r",(?<=[0-9],)(?:[0-9]{3}\.|000)")
 _LATE_QUOTE: Final = re.compile(r'\s+"(?:[^"]|"")*')  # and no closing one: the separator in the value has cut it in two
 
 
+class JoinedRows(ValueError):
+    """Two stray quotes may have made one cell of several rows."""
+
+
 @attrs.frozen
 class Header:
     """The row of column names. `keys` has what each cell means, and "" for a cell without a name."""
@@ -61,8 +68,10 @@ class Header:
     headings: Sequence[str] = ()  # as the file has them
 
 
-def csv_records(text: str, layout: Layout, naming: Naming) -> Iterator[tuple[int, Cells | ValueError]]:
-    """Line and cells of every row, or what is wrong with that line."""
+def csv_records(
+    text: str, layout: Layout, naming: Naming, *, has_total: bool
+) -> Iterator[tuple[int, Cells | ValueError]]:
+    """Line and cells of every row, or what is wrong with that line. `has_total` says that the sum will be checked."""
     try:
         header = find_header(text, layout, naming)
     except ValueError as error:
@@ -75,17 +84,19 @@ def csv_records(text: str, layout: Layout, naming: Naming) -> Iterator[tuple[int
     if wrong := find_unknown_columns([key for key in header.keys if key], layout, ignored):
         yield header.line, ValueError(wrong)
         return
-    if split := find_split_amounts(text, header, layout, may_be_cents):
+    if not has_total and (split := find_split_amounts(text, header, layout, may_be_cents)):
         yield split[0], ValueError(split[1])
         return
     places = [header.keys.index(column) if column in header.keys else None for column in layout.columns]
-    cut = find_cut_amounts(text, header, layout, ignored)
-    for line, cells in csv_rows(text, header.separator, is_typed=True):
-        if isinstance(cells, ValueError):
+    cut = {} if has_total else find_cut_amounts(text, header, layout, ignored)
+    for line, cells in csv_rows(text, header.separator, is_typed=True, has_total=has_total):
+        if isinstance(cells, JoinedRows):
+            yield line, ValueError(layout.suspicion(str(cells)))
+        elif isinstance(cells, ValueError):
             yield line, cells
         elif line == header.line or is_blank(cells):
             continue
-        elif wrong := misplaced(line, cells, header, layout) or cut.get(line):
+        elif wrong := misplaced(line, cells, header, layout, has_total=has_total) or cut.get(line):
             yield line, ValueError(wrong)
         elif line > header.line:
             yield line, tuple("" if place is None else cells[place] for place in places)
@@ -100,7 +111,8 @@ def find_cut_amounts(text: str, header: Header, layout: Layout, ignored: Collect
         may_be_cut = money in layout.amounts and money not in ignored and key not in ("", *layout.required)
         if may_be_cut and _COMMA_IN_NUMBER.search(text):  # Most files have none, and are not read again.
             for row in find_cut_thousands(partial(pairs_at, place, text, header), is_next_money=key in layout.amounts):
-                sentences.setdefault(row.line, f"{money}: {cut_sentence(tidy(row.amount), tidy(row.following))}")
+                sentence = cut_sentence(tidy(row.amount), tidy(row.following))
+                sentences.setdefault(row.line, layout.suspicion(f"{money}: {sentence}"))
     return sentences
 
 
@@ -154,7 +166,7 @@ def find_split_amounts(
     if not found or counts_up([*dict.fromkeys(rests)] if following[0] == "transaction" else rests):
         return None
     line, whole, rest = found[0]
-    return line, f"{money}: {split_sentence(whole, rest)}"
+    return line, layout.suspicion(f"{money}: {split_sentence(whole, rest)}")
 
 
 def counts_up(digits: Sequence[str]) -> bool:
@@ -182,7 +194,7 @@ def find_header(text: str, layout: Layout, naming: Naming) -> Header:
     for separator in SEPARATORS:
         for line, cells in islice(csv_rows(text, separator), TITLE_ROWS_MAX):
             headings = [] if isinstance(cells, ValueError) else cells
-            keys = [naming.key(cell) for cell in (naming.headings(headings) if layout.is_foreign else headings)]
+            keys = [naming.key(cell) for cell in naming.headings(headings, layout)]
             if len(known_columns(keys, layout)) > len(known_columns(nearest[1], layout)):
                 nearest = (line, keys)
                 found = None if naming.missing(keys, layout) else Header(line, separator, keys, headings)
@@ -243,10 +255,12 @@ def known_columns(keys: Sequence[str], layout: Layout) -> set[str]:
     return set(layout.columns) & set(keys)
 
 
-def csv_rows(text: str, separator: str, *, is_typed: bool = False) -> Iterator[tuple[int, list[str] | ValueError]]:
+def csv_rows(
+    text: str, separator: str, *, is_typed: bool = False, has_total: bool = False
+) -> Iterator[tuple[int, list[str] | ValueError]]:
     """The cells of every line that is not empty, with its number; ends at the first that is not CSV.
 
-    `is_typed` says that a person may have typed the file, with ditto marks.
+    `is_typed` says that a person may have typed the file, with ditto marks. `has_total` is as in `csv_records`.
     """
     line = 1  # where the row begins that is being read
     lines_of_row: list[str] = []
@@ -263,11 +277,12 @@ def csv_rows(text: str, separator: str, *, is_typed: bool = False) -> Iterator[t
     reader = csv.reader(lines(), delimiter=separator, strict=True)
     try:
         for cells in reader:
-            if len(lines_of_row) > 1 and (
+            may_be_joined = len(lines_of_row) > 1 and not has_total
+            if may_be_joined and (
                 are_whole_rows(lines_of_row, separator, len(cells)) or (is_typed and has_ditto_marks(cells, separator))
             ):
                 why = f"two quotes join lines {line} to {reader.line_num} into one row, but each looks like a row"
-                yield line, ValueError(f"{why} (remove these quotes; if it is one text, remove its line breaks)")
+                yield line, JoinedRows(f"{why} (remove these quotes; if it is one text, remove its line breaks)")
             elif cells:
                 yield line, cells
             lines_of_row.clear()
@@ -299,25 +314,30 @@ def is_blank(cells: Sequence[str]) -> bool:
     return not "".join(cells).strip()
 
 
-def misplaced(line: int, cells: Sequence[str], header: Header, layout: Layout) -> str | None:
+def misplaced(line: int, cells: Sequence[str], header: Header, layout: Layout, *, has_total: bool) -> str | None:
     """What is wrong with a row, whatever its cells say."""
     keys = header.keys
     if line < header.line:
         # Of three columns that a payment needs, a title fills fewer. An account needs one, and mostly has a balance.
         fewest = max(len(layout.required), min(len(known_columns(keys, layout)), 2))
         is_title = sum(not is_blank(cell) for cell in cells) < fewest and not fills_required(cells, keys, layout)
-        return (
-            None if is_title else f"{layout.item} cannot stand above the column names, which are in line {header.line}"
-        )
+        sentence = f"{layout.item} cannot stand above the column names, which are in line {header.line}"
+        return None if is_title or has_total else layout.suspicion(sentence)
     if len(cells) == len(keys) and "" not in keys:
         return None
     named = [place for place, key in enumerate(keys) if key]
-    if not named[-1] < len(cells) <= len(keys):
+    is_padded = len(cells) > len(keys) and is_blank(cells[len(keys) :])
+    if not (named[-1] < len(cells) <= len(keys) or (is_padded and has_total)):
         count = f"{len(cells)} field{'' if len(cells) == 1 else 's'}"
-        return f"{count}, and {named[-1] + 1} columns{why_miscounted(cells, len(keys), header.separator)}"
+        sentence = f"{count}, and {named[-1] + 1} columns{why_miscounted(cells, len(keys), header.separator)}"
+        return layout.suspicion(sentence) if is_padded else sentence
     stray = [place for place, cell in enumerate(cells) if place not in named and not is_blank(cell)]
-    advice = UNNAMED_ADVICE if "tx_id" in layout.columns and "tx_id" not in keys else ""
-    return f"column {stray[0] + 1} has no name, and holds {cells[stray[0]]!r}{advice}" if stray else None
+    if not stray:
+        return None
+    advice = UNNAMED_ADVICE if "tx_id" in layout.columns and "tx_id" not in keys else " (name it, or add --ignore {})"
+    if header.separator == "," and stray[0] > 0 and keys[stray[0] - 1] in layout.amounts:
+        advice = " (an amount that holds a comma must be in quotes)"  # To ignore the column could drop its cents.
+    return f"column {stray[0] + 1} has no name, and holds {cells[stray[0]]!r}{advice.format(stray[0] + 1)}"
 
 
 def fills_required(cells: Sequence[str], keys: Sequence[str], layout: Layout) -> bool:

@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 
 import attrs
 
-from bankctl.batch.cells import PointedDates
+from bankctl.batch.cells import FileDates
 from bankctl.batch.layout import AS_NAMED, BatchInvalid, Cells, Fault, Layout, Naming
 from bankctl.batch.source.csv_file import column_names, csv_records, find_header
 from bankctl.batch.source.json_file import json_records, json_values
@@ -53,6 +53,10 @@ class Source:
     format_faults: Sequence[Fault] = ()  # of cells that `content` has as plain numbers; `local_formats` decides
     # The user gave `units`. A workbook or a Parquet file gets some anyway when it is converted.
     has_stated_units: bool = attrs.Factory(lambda own: own.units is not None, takes_self=True)
+    date_order: str | None = None
+    skips_zero_rows: bool = False
+    # Of --expect-total. They answer each suspicion of a misreading, so the caller must compare them before it sends.
+    expected_totals: Sequence[str] = ()
 
     @property
     def is_csv(self) -> bool:
@@ -135,17 +139,19 @@ class Table:
     def records(self, layout: Layout) -> Iterator[tuple[int, Cells | ValueError]]:
         """Yield the line of each row with a cell for each column of the layout, or with what is wrong there.
 
-        A date with points comes as 2026-11-30, because only the whole file can tell what it means.
+        A date comes as 2026-11-30 if only the whole file or --date-order can tell what it means.
         """
         source = self.source
-        has_pointed_dates = _END_OF_POINTED_DATE.search(self.text)  # Most files have none, and skip that work.
-        records = self._with_iso_dates(layout) if has_pointed_dates else self._as_written(layout)
+        has_such_dates = source.date_order or _END_OF_POINTED_DATE.search(self.text)  # Most files skip that work.
+        records = self._with_iso_dates(layout) if has_such_dates else self._as_written(layout)
         if not source.units and not source.naming.supplied:
             return records
         return ((line, self._completed(cells, layout)) for line, cells in records)
 
     def _as_written(self, layout: Layout) -> Iterator[tuple[int, Cells | ValueError]]:
-        return (csv_records if self.source.is_csv else json_records)(self.text, layout, self.source.naming)
+        if self.source.is_csv:
+            return csv_records(self.text, layout, self.source.naming, has_total=bool(self.source.expected_totals))
+        return json_records(self.text, layout, self.source.naming)
 
     def _with_iso_dates(self, layout: Layout) -> Iterator[tuple[int, Cells | ValueError]]:
         places = [place for place, name in enumerate(layout.columns) if name in DATE_COLUMNS]
@@ -154,15 +160,20 @@ class Table:
             rows = (cells for _, cells in self._as_written(layout) if not isinstance(cells, ValueError))
             return (cells[place] for cells in rows for place in places)
 
-        dates = PointedDates(date_cells)
+        is_ignored = "value_date" in self.source.naming.ignored
+        dates = FileDates(date_cells, None if is_ignored else self.source.date_order)
         for line, cells in self._as_written(layout):
             if isinstance(cells, ValueError):
                 yield line, cells
                 continue
             row = list(cells)
-            for place in places:
-                row[place] = dates.as_iso(row[place])
-            yield line, row
+            try:
+                for place in places:
+                    row[place] = dates.as_iso(row[place])
+            except ValueError as error:
+                yield line, ValueError(f"{layout.columns[place]}: {error}")
+            else:
+                yield line, row
 
     def _completed(self, cells: Cells | ValueError, layout: Layout) -> Cells | ValueError:
         if isinstance(cells, ValueError):

@@ -18,11 +18,12 @@ from bankctl.batch.computed_ids import HASHED, NAMES_BYTES_MAX, needs_ids
 from bankctl.batch.copying import date_by_times, days_warning, force_again, force_warning
 from bankctl.batch.currencies import check_shown_signs
 from bankctl.batch.guard.batch_id import UNPAID_ALONE, record
-from bankctl.batch.guard.checks import BatchOptions, check
+from bankctl.batch.guard.checks import BatchOptions, check, unexpected_totals
 from bankctl.batch.layout import BatchInvalid
 from bankctl.batch.ledger import EitherPrefix
 from bankctl.batch.local_formats import check_payment_formats
 from bankctl.batch.older_versions import choose_payments_reading, payments_in_0_2_0, readable_rows
+from bankctl.batch.other_order import refuse_other_order
 from bankctl.batch.payment import PAYMENTS, Payment
 from bankctl.batch.payment_file import read_batch
 from bankctl.batch.plan import Plan, make_plan, unchecked_plan
@@ -56,6 +57,8 @@ def batch(
     run: str | None,
     expect_rows: int | None,
     expect_total: Sequence[str],
+    date_order: str | None,
+    skip_zero_rows: bool,
     refuse_lookalikes: bool,
     allow_lookalikes: bool,
     force_expired: bool,
@@ -70,18 +73,18 @@ def batch(
 ) -> Exit:
     run = choose_run(context, run, batch_id)
     readings = read_versions(context, file, PAYMENTS, flags, {"from": from_} if from_ else None)
+    stated = attrs.evolve(
+        readings.present, date_order=date_order, skips_zero_rows=skip_zero_rows, expected_totals=expect_total
+    )
 
     def plan_with(ledger: Lookups) -> Plan:
-        if fuller := with_ignored(source):
-            refuse_ignored_columns(payments_in_0_2_0(payments), fuller, run, EitherPrefix(ledger, context.id_prefix))
-        plan = make_plan(payments, source, run, ledger, context.id_prefix)
-        check_shown_signs(payments, source.shown_signs)
+        plan = checked_plan(payments, source, run, ledger, context.id_prefix)
         check_expired(payments, ledger, may_force=force_expired)
         return plan
 
     try:
-        source = choose_reading(context, readings, run)
-        payments = read_batch(source)
+        source = choose_reading(context, attrs.evolve(readings, present=stated), run)
+        payments = read_with_notes(context.printer, source)
         if faults := source.format_faults:
             check_payment_formats(faults, payments, run, Lookups(context), context.id_prefix, context.printer.warn)
         warn_of_reading(context.printer, source, payments, flags["ignore"])
@@ -111,6 +114,36 @@ def batch(
         if confirms:
             prepared = attrs.evolve(prepared, last_index=context.last_index())  # A colleague may have sent it since.
     return send(context, file, prepared, options)
+
+
+def read_with_notes(printer: Printer, source: Source) -> list[Payment]:
+    """Return the payments, and say what the flags for reading them have done. Raises BatchInvalid."""
+    skipped: list[int] = []
+    payments = read_batch(source, skipped.append)
+    if skipped:
+        printer.warn(f"rows with the amount 0 are left out: {len(skipped)}, the first in line {skipped[0]}")
+    if source.date_order and not any(row.value_date for row in payments):
+        printer.warn("--date-order has no effect: no row has a value_date")
+    return payments
+
+
+def checked_plan(payments: Sequence[Payment], source: Source, run: str | None, ledger: Lookups, id_prefix: str) -> Plan:
+    """Return the plan, unless the file was sent in another reading, or may be misread. Raises BatchInvalid."""
+    if fuller := with_ignored(source):
+        refuse_ignored_columns(payments_in_0_2_0(payments), fuller, run, EitherPrefix(ledger, id_prefix))
+    plan = make_plan(payments, source, run, ledger, id_prefix)
+    check_shown_signs(payments, source)
+    if source.date_order:
+        refuse_other_order(plan, source, run, ledger, id_prefix)
+    if any(unexpected_totals(plan, source.expected_totals)):
+        # Report the suspicions that the total was to answer. The guard would print our sum, for the user to copy.
+        unconfirmed = attrs.evolve(source, expected_totals=())
+        try:
+            checked_plan(read_batch(unconfirmed), unconfirmed, run, ledger, id_prefix)
+        except BatchInvalid as error:
+            error.warning = "; ".join(filter(None, ["the rows do not add up to --expect-total", error.warning]))
+            raise
+    return plan
 
 
 def choose_run(context: CommandContext, run: str | None, batch_id: str | None) -> str | None:

@@ -114,7 +114,7 @@ class CsvRows:
         width = Width(needed, len(header.keys))
         self._text, self.repaired_lines = double_quotes(table.text, header.separator, header.line, width)
         try:
-            self._columns = Columns(naming.headings(self._headings()), layout, naming)
+            self._columns = Columns(naming.headings(self._headings(), layout), layout, naming)
         except ValueError as error:
             raise BatchInvalid([Fault(header.line, str(error))]) from None
         if has_cents and (split := find_split_amounts(self._text, header, layout, may_be_cents)):

@@ -1,0 +1,144 @@
+"""Each refusal on suspicion names a flag, with which a right file is paid. Its wrong twin stays refused."""
+
+from io import BytesIO
+
+import openpyxl
+import pytest
+
+from bankd.errors import Exit
+from tests.bankctl.commands.sent_files import MEMO, assert_refused, received, under
+from tests.bankctl.commands.sent_files import bank as bank
+from tests.bankctl.commands.sent_files import send as send
+from tests.bankctl.commands.sent_files import unnamed_bank as unnamed_bank
+
+pytestmark = pytest.mark.slow
+
+HEAD, DATED = "from,to,amount\n", "from,to,amount,value_date\n"
+NOTE = "from,to,amount,note\n"
+# The file, its flags, the flag that answers the refusal, and what is paid then.
+SUSPECTS = {
+    "gross sum": (
+        f"{NOTE}club,ann,450,520.50\nclub,ann,610.50,700",
+        "--ignore note",
+        "--expect-total 1060.50",
+        1060_50,
+    ),
+    "ids": ("from,to,amount,tx_id\nclub,ann,200,000\nclub,ann,31,010", "", "--expect-total 231.00", 231_00),
+    "cents": (f"{MEMO}club,ann,120,50\nclub,ann,31,75", "", "--expect-total 151.00", 151_00),
+    "yen": (f"{MEMO}yen,kai,120,630\nyen,kai,31,750", "", "--expect-total 151", 151),
+    "padding": (f"{HEAD}club,ann,12.50,\nclub,ann,1.00,", "", "--expect-total 13.50", 13_50),
+    "lines": (f'{NOTE}club,ann,12.50,"for\nbread,milk,3.20,eggs"', "--ignore note", "--expect-total 12.50", 12_50),
+    "title": (f"Wages,November,2026\n{HEAD}club,ann,12.50", "", "--expect-total 12.50", 12_50),
+    "total": (f"{HEAD}club,ann,1.00\nclub,ben,2.00\nclub,total,3.00", "", "--expect-total 6.00", 6_00),
+    "currency": (*under("Amount (USD)"), "--expect-total '1250.00 EUR'", 1250_00),
+    "units": (*under("amount_cents"), "--units minor", 12_50),
+    "mark": (f'{HEAD}club,ann,"1,250"', "", "--decimal-mark .", 1250_00),
+    "point": (f"{HEAD}club,ann,€.47", "", "--decimal-mark .", 47),
+    "sign with a point": (f"{HEAD}club,ann,€.47", "", "--decimal-mark ,", 47_00),
+    "date": (f"{DATED}club,ann,1.00,03/11/2026", "", "--date-order day-first", 1_00),
+    "year": (f"{DATED}club,ann,1.00,30.11.26", "", "--date-order day-first", 1_00),
+    "zero": (f"{HEAD}club,ann,1.00\nclub,ben,0.00", "", "--skip-zero-rows", 1_00),
+    "column": (f"{NOTE}club,ann,1.00,x", "", "--ignore note", 1_00),
+    "row numbers": (f",{HEAD}0,club,ann,1.00", "", "--ignore 1", 1_00),
+    "encoding": (f"{MEMO}club,ann,1.00,Grüße".encode("cp1252"), "", "--encoding cp1252", 1_00),
+}
+
+
+@pytest.mark.parametrize(("content", "flags", "answer", "paid"), SUSPECTS.values(), ids=SUSPECTS)
+def test_refusal_names_the_flag_that_pays_the_file_once(bank, send, content, flags, answer, paid):
+    bank.create_account("total")
+    flag, *values = answer.replace("'", "").split()
+    assert_refused(send(content, flags), bank, flag)
+    if flag == "--expect-total":
+        for more in "", "--dry-run", "--batch-id x":
+            ran = send(content, f"{flags} {more} {answer.replace(values[0], '99999')}")
+            assert_refused(ran, bank, "BATCH_INVALID")
+            assert f" {values[0]}" not in ran.err
+    for _ in range(2):
+        assert (send(content, f"{flags} {answer}").exit, sum(received(bank).values())) == (Exit.OK, paid)
+
+
+@pytest.mark.parametrize("flags", ["--units major", "--expect-total 1250.00", "--expect-total '1250.00 USD'"])
+def test_only_the_currency_of_the_accounts_answers_a_heading_in_another(bank, send, flags):
+    assert_refused(send(*under("Amount (USD)", flags=flags)), bank, "says USD")
+
+
+def test_format_in_another_currency_is_answered_in_the_same_way(bank, send):
+    book, content = openpyxl.Workbook(), BytesIO()
+    for row in ("from", "to", "amount"), ("club", "ann", 12.5):
+        book.active.append(row)
+    book.active["C2"].number_format = "[$USD] 0.00"
+    book.save(content)
+    assert_refused(send(content.getvalue(), "--expect-total 12.50"), bank, "--expect-total 'SUM EUR'")
+    assert (send(content.getvalue(), "--expect-total €12.50").exit, received(bank)) == (Exit.OK, {"ann": 12_50})
+
+
+def test_sick_pay_is_no_currency(bank, send):
+    for heading in "Net pay (SSP)", "Net pay incl. SSP (USD)", "Amount incl. USD":
+        assert_refused(send(*under(heading)), bank, "and the accounts have EUR")
+    assert (send(*under("Net pay incl. SSP")).exit, received(bank)) == (Exit.OK, {"ann": 1250_00})
+
+
+def dated(*days):
+    return DATED + "".join(f"club,ann,{number}.00,{day}\n" for number, day in enumerate(days, 1))
+
+
+def days_in(bank):
+    return [str(row.value_date) for row in bank.iter_transfers("ann")]
+
+
+@pytest.mark.parametrize(
+    ("order", "written", "meant"),
+    [
+        ("day-first", "03/11/2026 25/11/2026 30.11.26 3-Nov-26 03.11.2026", "11-03 11-25 11-30 11-03 11-03"),
+        ("month-first", "03/11/2026 11/25/26 2026-11-03 03.11.2026 11.25.2026", "03-11 11-25 11-03 03-11 11-25"),
+        ("month-first", "25/11/2026 30.11.2026 3-Nov-2026 20261103", "11-25 11-30 11-03 11-03"),
+    ],
+)
+def test_order_decides_only_the_dates_that_need_it(bank, send, order, written, meant):
+    send(dated(*written.split()), f"--date-order {order}")
+    assert days_in(bank) == [f"2026-{day}" for day in meant.split()]
+
+
+@pytest.mark.parametrize("written", ["03/11/2026 25/11/2026", "03.11.2026", "30.11.26", "3/11/6"])
+def test_order_that_the_file_contradicts_is_refused(bank, send, written):
+    assert_refused(send(dated(*written.split()), "--date-order month-first"), bank, "--date-order")
+
+
+@pytest.mark.parametrize("flags", ["", "--batch-id x", "--id-prefix p:"])
+@pytest.mark.parametrize(
+    ("earlier", "content"),
+    [
+        (None, dated("03/11/2026", "04/11/2026")),
+        (None, dated("05/05/2026", "04/11/2026", "06/06/2026")),
+        (dated("2026-01-20", "2026-01-21"), dated("05/05/2026", "04/11/2026")),
+        (None, f"tx_id,{DATED}a,club,ann,1.00,03/11/2026"),
+        (None, f"transaction,{DATED}a,club,ann,1.00,03/11/26\na,club,ann,2.00,03/11/26"),
+    ],
+    ids=["plain", "one row differs", "second month", "own ids", "transaction"],
+)
+def test_file_that_was_sent_with_the_other_order_is_refused(bank, send, earlier, content, flags):
+    assert not earlier or send(earlier).exit == Exit.OK
+    assert send(content, f"{flags} --date-order month-first").exit == Exit.OK
+    paid = days_in(bank)
+    ran = send(content, f"{flags} --date-order day-first --allow-lookalikes")
+    assert (ran.exit, "this file was sent before" in ran.err) == (Exit.USAGE, True)
+    assert (send(content, f"{flags} --date-order month-first").exit, days_in(bank)) == (Exit.OK, paid)
+
+
+def test_next_month_is_paid_and_so_is_a_file_that_is_the_same_in_both_orders(bank, send):
+    both = f"{DATED}club,ann,9.00,03/04/2026\nclub,ann,9.00,04/03/2026"
+    for content in dated("03/10/2026"), dated("03/11/2026"), dated("2026-11-03"), both, both:
+        assert send(content, "--date-order day-first").exit == Exit.OK
+    assert days_in(bank) == ["2026-10-03", "2026-11-03", "2026-04-03", "2026-03-04"]
+
+
+@pytest.mark.parametrize("zero", ["0", "0.00", "-0.00", '"0,00 €"'])
+def test_file_with_skipped_rows_is_the_file_without_them(bank, send, zero):
+    flags = "--skip-zero-rows --expect-rows 1 --batch-id start"
+    assert_refused(send(f"{HEAD}club,ben,\nclub,cem,0.001\nclub,ann,5.00", flags), bank, "amount")
+    ran = send(f"{HEAD}club,ben,{zero}\nclub,ann,5.00", flags)
+    assert (ran.exit, "left out: 1, the first in line 2" in ran.err) == (Exit.OK, True)
+    as_json = '{"from":"club","to":"ann","amount":500}\n{"from":"club","to":"cem","amount":0}'
+    assert send(as_json, flags, name="a.jsonl").exit == Exit.OK
+    assert (send(f"{HEAD}club,ann,5.00", "--batch-id start").exit, received(bank)) == (Exit.OK, {"ann": 5_00})
