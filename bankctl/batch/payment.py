@@ -59,7 +59,7 @@ class Payment:
     """A row that can be sent. `typed` and `in_0_2_0` are set where they differ from the values here.
 
     A decimal amount is taken to be in the default currency, until `currencies` sets the real one and corrects `amount`.
-    Apart from that, only `recorded.check_expired` and `copying` change a payment of a file that has been read.
+    Apart from that, only `recorded.check_expired`, `copying` and `other_order` change a payment that has been read.
     """
 
     number: int  # the first payment is 1
@@ -86,6 +86,7 @@ class Payment:
     time: str = ""  # when the ledger recorded it, as the file has it
     was_forced: bool = False  # the ledger recorded it, or the hold that it captures, as forced
     is_forced: bool = False  # it is sent with `force`
+    swapped_date: str = ""  # the value date as the other --date-order reads it
     in_0_2_0: "Payment | None" = None  # the same row as early builds of 0.2.0 read it (`older_versions`)
 
     @property

@@ -18,7 +18,7 @@ from bankctl.batch.guard.summary import money, totals_of
 from bankctl.batch.layout import words
 from bankctl.batch.plan import Plan
 from bankctl.batch.report import DAY_CHARS
-from bankctl.batch.sent_before import NEW_OR_CORRECTED
+from bankctl.batch.sent_before import NEW_OR_CORRECTED, day_of
 from bankctl.batch.tally import rows_in_words
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.ledger.lookups import Lookups
@@ -173,6 +173,7 @@ def refuse_paid_file(found: Lookalikes, run: str | None) -> CommandFailed | None
     elif pair := found.find_repeated_file(run):
         row, twin = pair
         why = f"it repeats all payments of an earlier file, and line {row.payment.line} has the value date of {twin.tx_id}"  # noqa: E501
+        why += "" if day_of(twin) == row.payment.value_date else ", with day and month swapped"
         advice = NEW_OR_CORRECTED
     else:
         return None

@@ -90,7 +90,8 @@ class Lookalikes:
 
         With `run`, only a file that was sent under the same name counts.
         """
-        dated = {(key_of(row.twins[0]), row.payment.value_date): row for row in self.rows if row.payment.value_date}
+        days = ((row, day) for row in self.rows for day in (row.payment.swapped_date, row.payment.value_date) if day)
+        dated = {(key_of(row.twins[0]), day): row for row, day in days}
         files: dict[str | int, tuple[Lookalike, Transfer]] = {}
         for twin in self.payments if dated else ():
             row = dated.get((key_of(twin), day_of(twin)))

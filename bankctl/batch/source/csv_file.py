@@ -11,7 +11,7 @@ Rules
   amounts in two. That is one fault for the whole file. Ids that count up (10, 11, 12) are not cents. Three digits, as
   in `firm,ann,1,630`, are such a fault only in a currency that is written so, which the caller knows.
 - A single row is a fault if `typing_slips` finds an unquoted 1,250.00 in it, or ditto marks that swallow a row.
-- These faults are only suspicions. Each would make the sum of the file wrong, so an expected total answers them.
+- These faults are only suspicions. An expected total answers those that would make the sum of the file wrong.
 - A column that is not known is a fault, unless the caller ignores it by name: it could be the id, or another currency.
 - Tabs and spaces after a closing quote are left out. Some banks write them so that a spreadsheet keeps a cell as text.
 - The file of a bank may have no column names. The user then names its columns by their numbers.
@@ -326,7 +326,8 @@ def misplaced(line: int, cells: Sequence[str], header: Header, layout: Layout, *
     if len(cells) == len(keys) and "" not in keys:
         return None
     named = [place for place, key in enumerate(keys) if key]
-    is_padded = len(cells) > len(keys) and is_blank(cells[len(keys) :])
+    # If the last column may be empty, a comma in a text can shift an id or an account, and leave the sum as it is.
+    is_padded = len(cells) > len(keys) and is_blank(cells[len(keys) :]) and keys[-1] in layout.required
     if not (named[-1] < len(cells) <= len(keys) or (is_padded and has_total)):
         count = f"{len(cells)} field{'' if len(cells) == 1 else 's'}"
         sentence = f"{count}, and {named[-1] + 1} columns{why_miscounted(cells, len(keys), header.separator)}"

@@ -136,14 +136,17 @@ def checked_plan(payments: Sequence[Payment], source: Source, run: str | None, l
     if source.date_order:
         refuse_other_order(plan, source, run, ledger, id_prefix)
     if any(unexpected_totals(plan, source.expected_totals)):
-        # Report the suspicions that the total was to answer. The guard would print our sum, for the user to copy.
-        unconfirmed = attrs.evolve(source, expected_totals=())
-        try:
-            checked_plan(read_batch(unconfirmed), unconfirmed, run, ledger, id_prefix)
-        except BatchInvalid as error:
-            error.warning = "; ".join(filter(None, ["the rows do not add up to --expect-total", error.warning]))
-            raise
+        refuse_suspicious(attrs.evolve(source, expected_totals=()), run, ledger, id_prefix)
     return plan
+
+
+def refuse_suspicious(unconfirmed: Source, run: str | None, ledger: Lookups, id_prefix: str) -> None:
+    """Raise the suspicions that a wrong total was to answer. The guard would print our sum, for the user to copy."""
+    try:
+        checked_plan(read_batch(unconfirmed), unconfirmed, run, ledger, id_prefix)
+    except BatchInvalid as error:
+        error.warning = "; ".join(filter(None, ["the rows do not add up to --expect-total", error.warning]))
+        raise
 
 
 def choose_run(context: CommandContext, run: str | None, batch_id: str | None) -> str | None:

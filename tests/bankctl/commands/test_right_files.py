@@ -1,5 +1,6 @@
 """Each refusal on suspicion names a flag, with which a right file is paid. Its wrong twin stays refused."""
 
+import time
 from io import BytesIO
 
 import openpyxl
@@ -73,10 +74,11 @@ def test_format_in_another_currency_is_answered_in_the_same_way(bank, send):
     assert (send(content.getvalue(), "--expect-total €12.50").exit, received(bank)) == (Exit.OK, {"ann": 12_50})
 
 
-def test_sick_pay_is_no_currency(bank, send):
-    for heading in "Net pay (SSP)", "Net pay incl. SSP (USD)", "Amount incl. USD":
+@pytest.mark.parametrize("sick_pay", ["Net pay incl. SSP", "Net pay incl. SMP/SSP", "Net pay (SSP included)"])
+def test_sick_pay_is_no_currency(bank, send, sick_pay):
+    for heading in "Salary SSP", "Pay incl. tax (SSP)", "Net pay incl. SSP (USD)", "Amount incl. USD":
         assert_refused(send(*under(heading)), bank, "and the accounts have EUR")
-    assert (send(*under("Net pay incl. SSP")).exit, received(bank)) == (Exit.OK, {"ann": 1250_00})
+    assert (send(*under(sick_pay)).exit, received(bank)) == (Exit.OK, {"ann": 1250_00})
 
 
 def dated(*days):
@@ -142,3 +144,14 @@ def test_file_with_skipped_rows_is_the_file_without_them(bank, send, zero):
     as_json = '{"from":"club","to":"ann","amount":500}\n{"from":"club","to":"cem","amount":0}'
     assert send(as_json, flags, name="a.jsonl").exit == Exit.OK
     assert (send(f"{HEAD}club,ann,5.00", "--batch-id start").exit, received(bank)) == (Exit.OK, {"ann": 5_00})
+
+
+def test_total_does_not_answer_a_comma_that_shifts_the_id(bank, send):
+    assert_refused(send("from,to,amount,tx_id,memo\nclub,ann,13,00,inv1,", "--expect-total 13.00"), bank, "6 fields")
+
+
+def test_other_order_is_refused_also_if_the_batch_id_is_forgotten(bank, send, server):
+    server.bank.clock_ns = time.time_ns()  # Only recent payments are compared.
+    send(dated("03/11/2026", "03/11/2026"), "--date-order month-first --batch-id nov")
+    ran = send(dated("03/11/2026", "03/11/2026"), "--date-order day-first")
+    assert (ran.exit, "day and month swapped" in ran.err, received(bank)) == (Exit.USAGE, True, {"ann": 3_00})
