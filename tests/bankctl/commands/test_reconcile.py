@@ -296,4 +296,4 @@ def test_row_that_is_only_in_the_file_shows_the_days_of_its_reference(run, books
     assert (item["status"], item.get("other_day")) == ("only-in-file", None)
     assert item["other_bookings"] == [{"tx_id": "swapped", "day": "2026-03-11", "amount": "8000"}]
     assert "this reference was booked on 2026-03-11" in run(None, terminal=True).out
-    assert run(None, "-o", "csv").out.splitlines()[-1].endswith(",2026-03-11")
+    assert run(None, "-o", "csv").out.splitlines()[0].endswith(",day,other_day")

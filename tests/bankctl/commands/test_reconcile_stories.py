@@ -216,12 +216,17 @@ def test_a_booked_fee_without_a_reference_says_why_it_stays_open(compare, refere
     assert "stay open even if they are booked: line 4 " in ran.err
 
 
-@pytest.mark.parametrize("text", ["Monthly total", "DAILY TOTALS:", "November 2026 total (EUR)", "End of month total"])
+@pytest.mark.parametrize(
+    "text",
+    ["Monthly total", "DAILY TOTALS:", "November 2026 total (EUR)", "End of month total", "Sept total (2 items)"],
+)
 def test_a_dated_total_of_a_period_is_left_out_if_it_is_the_sum_and_has_no_reference(compare, text):
     for reference, euros, left in ("", 620, {}), ("", 600, {None: 600}), ("c", 620, {"c": 620}):
         assert compare(f"{DUES}2026-11-30,{reference},{text},{euros}\n", {"a": 310, "b": 310})[1] == left
 
 
-@pytest.mark.parametrize("text", ["Card payment Total", "Monthly Total Fitness", "Holiday Total", "Card 2026 Total"])
+@pytest.mark.parametrize(
+    "text", ["Card payment Total", "Monthly Total Fitness", "Holiday Total", "Card 28 Nov TOTAL 4412"]
+)
 def test_a_payment_to_a_firm_called_total_stays_a_payment(compare, text):
     assert compare(f"{DUES}2026-11-30,,{text},620\n", {"a": 310, "b": 310})[1] == {None: 620}

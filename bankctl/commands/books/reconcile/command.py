@@ -34,16 +34,14 @@ from bankd.client.toolkit.periods import Period
 from bankd.errors import Exit, InvalidArgument
 from bankd.types import LINEARIZABLE, Currency
 
-BOOKINGS: Final = Kind(
-    json=lambda bookings: [*map(dict, bookings)], cell=lambda bookings: " ".join(dict(one)["day"] for one in bookings)
-)
+# Only JSON has this column. The other formats have its days in the note.
+OTHER_BOOKINGS: Final = Column("other_bookings", Kind(json=lambda bookings: [*map(dict, bookings)], cell=str))
 SUMS: Final = (Column("file", MONEY), Column("ledger", MONEY), Column("difference", MONEY))
 ITEMS: Final = (
     *(Column("status", WORD), Column("reference", EXACT_TEXT), *SUMS),
     *(Column("line", INT), Column("tx_id", EXACT_TEXT, "TX ID", aside=True), Column("note", WORD, aside=True)),
     *(Column("file_rows", INT, in_table=False), Column("ledger_rows", INT, in_table=False)),
     *(Column("day", WORD, in_table=False), Column("other_day", WORD, in_table=False), *CURRENCY),
-    Column("other_bookings", BOOKINGS, in_table=False, rare=True),
 )
 TOTALS: Final = (Column("status", WORD), Column("items", INT), *SUMS, *CURRENCY)
 HEAD: Final = (
@@ -127,7 +125,8 @@ def reconcile(
     if result.open and (advice := reader.advise_on_signs([one for item in result.items for one in item.bookings])):
         context.printer.warn(advice)
     head = head_of(context, account, span, by, result)
-    context.printer.listing(attrs.evolve(listing_of(result, currency, only_open=only_open), head=head))
+    columns = (*ITEMS, OTHER_BOOKINGS) if context.printer.format in (Format.JSON, Format.JSONL) else ITEMS
+    context.printer.listing(attrs.evolve(listing_of(result, currency, only_open=only_open), head=head, columns=columns))
     if lines := [row.line for item in result.open if not is_usable(item.reference) for row in item.rows]:
         context.printer.warn(NEVER_PAIRED.format(lines=line_list(lines)))
     if span.until_ns is None or span.until_ns > datetime.now(UTC).timestamp() * 10**9:
@@ -197,8 +196,7 @@ def listing_of(result: Reconciliation, currency: Currency, *, only_open: bool) -
     totals.append(total("total", result.items))
     shown = [status for status in groups if status.is_open or not only_open]
     rows = ({**row_of(item, status), **money} for status in shown for item in groups[status])
-    is_wide = bool(money) or any(item.other_bookings for item in result.items)
-    return Listing("items", ITEMS, rows, is_wide=is_wide, foot=lambda: Listing("totals", TOTALS, totals, in_words))
+    return Listing("items", ITEMS, rows, is_wide=bool(money), foot=lambda: Listing("totals", TOTALS, totals, in_words))
 
 
 def row_of(item: ReconciledItem, status: Status) -> Row:

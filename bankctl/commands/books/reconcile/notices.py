@@ -14,6 +14,7 @@ from bankctl.batch.cells import MONTHS
 from bankctl.batch.layout import TOTAL
 from bankctl.commands.books.reconcile.rows import MONEY, Row
 from bankctl.commands.books.reconcile.signs import ZERO, side_of
+from bankd.base.text.currency_signs import is_known_sign
 from bankd.base.text.tidy import tidy
 
 LINES_SHOWN: Final = 20  # in one warning
@@ -51,14 +52,15 @@ _DATE: Final = re.compile(
     """,
     re.VERBOSE,
 )
-_MONTH: Final = "|".join(f"{month}|{month[:3]}" for month in MONTHS)
-_PERIOD: Final = rf"(?:week|month|quarter|year)(?:ly|'s|[- ]end)?|day|daily|annual|period|statement|q[1-4]|{_MONTH}"
-# "Monthly total" and "November 2026 total (EUR)", but not "Card payment Total" or "Monthly Total Fitness".
-_TOTAL_OF_PERIOD: Final = re.compile(
-    rf"\b(?:{_PERIOD})[\W\d]+(?:net |gross )?{TOTAL.pattern}"
-    rf"(?:[\W\d]|\b(?:{_PERIOD}|amount|for|in|(?-i:[A-Z]{{3}}))\b)*+\Z",
-    re.IGNORECASE,
+_PERIODS: Final = frozenset(
+    {"day", "daily", "week", "weekly", "month", "monthly", "quarter", "quarterly", "year", "yearly", "annual"}
+    | {"period", "statement", "q", "sept", *MONTHS, *(month[:3] for month in MONTHS)}  # "q" is the word in Q4.
 )
+_AROUND_TOTAL: Final = frozenset(
+    {"account", "amount", "credits", "debits", "items", "payments", "payout", "sales", "transactions"}
+    | {"date", "end", "for", "grand", "gross", "in", "net", "of", "s", "this", "to"}
+)
+_LETTERS: Final = re.compile(r"[^\W\d_]+")
 _UNTIL: Final = re.compile(r" ?– ?| (?:-|to|bis) |-(?=\d\d?[./]\d\d?[./]\d{4})")  # between the days of a period
 _FIGURE: Final = re.compile(r"(?<![\d.,])\d+(?:[.,']\d{3})*[.,]\d\d?(?![.,]?\d)")  # 1,250.00, but not 30.11.2026
 
@@ -140,11 +142,20 @@ def may_be_total(row: Row, reference: str) -> bool:
         return False
     if not any(_is_day(tidy(str(cell))) for cell in row.unread if cell is not None):
         return True
-    if not reference and any(_TOTAL_OF_PERIOD.search(text[:TEXT_CHARS_MAX]) for text in row.texts):
+    if not reference and any(map(_is_total_of_period, row.texts)):
         return True
     # "Total November" stands alone in its row. A payment of Total Fitness mostly has a further text.
     has_name = any(_NAME.fullmatch(text) and not TOTAL.match(text) and not side_of(text) for text in row.texts)
     return any(map(TOTAL.fullmatch if has_name else TOTAL.match, row.texts))
+
+
+def _is_total_of_period(text: str) -> bool:
+    """Whether a text is like "Monthly total (EUR)". Any other word, as in "Card payment 28 Nov Total", is a payee's."""
+    words = [word.lower() for word in _LETTERS.findall(text[:TEXT_CHARS_MAX]) if not is_known_sign(word)]
+    others = [word for word in words if word not in _PERIODS and word not in _AROUND_TOTAL]
+    if len(others) != 1 or not TOTAL.fullmatch(others[0]):
+        return False
+    return not _PERIODS.isdisjoint(words[: words.index(others[0])])
 
 
 def _is_day(text: str) -> bool:
