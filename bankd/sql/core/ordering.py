@@ -60,8 +60,8 @@ async def _follow_names(
         situation = await entries.situation(session, tx_id)
         named = [other for other in await pending_named(entries, session, situation.entry) if other not in chain]
         if named and not situation.entry.handler:
-            settled = requests.named_ids(situation.entry, requests.HOLD_FIELDS)
-            named = [other for other in named if other not in failed or other in settled]
+            named_holds = requests.named_ids(situation.entry, requests.HOLD_FIELDS)
+            named = [other for other in named if other not in failed or other in named_holds]
         if not named:
             waiting |= chain
             return situation

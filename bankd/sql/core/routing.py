@@ -68,4 +68,5 @@ def never_had_a_row(dialect: str, quoted_name: str, finds_row: Callable[[str], b
     if dialect == "postgresql":
         return finds_row(_UNUSED_IN_POSTGRESQL)
     is_uncounted = finds_row(_COUNTS_ITS_ROWS) and not finds_row(_HAS_COUNTED)
-    return is_uncounted and not finds_row(f"SELECT :name FROM {quoted_name} LIMIT 1")
+    any_row = f"SELECT :name FROM {quoted_name} LIMIT 1"  # A driver refuses a parameter that the query does not use.
+    return is_uncounted and not finds_row(any_row)
