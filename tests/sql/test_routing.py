@@ -227,3 +227,9 @@ def test_wrong_list_is_refused(own, bank):
             for_django.Outbox(bank, name="shop", replicas="standby")
         with pytest.raises(ValueError, match="DATABASES has no 'standby'"):
             for_django.Outbox(bank, name="shop", replicas=["standby"])
+
+
+def test_another_engine_with_the_url_of_a_named_replica_is_not_read_in_silence(own, other, bank, caplog):
+    run(own, ROW)
+    outbox = outbox_with(bank, own, lambda _: other, replicas=[sa.create_engine(other.url)])
+    assert (price_in_block(outbox, lambda session: session.scalar(TEXT)), "replicas=" in caplog.text) == (100, True)

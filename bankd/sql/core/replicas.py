@@ -50,13 +50,15 @@ class _Router:
         usual = self._get_usual_bind(mapper=mapper, clause=clause, **options)
         if usual is self._own or options.get("bind") is not None or getattr(clause, "is_dml", False):
             return usual
-        if self._routing.replicas is not None:  # `execution_options` makes a new engine with the same pool.
-            is_replica = any(usual.engine.pool is replica.pool for replica in self._routing.replicas)
-        else:
-            if not self._session._flushing:
-                self._routing.warn_once()
-            is_replica = self._seems_replica(usual, mapper, clause, options)
-        return self._own if is_replica else usual
+        if (replicas := self._routing.replicas) is not None:
+            if any(usual.engine.pool is replica.pool for replica in replicas):  # `execution_options` keeps the pool.
+                return self._own
+            # Another engine with a replica's URL may be that replica, or may reach another schema by `connect_args`.
+            if all(usual.engine.url != replica.url for replica in replicas):
+                return usual
+        if not self._session._flushing:
+            self._routing.warn_once()
+        return self._own if self._seems_replica(usual, mapper, clause, options) else usual
 
     def _seems_replica(self, usual: Any, mapper: Any, clause: Any, options: dict[str, Any]) -> bool:
         tables = _tables_of(mapper, clause)
