@@ -174,3 +174,24 @@ def test_refund_that_has_passed_its_sale_is_sent_again_after_a_restore(app, ledg
     app.client = restored
     app.outbox.resend()
     assert balances_of(restored) == {"ann": 94, "bob": 6, "cy": 0}
+
+
+@once
+def test_slow_first_sender_sees_the_refund_that_has_passed_it(app, ledger, monkeypatch):
+    def deliver(session, tx, data):
+        assert is_in_stock
+        app.note(session, f"refunded {tx.legs[0].reversed}")
+
+    def submit_slowly(*arguments, **options):
+        nonlocal is_in_stock
+        monkeypatch.undo()
+        paid = type(app.client).try_submit(*arguments, **options)
+        app.pay("refund", calls.reverse_transaction("sale"), then=None)
+        is_in_stock = True
+        return paid
+
+    is_in_stock = False
+    app.on("done", "sale", deliver)
+    monkeypatch.setattr(type(app.client), "try_submit", submit_slowly)
+    app.pay("sale", then="sale")
+    assert app.notes() == ["refunded 10"]
