@@ -76,7 +76,8 @@ class FileDates:
             raise ValueError(f"{tidy(cell)} stays ambiguous, because {against[0]} is not --date-order {self._order}")
         match = parts_of(bare_date(cell))
         assert match is not None, "only a date with three parts has an order"
-        day, month, year = match.group(1, 2, 3) if self._order == DAY_FIRST else match.group(2, 1, 3)
+        is_day_first = match[2].isalpha() or (self._order == DAY_FIRST and not match[1].isalpha())  # as in 3-Nov-26
+        day, month, year = match.group(1, 2, 3) if is_day_first else match.group(2, 1, 3)
         if len(year) == 2:
             year = str(FIRST_SHORT_YEAR + (int(year) - FIRST_SHORT_YEAR) % 100)
         if len(year) != YEAR_DIGITS or not (days := possible_days(year, month, day)):

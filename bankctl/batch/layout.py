@@ -12,6 +12,7 @@ from bankd.base.text.tidy import to_key
 Cells = Sequence[object]  # what a row holds of each column of its layout, as it stands in the file
 
 _ID_HEADING: Final = re.compile(r"(?:(?:client_?tx|tx|txn|trans[a-z]*|payment|payout|end_?to_?end)_?)?(?:id|uuid)")
+_DAY_HEADING: Final = re.compile(r"(?:\A|_)(?:date|day|valuta)(?:\Z|_)|datum")
 
 TOTAL: Final = re.compile(r"(?:grand |sub)?(?:totals?|sum|summe|gesamt|somme|suma|totaal|totale)\b:?", re.IGNORECASE)
 # It names no figure, because a total that was copied from our own reading would confirm nothing.
@@ -99,6 +100,9 @@ def find_unknown_columns(keys: Sequence[str], layout: Layout, ignored: Collectio
         if key := next(filter(_ID_HEADING.fullmatch, unknown), None):
             return f"unknown column {key!r} (to use these ids, call it tx_id, or add --column {key}=tx_id)"
         advice = "if a column has the ids of the payments, call it tx_id; otherwise "
+    if "value_date" in layout.columns and "value_date" not in keys:
+        for key in [key for key in unknown if _DAY_HEADING.search(key)][:1]:
+            advice = f"for the day on which a row counts, add --column {shell_word(f'{key}=value_date')}; {advice}"
     columns = "column" if len(unknown) == 1 else "columns"
     names = ", ".join(map(repr, unknown))
     return f"unknown {columns} {names} ({advice}delete, or add --ignore {shell_word(','.join(unknown))})"

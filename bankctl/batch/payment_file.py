@@ -50,6 +50,7 @@ from bankctl.batch.recorded import (
 from bankctl.batch.source.csv_file import find_split_thousands
 from bankctl.batch.source.table import Source, Table
 from bankctl.batch.transactions import number_legs
+from bankd.base.text.currency_signs import is_known_sign
 from bankd.base.text.money_text import parse_amount
 from bankd.base.text.tidy import tidy
 from bankd.client.toolkit.requests import are_transfers_valid
@@ -139,8 +140,12 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
 
 
 def is_zero(cell: object, amounts: Amounts) -> bool:
+    """A spreadsheet's accounting format saves 0 as a dash with the sign of the currency."""
+    text = tidy(str(cell))
+    if text.count("-") == 1 and is_known_sign(text.strip("- ")):
+        return True
     try:
-        return not amounts.read(str(cell), signed=True).units
+        return not amounts.read(text, signed=True).units
     except ValueError:
         return False
 

@@ -127,7 +127,7 @@ def unexpected_totals(plan: Plan, expected: Sequence[str]) -> Iterator[str]:
             is_equal = bool(named) and written.minor_units(named[0]) == totals[named[0]]
         except ValueError as error:
             # That flag applies only to the file, so it would not help.
-            why = str(error).partition(", else add --decimal-mark")[0]
+            why = str(error).partition(" (or add --decimal-mark")[0]
             raise usage(f"--expect-total: {why}", "nothing was sent") from None
         stated.update(named)
         if not is_equal:

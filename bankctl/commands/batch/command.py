@@ -122,7 +122,9 @@ def read_with_notes(printer: Printer, source: Source) -> list[Payment]:
     payments = read_batch(source, skipped.append)
     if skipped:
         printer.warn(f"rows with the amount 0 are left out: {len(skipped)}, the first in line {skipped[0]}")
-    if source.date_order and not any(row.value_date for row in payments):
+    if source.date_order and (dated := next((row for row in payments if row.value_date), None)):
+        printer.note(f"the value date in line {dated.line} is read as {date.fromisoformat(dated.value_date):%d %B %Y}")
+    elif source.date_order:
         printer.warn("--date-order has no effect: no row has a value_date")
     return payments
 

@@ -40,6 +40,7 @@ SUSPECTS = {
     "year": (f"{DATED}club,ann,1.00,30.11.26", "", "--date-order day-first", 1_00),
     "zero": (f"{HEAD}club,ann,1.00\nclub,ben,0.00", "", "--skip-zero-rows", 1_00),
     "column": (f"{NOTE}club,ann,1.00,x", "", "--ignore note", 1_00),
+    "day": ("from,to,amount,Date\nclub,ann,1.00,2026-11-30", "", "--column date=value_date", 1_00),
     "row numbers": (f",{HEAD}0,club,ann,1.00", "", "--ignore 1", 1_00),
     "encoding": (f"{MEMO}club,ann,1.00,Grüße".encode("cp1252"), "", "--encoding cp1252", 1_00),
 }
@@ -95,6 +96,7 @@ def days_in(bank):
         ("day-first", "03/11/2026 25/11/2026 30.11.26 3-Nov-26 03.11.2026", "11-03 11-25 11-30 11-03 11-03"),
         ("month-first", "03/11/2026 11/25/26 2026-11-03 03.11.2026 11.25.2026", "03-11 11-25 11-03 03-11 11-25"),
         ("month-first", "25/11/2026 30.11.2026 3-Nov-2026 20261103", "11-25 11-30 11-03 11-03"),
+        ("month-first", "3-Nov-26 11/04/26", "11-03 11-04"),
     ],
 )
 def test_order_decides_only_the_dates_that_need_it(bank, send, order, written, meant):
@@ -135,7 +137,7 @@ def test_next_month_is_paid_and_so_is_a_file_that_is_the_same_in_both_orders(ban
     assert days_in(bank) == ["2026-10-03", "2026-11-03", "2026-04-03", "2026-03-04"]
 
 
-@pytest.mark.parametrize("zero", ["0", "0.00", "-0.00", '"0,00 €"'])
+@pytest.mark.parametrize("zero", ["0", "0.00", "-0.00", " €-  ", '"0,00 €"'])
 def test_file_with_skipped_rows_is_the_file_without_them(bank, send, zero):
     flags = "--skip-zero-rows --expect-rows 1 --batch-id start"
     assert_refused(send(f"{HEAD}club,ben,\nclub,cem,0.001\nclub,ann,5.00", flags), bank, "amount")
@@ -155,3 +157,12 @@ def test_other_order_is_refused_also_if_the_batch_id_is_forgotten(bank, send, se
     send(dated("03/11/2026", "03/11/2026"), "--date-order month-first --batch-id nov")
     ran = send(dated("03/11/2026", "03/11/2026"), "--date-order day-first")
     assert (ran.exit, "day and month swapped" in ran.err, received(bank)) == (Exit.USAGE, True, {"ann": 3_00})
+
+
+def test_dry_run_shows_how_a_date_is_read(bank, send):
+    assert "is read as 11 March 2026" in send(dated("03/11/2026"), "--date-order month-first --dry-run").err
+
+
+def test_ambiguous_total_advises_no_flag_that_is_only_for_the_file(bank, send):
+    said = send(f"{HEAD}club,ann,2230.00", "--expect-total 2.230").err
+    assert ("write 2230" in said, "--decimal-mark" in said) == (True, False)
