@@ -71,7 +71,7 @@ def bank(tmp_path, monkeypatch):
     use_small_files(8, monkeypatch.setattr)
     for name, value in {"TURN_S_MAX": 3600, "WRITING_S": 0, "SKIPS_MAX": 0}.items():
         monkeypatch.setattr(inline_reads, name, value)
-    monkeypatch.setattr(os, "RWF_NOWAIT", 0)
+    monkeypatch.setattr(os, "RWF_NOWAIT", 0, raising=False)  # Some builds of Python lack it.
     with open_bank(tmp_path, timeout_s=60, retry=ONE_TRY) as bank:
         bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("bob")])
         bank.transfer_many([TransferRequest("ann", "bob", 1, f"t{number}") for number in range(15)])
