@@ -17,12 +17,12 @@ from tests.markers import QUICK, long_marks
 # What tests import of the packages that `make setup` installs, and `make test` does not.
 SETUP_ONLY = {"alembic", "asyncpg", "duckdb", "httpx", "jedi", "pandas", "polars", "psycopg2", "pyarrow", "selenium"}
 
-_running = []  # the test, while it and its fixtures run
+_running = []  # the test that runs, or the file that a quick run imports
 
 
 def lacks(message):
     """Skip the running test for lack of something; under CI, fail it."""
-    only_in_long_test(f"what a machine may lack ({message})")
+    only_in_long_test(f"what a machine may lack ({message.partition(' (')[0]})")
     if os.environ.get("CI"):
         pytest.fail(message, pytrace=False)
     pytest.skip(message, allow_module_level=True)
@@ -30,7 +30,7 @@ def lacks(message):
 
 def only_in_long_test(needed):
     if _running and not long_marks(_running[-1]):
-        pytest.fail(f"a quick test must not need {needed}: give it a mark of tests/markers.py", pytrace=False)
+        pytest.fail(f"a quick test must not need {needed}: mark it `tools`, or `slow` for a package", pytrace=False)
 
 
 def needs_root():
@@ -78,25 +78,31 @@ def _needing_packages():
         lacks(f"{cause.name} is not installed (run `make setup`)")
 
 
+@contextmanager
+def _running_as(node):
+    _running.append(node)
+    try:
+        with _needing_packages():
+            yield
+    finally:
+        _running.pop()
+
+
 class _Module(pytest.Module):
     def collect(self):
-        with _needing_packages():
+        """In a quick run, the top of a file may need no more than a quick test."""
+        with _running_as(self) if self.config.option.markexpr == QUICK else _needing_packages():
             return super().collect()
 
 
 def pytest_pycollect_makemodule(module_path, parent):
-    """In a quick run, a file that cannot be imported stays an error."""
-    return None if parent.config.option.markexpr == QUICK else _Module.from_parent(parent, path=module_path)
+    return _Module.from_parent(parent, path=module_path)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item):
-    _running.append(item)
-    try:
-        with _needing_packages():
-            return (yield)
-    finally:
-        _running.pop()
+    with _running_as(item):
+        return (yield)
 
 
 pytest_runtest_setup = pytest_runtest_call

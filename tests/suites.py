@@ -57,7 +57,7 @@ def gate_sample(tests):
         usual_count = None if kinds == {"slow"} else 1
         mark = cases[0].get_closest_marker("gate")
         cases.sort(key=lambda test: sha256(test.nodeid.encode()).digest())
-        chosen.update(cases[: mark.kwargs["cases"] if mark else usual_count])
+        chosen.update(cases[: (*mark.args, *mark.kwargs.values())[0] if mark else usual_count])
     return chosen
 
 

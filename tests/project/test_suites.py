@@ -26,7 +26,7 @@ def test_kinds(case): ...
 @pytest.mark.parametrize("case", range(3))
 def test_slow(case): ...
 
-@pytest.mark.gate(cases=4)
+@pytest.mark.gate(4)
 @pytest.mark.seeds
 @pytest.mark.parametrize("case", range(9))
 def test_several(case): ...
@@ -101,3 +101,9 @@ def test_each_package_that_tests_import_is_declared():
     providers = {name: packages for name, packages in packages_distributions().items() if name in imported}
     assert "pytest" in providers
     assert [name for name, packages in providers.items() if declared.isdisjoint(map(canonicalize_name, packages))] == []
+
+
+@pytest.mark.tools
+def test_top_of_a_quick_file_may_not_ask_for_a_tool(tmp_path, run):
+    (tmp_path / "test_file.py").write_text("from tests.requirements import needs\nneeds('sh')\ndef test_quick(): ...")
+    assert re.search("a quick test must not need sh.* 1 error", run(), re.DOTALL)
