@@ -29,7 +29,11 @@ _MINOR_UNITS: Final = re.compile(
 _NAMES: Final = {"dollar": "$", "dollars": "$", "euro": "€", "euros": "€", "pounds": "£", "yen": "¥"}
 _ALSO_WORDS: Final = frozenset({"ARS", "CAD", "COP", "PHP", "RON", "RUB", "TRY"})
 _BEFORE_UNIT: Final = frozenset({"(", "[", "in", "amount", "net", "total"})
-_OF_PARTS: Final = re.compile(r"(?:in|ex)c(?:l|lude[ds]|luding)?|plus|less|with|without|and|[+&]", re.IGNORECASE)
+_SICK_PAY: Final = re.compile(  # Other statutory pay, such as SMP, may be listed before it.
+    r"(?:\b(?:(?:in|ex)c(?:l|ludes|luding)?|plus|less|with|without|and)|[+&]) (?:S[A-Z]P [/,] )*SSP\b"
+    r"|\bSSP (?:in|ex)cluded\b",
+    re.IGNORECASE,
+)
 _AFTER_UNIT: Final = frozenset({")", "]", "", "cents"})
 
 
@@ -108,7 +112,7 @@ def named_currencies(heading: str, codes: Collection[str]) -> Iterator[str]:
     for before, word, after in zip(words, words[1:], words[2:], strict=False):
         code, is_last = word.upper(), after.lower() in _AFTER_UNIT
         is_unit = is_last and before.lower() in _BEFORE_UNIT
-        if word == "SSP" and not is_unit and any(map(_OF_PARTS.fullmatch, words)):
+        if word == "SSP" and _SICK_PAY.search(" ".join(words)):
             continue
         if code in _ALSO_WORDS:
             is_named = (is_unit and not word.istitle()) or (is_last and word.isupper())

@@ -226,7 +226,15 @@ def test_a_dated_total_of_a_period_is_left_out_if_it_is_the_sum_and_has_no_refer
 
 
 @pytest.mark.parametrize(
-    "text", ["Card payment Total", "Monthly Total Fitness", "Holiday Total", "Card 28 Nov TOTAL 4412"]
+    "text",
+    [
+        "Card payment Total",
+        "Monthly Total Fitness",
+        "Holiday Total",
+        "Card 28 Nov TOTAL 4412",
+        "28NOV26 TOTAL 4412",
+        "Monthly payments to Total",
+    ],
 )
 def test_a_payment_to_a_firm_called_total_stays_a_payment(compare, text):
     assert compare(f"{DUES}2026-11-30,,{text},620\n", {"a": 310, "b": 310})[1] == {None: 620}

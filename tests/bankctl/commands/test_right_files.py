@@ -77,7 +77,13 @@ def test_format_in_another_currency_is_answered_in_the_same_way(bank, send):
 
 @pytest.mark.parametrize("sick_pay", ["Net pay incl. SSP", "Net pay incl. SMP/SSP", "Net pay (SSP included)"])
 def test_sick_pay_is_no_currency(bank, send, sick_pay):
-    for heading in "Salary SSP", "Pay incl. tax (SSP)", "Net pay incl. SSP (USD)", "Amount incl. USD":
+    for heading in (
+        "Amount in SSP incl. tax",
+        "Salary and allowances SSP",
+        "Pay incl. tax (SSP)",
+        "Net pay incl. SSP (USD)",
+        "Amount incl. USD",
+    ):
         assert_refused(send(*under(heading)), bank, "and the accounts have EUR")
     assert (send(*under(sick_pay)).exit, received(bank)) == (Exit.OK, {"ann": 1250_00})
 

@@ -60,6 +60,7 @@ _AROUND_TOTAL: Final = frozenset(
     {"account", "amount", "credits", "debits", "items", "payments", "payout", "sales", "transactions"}
     | {"date", "end", "for", "grand", "gross", "in", "net", "of", "s", "this", "to"}
 )
+_DAY_OF_MONTH: Final = re.compile(r"\d\d?(?!\d)")
 _LETTERS: Final = re.compile(r"[^\W\d_]+")
 _UNTIL: Final = re.compile(r" ?– ?| (?:-|to|bis) |-(?=\d\d?[./]\d\d?[./]\d{4})")  # between the days of a period
 _FIGURE: Final = re.compile(r"(?<![\d.,])\d+(?:[.,']\d{3})*[.,]\d\d?(?![.,]?\d)")  # 1,250.00, but not 30.11.2026
@@ -155,7 +156,9 @@ def _is_total_of_period(text: str) -> bool:
     others = [word for word in words if word not in _PERIODS and word not in _AROUND_TOTAL]
     if len(others) != 1 or not TOTAL.fullmatch(others[0]):
         return False
-    return not _PERIODS.isdisjoint(words[: words.index(others[0])])
+    before = words[: words.index(others[0])]
+    is_payee = before[-1:] == ["to"] or _DAY_OF_MONTH.match(text)  # "Monthly payments to Total", "28 NOV TOTAL 4412"
+    return not is_payee and not _PERIODS.isdisjoint(before)
 
 
 def _is_day(text: str) -> bool:
