@@ -195,3 +195,17 @@ def test_slow_first_sender_sees_the_refund_that_has_passed_it(app, ledger, monke
     monkeypatch.setattr(type(app.client), "try_submit", submit_slowly)
     app.pay("sale", then="sale")
     assert app.notes() == ["refunded 10"]
+
+
+@once
+def test_payment_is_dismissed_although_a_refund_passes_it_meanwhile(app, ledger, monkeypatch):
+    def refund_first(*arguments, **options):
+        monkeypatch.undo()
+        app.pay("refund", calls.reverse_transaction("sale"), then=None)
+        return type(app.client).try_submit(*arguments, **options)
+
+    app.on("done", "broken", lambda session, tx, data: 1 / 0)
+    assert reason_of(Pending, app.pay, "sale", then="broken") == "NOT_RECORDED"
+    monkeypatch.setattr(type(app.client), "try_submit", refund_first)
+    app.outbox.dismiss("sale")
+    assert app.states() == {"sale": "done", "refund": "done"}
