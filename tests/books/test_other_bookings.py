@@ -9,7 +9,7 @@ pytestmark = pytest.mark.bank(start="2027-06-01T12:00+00:00")
 
 
 @pytest.mark.parametrize("unbooked", [0, 60], ids=["by the index", "in one pass"])
-def test_nearest_bookings_of_this_account_are_named(bank, unbooked):
+def test_nearest_bookings_of_this_account_are_named(age, bank, unbooked):
     def nearest(**options):
         rows = [(name, -1) for name in ("rent", "stay", "x" * 500, *(f"new-{number}" for number in range(unbooked)))]
         items = reconcile(bank, "giro", rows, "2026-11", **options).items

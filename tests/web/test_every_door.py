@@ -172,6 +172,13 @@ def test_tenant_lists_its_held_payments_and_several_states(url):
 
 
 @pytest.mark.slow
+def test_tenant_finds_the_booking_of_a_misdated_payment(url):
+    with client(url, "acme") as bank:
+        [item] = reconcile(bank, "acme:till", [("shared", 1)], "2020-11").items
+    assert [(one.tx_id, one.day, one.amount) for one in item.other_bookings] == [("mixed#1", date(2020, 2, 3), 1)]
+
+
+@pytest.mark.slow
 def test_reader_may_plan_but_not_undo(url):
     with client(url, "reader") as bank:
         plan = bank.plan_undo(caller="admin", since=date(2020, 1, 1), prefix="other:")
