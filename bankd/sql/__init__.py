@@ -5,6 +5,6 @@ database. Their classes are in `bankd.sql.sqlalchemy` and `bankd.sql.django`.
 """
 
 from bankd.sql import calls
-from bankd.sql.core.results import Findings, Pending
+from bankd.sql.core.results import Findings, Pending, Repair, RepairStep
 
-__all__ = ["Findings", "Pending", "calls"]
+__all__ = ["Findings", "Pending", "Repair", "RepairStep", "calls"]

@@ -26,6 +26,11 @@ async def deliver(session: AsyncSession, tx: Transaction, data: dict[str, str]) 
     await session.merge(Item(id=data["item"], owner=data["buyer"]))
 
 
+@outbox.on_lost("sale")
+def recall(tx: Transaction) -> dict[str, str]:
+    return {"item": tx.reference, "buyer": tx.legs[0].source}
+
+
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     async with open_bank_async(BANK, shared=True, create=False) as app.state.bank, asyncio.TaskGroup() as tasks:

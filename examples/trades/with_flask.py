@@ -24,6 +24,11 @@ def deliver(session: Session, tx: Transaction, data: dict[str, str]) -> None:
     session.merge(Item(id=data["item"], owner=data["buyer"]))
 
 
+@outbox.on_lost("sale")
+def recall(tx: Transaction) -> dict[str, str]:
+    return {"item": tx.reference, "buyer": tx.legs[0].source}
+
+
 @app.cli.command("outbox")
 def run_outbox() -> None:
     """Finish the entries that requests have left."""

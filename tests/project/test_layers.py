@@ -103,7 +103,8 @@ ONLY = {
     "books": f"{CORE_VALUES} base.system base.text client core.ledger.reads.patterns wire.turnover",
     "books.export": f"{CORE_VALUES} base.system client core.ledger storage wire",
     "books.seal": f"{CORE_VALUES} base.system base.text books.export.sources core.ledger storage.history",
-    "sql": f"{CORE_VALUES} base.extras client core.ledger.validation pb wire.transactions",
+    "sql": f"{CORE_VALUES} base.extras base.terminal client core.ledger.validation pb wire.page_token "
+    "wire.transactions",
     "temporal": f"{CORE_VALUES} base.extras client core.ledger.validation wire.refusal_codec",
     # The reference bank takes values and their texts from the ledger, but no rule and no calendar.
     "simulator.reference": "types core.ledger.commands core.ledger.queries core.labels.pack_labels "

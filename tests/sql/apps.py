@@ -55,11 +55,15 @@ def skip_fsync(engine):
 
 
 class App(ExitStack):
-    """`client` is what the outbox and the mirrors use. `observer` is an engine through which the test looks."""
+    """`client` is what the outbox and the mirrors use. `observer` is an engine through which the test looks.
 
-    def __init__(self, url):
+    An application `beside` another one uses the client of that one.
+    """
+
+    def __init__(self, url, beside=None):
         super().__init__()
         self.url, self.client = url, None
+        self.main, self.name = beside or self, "beside" if beside else "shop"
         self.observer = engine_for(url.set(drivername=url.drivername.replace("asyncpg", "psycopg")))
         self.callback(self.observer.dispose)
         self.connect()
@@ -154,7 +158,7 @@ class BlockingApp(App):
         self.sessions = sessionmaker(engine)
 
     def new_outbox(self):
-        return Outbox(lambda: self.client, self.sessions, name="shop")
+        return Outbox(lambda: self.main.client, self.sessions, name=self.name)
 
     def mirror(self, **options):
         return Mirror(lambda: self.client, self.sessions, **options)
@@ -194,7 +198,7 @@ class Awaited:
 
 class AsyncApp(App):
     def connect(self):
-        self.portal = self.enter_context(start_blocking_portal())
+        self.portal = self.enter_context(start_blocking_portal()) if self.main is self else self.main.portal
         url = self.url.set(drivername="sqlite+aiosqlite") if self.url.drivername == "sqlite" else self.url
         engine = create_async_engine(url, connect_args=connect_args(url))
         skip_fsync(engine.sync_engine)
@@ -208,7 +212,7 @@ class AsyncApp(App):
         return self.portal.wrap_async_context_manager(open_bank_async(location, timeout_s=WAIT_S, **options))
 
     def new_outbox(self):
-        return Awaited(self.portal, AsyncOutbox(lambda: self.client, self.sessions, name="shop"))
+        return Awaited(self.portal, AsyncOutbox(lambda: self.main.client, self.sessions, name=self.name))
 
     def mirror(self, **options):
         return Awaited(self.portal, AsyncMirror(lambda: self.client, self.sessions, **options))
@@ -261,7 +265,7 @@ class DjangoApp(App):
         self.callback(connections.close_all)
 
     def new_outbox(self):
-        return for_django.Outbox(lambda: self.client, name="shop", using=self.alias)
+        return for_django.Outbox(lambda: self.main.client, name=self.name, using=self.alias)
 
     def mirror(self, **options):
         return for_django.Mirror(lambda: self.client, using=self.alias, **options)

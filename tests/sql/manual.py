@@ -1,11 +1,11 @@
-"""The programs of the outbox's guide, and the loop of its repair."""
+"""The programs of the outbox's guide, and the steps of its repair."""
 
 from tests import ROOT
 from tests.project.manual.examples import python_of
 
 GUIDE, DJANGO_GUIDE = (ROOT / "docs/guide/database.md").read_text().split("\n## Django\n")
 GUIDE += (ROOT / "docs/reference/outbox.md").read_text()
-REPAIR = python_of((ROOT / "docs/operate/outbox.md").read_text())
+REPAIR = python_of((ROOT / "docs/operate/outbox.md").read_text().replace("\n   ", "\n"))
 DATABASES = 'DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}}'
 MODELS = """
 from django.db import models

@@ -56,8 +56,6 @@ def set_up_django():
 class Example(ExitStack):
     """`order` returns a request that can be repeated. `undelivered` checks the bank's payments against the rows."""
 
-    repair = REPAIR
-
     def connect(self, folder):
         self.close()
         self.archive = f"{folder}-archive"
@@ -172,11 +170,7 @@ class FastApiTrades(Trades):
 
 
 class GuideShop(Example):
-    """The guide's Django project. Its operator has given the loop the case of its handler."""
-
-    repair = REPAIR.replace('"sale"', '"order"').replace(
-        '{"item": tx.reference, "buyer": tx.legs[0].source}', 'tx_id.removeprefix("order:")'
-    )
+    """The guide's Django project."""
 
     def start(self):
         write_project(Path.cwd())
@@ -233,11 +227,11 @@ class Credits(Example):
         return []
 
 
-def repair(example, has_restored_bank):
-    """Follow the numbered steps."""
-    if has_restored_bank or example.outbox.check().only_in_sql:
-        example.outbox.resend()
-    exec(example.repair, {"outbox": example.outbox, "bank": example.bank})
+def repair(example):
+    """Follow the numbered steps. Then the background process starts."""
+    exec(REPAIR, names := {"outbox": example.outbox, "print": id})
+    assert names["result"].ok, names["result"]
+    example.outbox.flush()
 
 
 def run(example, random):
@@ -279,7 +273,7 @@ def run(example, random):
         else:
             before = {row.tx_id for row in example.paid("")}
             restore(step)
-            repair(example, step != "database")
+            repair(example)
             assert (example.outbox.check().ok, [*example.undelivered()]) == (True, []), (number, step)
             assert step == "both" or before <= {row.tx_id for row in example.paid("")}, (number, step)
         back_up()

@@ -52,6 +52,18 @@ def test_commands_repair_a_restore_of_each_store(app, restored):
     assert (app.notes(), balances_of(restored)["bob"]) == (["a", "b", "sword"], 20)
 
 
+def test_repair_shows_its_progress_and_fails_while_it_asks(app, restored, capsys):
+    app.pay("a")
+    app.client = restored
+    assert (manage("repair", "--dry-run", "-v0")[1][0], balances_of(restored)["bob"]) == ("resend  a", 0)
+    assert capsys.readouterr().err == ""
+    assert manage("repair") == (0, ["resend  a", "in all: 1 resend", "the database and the bank agree"])
+    assert "resending: 1 of 1\n" in capsys.readouterr().err
+    app.query("DELETE FROM bankd_outbox")
+    code, [question, *_] = manage("repair", "--prefix", "cy", "--prefix", "bob", "--from-start", "--send-new")
+    assert (code, question.partition(" (")[0]) == (8, "ask     a  the data for its handler 'note' is lost")
+
+
 def test_mistakes_are_reported_without_a_traceback(app):
     app.query("DROP TABLE bankd_checkpoints")
     for words, settings, message in [
@@ -61,6 +73,7 @@ def test_mistakes_are_reported_without_a_traceback(app):
         (["check"], {}, "DATABASE_FAILED"),
         (["check", "--prefix", "\0"], {}, "ENTRY_INVALID"),
         (["resend", "the_shop.other"], {}, "different names"),
+        (["repair", "the_shop.other"], {}, "different names"),
         (["adopt", "a"], {}, "nothing to adopt"),
         (["adopt", "a", "--data", "sword"], {}, "--data is not JSON"),
         (["run"], {"BANKD_OUTBOX": None, "BANKD_MIRROR": None}, "set BANKD_OUTBOX, BANKD_MIRROR or both"),

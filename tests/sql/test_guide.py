@@ -122,9 +122,10 @@ def test_game_has_each_paid_item_after_both_kinds_of_restore(tmp_path, monkeypat
         for account in expected[1]:
             restored.create_account(account, initial_balance=100)
         game["bank"] = restored
-        with pytest.raises(Pending, match="call resend"):
+        with pytest.raises(Pending, match="call repair"):
             game["trade"]("9f3c", "bob", "sword", 50)
-        assert game["outbox"].resend() == 4
+        exec(REPAIR, game)
+        assert [step.action for step in game["result"].steps] == ["resend"] * 4
         assert game["trade"]("9f3c", "bob", "sword", 50).repeated
         assert (state(), game["outbox"].check().ok) == (expected, True)
     game["engine"].dispose()
@@ -147,8 +148,8 @@ def test_repair_stops_at_a_handler_that_it_does_not_know_and_renewal_is_paid_onc
         bank.transfer("ann", "bob", 1, tx_id="trade:gift", labels={"bankd.outbox": "game", "bankd.then": "gift"})
         game["engine"].dispose()
         shutil.copy("backup.db", "game.db")
-        with pytest.raises(LookupError, match="trade:gift needs the handler 'gift'"):
-            exec(REPAIR, game)
+        exec(REPAIR, game)
+        assert "trade:gift  this process lacks the handler on_done('gift')" in str(game["result"])
         renew()
         assert (bank.get_balance("cy").balance, game["outbox"].check().only_in_bank) == (10, ("trade:gift",))
     game["engine"].dispose()

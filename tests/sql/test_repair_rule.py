@@ -1,4 +1,4 @@
-"""The manual's table for a restored database, against every chain of three entries and every moment of the backup."""
+"""`repair` and `adopt` for a restored database, against every chain of three entries and every moment of the backup."""
 
 from contextlib import suppress
 from itertools import product
@@ -14,9 +14,10 @@ IDS = ["order", "order:next", "order:next:next"]
 
 
 @once
+@pytest.mark.parametrize("by_hand", [False, pytest.param(True, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("last_handler", ["step", pytest.param(None, marks=pytest.mark.seeds)])
 @pytest.mark.parametrize("is_paid", list(product([True, False], repeat=3)), ids=str)
-def test_each_payment_is_delivered_once_and_in_order(app, ledger, is_paid, last_handler):
+def test_each_payment_is_delivered_once_and_in_order(app, ledger, is_paid, last_handler, by_hand):
     handlers = ["step", "step", last_handler]
 
     def add(session, number):
@@ -46,9 +47,12 @@ def test_each_payment_is_delivered_once_and_in_order(app, ledger, is_paid, last_
 
     for outcome in "done", "refused":
         app.on(outcome, "step", step)
+    app.outbox.on_lost("step")(lambda tx: IDS.index(tx.tx_id))
+    app.outbox.on_lost(None)(lambda tx: None)
     expected = [tx_id for n, tx_id in enumerate(IDS) if is_paid[n] and handlers[n]], sum(is_paid), Findings()
     for dump in order():
         app.restore(dump)
+        assert by_hand or (app.outbox.repair().ok and app.outbox.check().ok)
         for number in map(IDS.index, app.outbox.check().only_in_bank):
             app.outbox.adopt(IDS[number], then=handlers[number], data=number if handlers[number] else None)
         app.outbox.flush()

@@ -23,6 +23,9 @@ class Bank:
         """Return what the bank has under an id. The read is linearizable, whatever the client's read mode is."""
         return cast("Transaction | None", await _result(self.client.get_transaction(tx_id)))
 
+    async def get_hold(self, hold_id: str) -> Hold | None:
+        return cast("Hold | None", await _result(self.client.get_hold(hold_id, read=LINEARIZABLE)))
+
     async def list_transfers(self, **options: object) -> TransfersPage:
         return cast("TransfersPage", await _result(self.client.list_transfers(**options)))
 
@@ -61,10 +64,10 @@ class Bank:
         return transaction
 
     async def hold(self, hold_id: str) -> Hold:
-        if (hold := await _result(self.client.get_hold(hold_id, read=LINEARIZABLE))) is None:
+        if (hold := await self.get_hold(hold_id)) is None:
             message = f"no hold has the id {hold_id}"
             raise HoldNotFound(Refusal(Code.NOT_FOUND, "HOLD_NOT_FOUND", message, metadata={"hold": hold_id}))
-        return cast("Hold", hold)
+        return hold
 
     async def account(self, account: str) -> Account:
         return cast("Account", await _result(self.client.get_account(account, read=LINEARIZABLE)))

@@ -5,9 +5,10 @@ just early. And an entry is recorded as done after it is paid, so a linearizable
 """
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from bankd.client import TransfersPage
 from bankd.client.rules.rows import transaction_id
 from bankd.client.toolkit.argument_types import Conditions
 from bankd.core.labels import OUTBOX_LABEL, THEN_LABEL
@@ -68,19 +69,11 @@ async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], b
 
     Returns False if the scan is not complete, because `should_yield` said so or another scan was faster.
     """
-    database, checkpoint_name = sender.entries.database, f"check:{sender.name}:{prefix}"
+    database, checkpoint_name = sender.entries.database, _checkpoint_name(sender, prefix)
     checkpoint = await _valid_checkpoint(sender, checkpoint_name)
-    since_ns = checkpoint["time_ns"] if checkpoint else 0
-    conditions = Conditions(
-        labels={OUTBOX_LABEL: sender.name},
-        prefix=prefix,
-        since=since_ns or None,  # This includes the checkpoint's log entry, in which a page may have ended.
-        kinds=[kind for kind in LegKind if kind is not LegKind.EXPIRE],
-        statuses=[TransferStatus.COMMITTED_OK],
-    )
-    token = ""
+    since_ns, token = checkpoint["time_ns"] if checkpoint else 0, ""
     while True:
-        page = await sender.bank.list_transfers(limit=BATCH_ROWS, page_token=token, **conditions)
+        page = await _payments_since(sender, prefix, since_ns, token)
         if page.transfers:
             tx_ids = list(dict.fromkeys(map(transaction_id, page.transfers)))
             handlers = {transaction_id(row): name for row in page.transfers if (name := row.labels.get(THEN_LABEL))}
@@ -97,12 +90,63 @@ async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], b
             return False
 
 
+async def scan_all(sender: Sender[S], prefixes: Sequence[str], *, from_start: bool) -> None:
+    if from_start or not await _are_checkpoints_valid(sender, prefixes[1:]):
+        await sender.entries.forget_checks()  # Later on, this would drop what the first prefixes have found.
+    for prefix in prefixes:
+        while not await scan_bank(sender, prefix, should_yield=lambda: False):
+            pass
+
+
+async def only_in_bank(sender: Sender[S], prefixes: Sequence[str], *, from_start: bool, is_dry: bool) -> list[str]:
+    """Return the ids of the payments that the database has lost. With `is_dry`, store nothing."""
+    entries = sender.entries
+    if not is_dry:
+        await scan_all(sender, prefixes, from_start=from_start)
+        return await entries.ids_in(State.UNKNOWN)
+    tx_ids = await entries.ids_in(State.UNKNOWN)
+    from_start = from_start or not await _are_checkpoints_valid(sender, prefixes)
+    for prefix in prefixes:
+        checkpoint = None if from_start else await entries.database.read_checkpoint(_checkpoint_name(sender, prefix))
+        token = None
+        while token != "":
+            page = await _payments_since(sender, prefix, checkpoint["time_ns"] if checkpoint else 0, token or "")
+            async with entries.transaction() as session:
+                tx_ids += await entries.not_recorded_as_paid(session, [*map(transaction_id, page.transfers)])
+            token = page.next_page_token
+    return list(dict.fromkeys(tx_ids))
+
+
+async def _payments_since(sender: Sender[S], prefix: str, since_ns: int, token: str) -> TransfersPage:
+    conditions = Conditions(
+        labels={OUTBOX_LABEL: sender.name},
+        prefix=prefix,
+        since=since_ns or None,  # This includes the checkpoint's log entry, in which a page may have ended.
+        kinds=[kind for kind in LegKind if kind is not LegKind.EXPIRE],
+        statuses=[TransferStatus.COMMITTED_OK],
+    )
+    return await sender.bank.list_transfers(limit=BATCH_ROWS, page_token=token, **conditions)
+
+
+def _checkpoint_name(sender: Sender[S], prefix: str) -> str:
+    return f"check:{sender.name}:{prefix}"
+
+
 async def _valid_checkpoint(sender: Sender[S], name: str) -> dict[str, Any] | None:
     """Return the checkpoint, unless the bank has lost its payment. Then all that was read is in doubt."""
-    if (checkpoint := await sender.entries.database.read_checkpoint(name)) is None:
-        return None
-    payment = await sender.bank.get_transaction(checkpoint["tx_id"])
-    if payment is not None and payment.time_ns == checkpoint["time_ns"]:
+    if await _is_valid(sender, checkpoint := await sender.entries.database.read_checkpoint(name)):
         return checkpoint
     await sender.entries.forget_checks()
     return None
+
+
+async def _are_checkpoints_valid(sender: Sender[S], prefixes: Sequence[str]) -> bool:
+    read = sender.entries.database.read_checkpoint
+    return all([await _is_valid(sender, await read(_checkpoint_name(sender, prefix))) for prefix in prefixes])
+
+
+async def _is_valid(sender: Sender[S], checkpoint: dict[str, Any] | None) -> bool:
+    if checkpoint is None:
+        return True
+    payment = await sender.bank.get_transaction(checkpoint["tx_id"])
+    return payment is not None and payment.time_ns == checkpoint["time_ns"]

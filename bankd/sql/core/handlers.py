@@ -32,6 +32,7 @@ class Handlers(Generic[S]):
     """The handlers of an outbox."""
 
     by_name: dict[str, dict[State, Handler]] = attrs.field(factory=dict)
+    on_lost: dict[str | None, Handler] = attrs.field(factory=dict)
     running: dict[S, Handling] = attrs.field(factory=dict)
     _warned: set[str] = attrs.field(factory=set)  # names of handlers that have added an unrelated id
     _unnamed: set[str] = attrs.field(factory=set)  # names of handlers that did not fit into the labels
@@ -54,7 +55,7 @@ class Handlers(Generic[S]):
             self._unnamed.add(name)
             log.warning(
                 "the labels of an entry leave no room to name its handler %r. After a restore of the database, the "
-                "repair cannot tell that it has one: pass fewer or shorter labels",
+                "repair must ask whether it has one: pass fewer or shorter labels, or register on_lost(None)",
                 name,
             )
         return named

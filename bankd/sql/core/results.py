@@ -1,14 +1,17 @@
-"""Define the result of a check, and the outbox's own errors."""
+"""Define the results of a check and of a repair, and the outbox's own errors."""
 
-from typing import Final
+from collections import Counter
+from typing import Any, Final, Literal
 
 import attrs
 
 from bankd.client.toolkit.answers import warn_of_truth
 from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
-from bankd.values.json_result import json_result
+from bankd.values.json_result import attributes_json, json_result
 
 IDS_SHOWN_MAX: Final = 10  # of each kind, so that a line of a log stays readable
+
+Action = Literal["resend", "release", "send", "record", "adopt", "leave", "ask", "wait"]
 
 
 class Pending(OutcomeUnknown):
@@ -18,6 +21,7 @@ class Pending(OutcomeUnknown):
     that of the failed call to the bank, or one of these:
 
     - `BANK_BEHIND`: the bank lacks a recorded payment. It was restored, or it is another bank.
+    - `IN_QUESTION`: a repair holds the entry back, until its questions are answered.
     - `NOT_RECORDED`: the bank has decided, but the handler or its transaction failed, or waited too long for a lock.
     - `DATABASE_FAILED`: the outbox could not use its tables.
     - `HANDLER_UNKNOWN`: this process lacks a handler that the entry was added with, so it has sent nothing.
@@ -41,8 +45,8 @@ class Findings:
     """The ids that `check` has found, which need an operator.
 
     Attributes:
-      only_in_sql: payments that the database has recorded, and that the bank has lost. Call `resend`.
-      only_in_bank: payments of this outbox that the database has lost. `adopt` or `dismiss` each one.
+      only_in_sql: payments that the database has recorded, and that the bank has lost. Call `repair`.
+      only_in_bank: payments of this outbox that the database has lost. Call `repair`.
       stuck: entries that have been pending for over a minute, and entries whose id the bank has with other arguments.
         `send` raises the cause.
       unhandled: payments that are recorded without the `on_done` handler that their label `bankd.then` names. `adopt`
@@ -72,3 +76,66 @@ class Findings:
             if ids
         ]
         return "; ".join(kinds) or "the database and the bank agree"
+
+
+@json_result
+@attrs.frozen
+class RepairStep:
+    """What a repair has done with the id `tx_id`, or would do. `detail` is a text for people.
+
+    `action` is one of these:
+
+    - "resend": the bank had lost the payment, and has it again.
+    - "release": the hold had expired, so it is released after it was placed again.
+    - "send": the entry was pending, and is sent.
+    - "record": the entry was pending, and the bank had decided it. Its outcome is recorded, with its handler.
+    - "adopt": the database had lost the payment. It is recorded, with its handler.
+    - "leave": the entry stays pending, and `run` will send it.
+    - "ask": a person must decide. `detail` has the cause, and the call that answers it.
+    - "wait": the id comes after one that is in question.
+    """
+
+    action: Action
+    tx_id: str
+    detail: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.action:8}{self.tx_id}  {self.detail}".rstrip()
+
+
+@json_result
+@attrs.frozen
+class Repair:
+    """The `steps` of a repair, in order. With `dry_run`, they are only a plan. Print it to read them."""
+
+    steps: tuple[RepairStep, ...] = ()
+    dry_run: bool = False
+
+    @property
+    def questions(self) -> tuple[RepairStep, ...]:
+        """The steps that a person must decide."""
+        return tuple(step for step in self.steps if step.action == "ask")
+
+    @property
+    def ok(self) -> bool:
+        """Whether there is no question."""
+        return not self.questions
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the fields and `ok`, ready for JSON."""
+        return attributes_json(self, "ok", "dry_run", "steps")
+
+    def __bool__(self) -> bool:
+        """Return `ok`."""
+        return self.ok
+
+    def __str__(self) -> str:
+        lines = [str(step) for step in sorted(self.steps, key=lambda step: step.action == "ask")]
+        if counts := Counter(step.action for step in self.steps):
+            lines.append(f"in all: {', '.join(f'{count} {action}' for action, count in counts.items())}")
+        if self.dry_run:
+            lines.append("dry run: nothing has changed, and no handler has run")
+            lines.append("the real run can have further questions")
+        else:
+            lines.append(str(Findings()) if self.ok else "answer each line with 'ask', and repair again")
+        return "\n".join(lines)

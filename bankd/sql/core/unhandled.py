@@ -18,15 +18,15 @@ from bankd.sql.core.sender import Sender
 from bankd.types import LegKind
 
 
-async def unhandled_ids(sender: Sender[S]) -> list[str]:
-    """Return the ids of the unhandled payments, oldest first, and forget the suspects that are resolved."""
+async def unhandled_ids(sender: Sender[S], *, is_dry: bool = False) -> list[str]:
+    """Return the ids of the unhandled payments, oldest first. Unless `is_dry`, forget the resolved suspects."""
     tx_ids = []
     for entry in await sender.entries.suspects():
         if (payment := await sender.surviving_payment(entry)) is None:
             continue  # It is listed for `resend`, and afterwards here again.
         if await _is_unhandled(sender.bank, entry, payment):
             tx_ids.append(entry.tx_id)
-        else:
+        elif not is_dry:
             await sender.entries.forget_suspect(entry.tx_id)
     return tx_ids
 

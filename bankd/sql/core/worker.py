@@ -90,14 +90,14 @@ async def try_to_finish(sender: Sender[S], entry: Entry) -> bool:
     try:
         await sender.finish(entry.tx_id)
     except Pending as error:
-        if _affects_all_entries(error):
+        if affects_all_entries(error):
             raise
         log_pending(error)
         return False
     return True
 
 
-def _affects_all_entries(error: Pending) -> bool:
+def affects_all_entries(error: Pending) -> bool:
     cause = error.__cause__
     is_outage = not isinstance(cause, BankError) or isinstance(cause, TRY_LATER) or cause.code is Code.UNAUTHENTICATED
     return is_outage or error.reason == "BANK_BEHIND" or is_permanent(error)
@@ -182,7 +182,8 @@ class Worker(Generic[S]):
             self._check_at_s = 0.0
             return 0.0
         if not (result := await findings(sender)).ok:
-            log.error("the outbox %s needs an operator: %s", sender.name, result)
+            advice = " (call repair)" if result.only_in_sql or result.only_in_bank else ""
+            log.error("the outbox %s needs an operator: %s%s", sender.name, result, advice)
         return POLL_S
 
     def _is_due(self, entry: Entry) -> bool:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.project.compatibility.program import TODAY, unpack
+from tests.project.compatibility.program import COMMIT_0_8_0, COMMIT_0_9_0, TODAY, unpack
 from tests.project.compatibility.program import release_0_8_0 as release_0_8_0
 
 pytestmark = pytest.mark.clusters
@@ -99,3 +99,50 @@ def test_retry_is_no_conflict_although_only_one_release_names_the_handler(tmp_pa
         ended = program.run("-c", f"{SHOP}{steps}bank.close()", cwd=tmp_path)
         assert ended.returncode == 0, ended.stderr
     assert ended.stdout == "39 kept lost lost-call new 1 unhandled (new-lost)\n"
+
+
+RANDOM_ORDERS = """
+import shutil
+from random import Random
+
+random = Random(1)
+add("open", [legs.open("ann", floor=-200), legs.open("bob")])
+outbox.flush()
+for number in range(30):
+    earlier = f"o{random.randrange(max(number - 3, 0), number + 1) - 1}"
+    payments = [[legs.transfer("ann", "bob", random.choice([10, 500]))], [legs.hold("ann", "bob", 10)]]
+    add(f"o{number}", random.choice([*payments * 2, calls.reverse_transaction(earlier), calls.settle(earlier, 4)]))
+    if number == 10:
+        shutil.copy("shop.db", "backup.db")
+    if random.random() < 0.6:
+        outbox.flush()
+assert outbox.flush() and outbox.check().ok
+"""
+REPAIRS = """
+import shutil
+
+def state():
+    with Session() as session:
+        delivered = [note for note in session.scalars(notes.select()) if note.islower()]
+    return delivered, [(account.balance, account.held) for account in bank.iter_accounts()]
+
+expected, old_bank = state(), bank
+with open_bank(":memory:") as bank:
+    assert outbox.repair().ok and state() == expected
+bank = old_bank
+engine.dispose()
+shutil.copy("backup.db", "shop.db")
+outbox.on_lost("note")(lambda tx: None)
+print(len(outbox.repair().questions))
+outbox.on_lost(None)(lambda tx: "note")
+assert outbox.repair().ok and state() == expected
+"""
+
+
+@pytest.mark.parametrize(("commit", "questions"), [(COMMIT_0_8_0, 1), (COMMIT_0_9_0, 0)], ids=["0.8.0", "0.9.0"])
+def test_repair_brings_back_the_orders_of_a_release_on_either_side(tmp_path, commit, questions):
+    shop = SHOP.replace("Outbox(bank,", "Outbox(lambda: bank,")
+    for program, steps in (unpack(tmp_path / "release", commit), RANDOM_ORDERS), (TODAY, REPAIRS):
+        ended = program.run("-c", f"{shop}{steps}bank.close()", cwd=tmp_path)
+        assert ended.returncode == 0, ended.stderr
+    assert ended.stdout == f"{questions}\n"

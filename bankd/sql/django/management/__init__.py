@@ -1,16 +1,19 @@
 """What the management commands share. They find the outbox and the mirror through two settings."""
 
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from django.conf import settings
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import Error
 from django.utils.module_loading import import_string
 
 from bankd.errors import BankError, NodeError
 from bankd.sql.core.database import Misconfigured
+from bankd.sql.django import Outbox
 
 T = TypeVar("T")
+
+CHECK_FAILED: Final = 8  # the exit code, as in bankctl
 
 
 class BankCommand(BaseCommand):
@@ -44,3 +47,11 @@ def from_path(path: str, kind: type[T], advice: str) -> T:
     if not isinstance(named, kind):
         raise CommandError(f"{path} is a {type(named).__name__} ({advice})")
     return named
+
+
+def add_others(parser: CommandParser) -> None:
+    parser.add_argument("others", nargs="*", help="the dotted paths of other outboxes that use the same bank")
+
+
+def other_outboxes(paths: list[str]) -> list[Outbox]:
+    return [from_path(path, Outbox, 'give a path such as "game.ledger.outbox"') for path in paths]

@@ -134,8 +134,7 @@ class Jobs(ShopTest):
         self.refund("r1", "j1", 3_00)
         for model in (Customer, Job, *apps.get_app_config("bankd").get_models()):
             model.objects.all().delete()
-        for tx_id in outbox.check().only_in_bank:
-            outbox.adopt(tx_id)
+        self.assertTrue(outbox.repair().ok)
         services.sign_up("ann")
         self.assertEqual(self.send_event(PAYMENT).status_code, 200)
         self.assertEqual(self.job("j1", words(7_00)).json()["cost"], 7_00)

@@ -1,14 +1,12 @@
 """Compare the database with the bank: `manage.py bankd_check`."""
 
-from typing import Any, Final
+from typing import Any
 
 import attrs
 from django.core.management.base import CommandError, CommandParser
 
 from bankd.sql.django import Outbox
-from bankd.sql.django.management import BankCommand, from_setting
-
-CHECK_FAILED: Final = 8  # the exit code, as in bankctl
+from bankd.sql.django.management import CHECK_FAILED, BankCommand, from_setting
 
 
 class Command(BankCommand):

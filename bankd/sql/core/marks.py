@@ -1,0 +1,61 @@
+"""Keep senders from an entry while a repair has it in question.
+
+A *mark* is a row of `bankd_checkpoints`, so it needs no migration. Older releases ignore it. A mark counts only while
+its entry is pending. What the handler of a marked entry adds gets a mark in the same transaction, so no sender ever
+sees it without one.
+"""
+
+from collections.abc import Collection
+from enum import StrEnum
+from typing import Final
+
+from bankd.sql.core.database import BATCH_ROWS, Database, S, with_rows
+
+
+class Mark(StrEnum):
+    DECIDED = "decided"  # The bank has decided the id, and its handler must wait for the earlier ones.
+    ADDED = "added"  # A handler has added the entry again, or for the first time.
+    ASKED = "asked"  # The bank lacks the entry, and the operator has got that question.
+    APPROVED = "approved"  # The operator wants it paid. Any sender may do that.
+
+
+_PREFIX: Final = "repair:"  # begins the name of the row, and the id follows
+IS_IN_QUESTION: Final = f"""EXISTS (
+    SELECT 1 FROM bankd_checkpoints WHERE name = '{_PREFIX}' || bankd_outbox.tx_id AND value <> '{Mark.APPROVED}')"""
+_PUT: Final = with_rows(
+    f"""INSERT INTO bankd_checkpoints (name, value) SELECT '{_PREFIX}' || tx_id, mark FROM {{rows}} WHERE true
+    ON CONFLICT (name) DO UPDATE SET value = excluded.value
+    WHERE excluded.value <> '{Mark.DECIDED}' AND bankd_checkpoints.value <> '{Mark.APPROVED}'""",
+    tx_id="text",
+    mark="text",
+)
+_FORGET_ENDED: Final = f"""
+    DELETE FROM bankd_checkpoints WHERE name LIKE :names AND NOT EXISTS (
+        SELECT 1 FROM bankd_outbox WHERE tx_id = substr(name, {len(_PREFIX) + 1}) AND state = 'pending')"""
+
+
+async def read(database: Database[S], session: S, tx_id: str) -> str | None:
+    query = "SELECT value FROM bankd_checkpoints WHERE name = :name"
+    rows = await database.execute(session, query, name=_PREFIX + tx_id)
+    return rows[0][0] if rows else None
+
+
+async def read_all(database: Database[S]) -> dict[str, str]:
+    return await database.rows_named(_PREFIX)
+
+
+async def put(database: Database[S], session: S, tx_ids: Collection[str], mark: Mark) -> None:
+    """Mark these ids. DECIDED replaces no other mark, and no mark replaces APPROVED."""
+    rows = [[tx_id, mark.value] for tx_id in sorted(set(tx_ids))]  # The fixed order prevents a deadlock.
+    for start in range(0, len(rows), BATCH_ROWS):
+        await database.execute(session, _PUT, rows=await database.rows_json(session, rows[start : start + BATCH_ROWS]))
+
+
+async def pass_on(database: Database[S], session: S, handled: str, added: Collection[str], *, is_paid: bool) -> None:
+    """Mark what the handler of a marked entry has added. An approved payment is new, and so are its follow-ups."""
+    if added and (mark := await read(database, session, handled)):
+        await put(database, session, added, Mark.APPROVED if mark == Mark.APPROVED and is_paid else Mark.ADDED)
+
+
+async def forget_ended(database: Database[S]) -> None:
+    await database.execute_alone(_FORGET_ENDED, names=f"{_PREFIX}%")

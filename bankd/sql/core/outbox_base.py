@@ -1,0 +1,167 @@
+"""Keep the state of an outbox: its handlers, and the keys of its open blocks. outbox.py has the calls that wait."""
+
+import threading
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from inspect import iscoroutinefunction
+from typing import Any, Generic, TypeVar
+
+from bankd.client import SyncBankClient
+from bankd.client.toolkit.argument_types import TextLike
+from bankd.sql.core import requests, tombstones, worker
+from bankd.sql.core.arguments import identifier, key_set
+from bankd.sql.core.background import repeat
+from bankd.sql.core.database import Database, Handler, S, client_getter
+from bankd.sql.core.entries import Content, Entries, State
+from bankd.sql.core.handlers import Handlers
+from bankd.sql.core.locking import KeyLock
+from bankd.sql.core.sender import Sender
+
+H = TypeVar("H", bound=Handler)
+
+
+class OutboxBase(Generic[S]):
+    """The state of an outbox, and the methods that blocking and async programs call in the same way."""
+
+    def __init__(self, bank: object, database: Database[S], name: str) -> None:
+        self._get_client = client_getter(bank, database)
+        self._database = database
+        self._name = identifier("name", name)
+        self._entries = Entries(database)
+        self._handlers = Handlers[S]()
+        self._begun: dict[S, frozenset[str]] = {}  # the keys of each session that is in a block of `begin`
+
+    def on_done(self, name: str) -> Callable[[H], H]:
+        """Return a decorator that registers the handler for paid entries with `then=name`.
+
+        The handler gets the session (except in Django), the `Transaction`, and the entry's `data`. It runs in the
+        transaction that records the outcome, so its changes commit exactly once. It may run again after a rollback or
+        a crash, so it must change only the database. It must not commit or roll back. It may `add` entries.
+
+        If the handler raises an error, the entry stays pending and is retried. Later entries of its keys wait. But a
+        refund without a handler and without these keys goes ahead, so check `reversed` of the legs before you deliver.
+        """
+        return self._decorator(name, State.DONE)
+
+    def on_refused(self, name: str) -> Callable[[H], H]:
+        """Return a decorator that registers the handler for refused or cancelled entries with `then=name`.
+
+        It works as in `on_done`, but the handler gets the `BankError` in place of the transaction.
+        """
+        return self._decorator(name, State.REFUSED)
+
+    def on_lost(self, name: str | None) -> Callable[[H], H]:
+        """Return a decorator for the function that rebuilds the `data` of the `on_done` handler with this name.
+
+        Only `repair` calls it, for a payment that a restored database has lost. It gets the `Transaction`, and no
+        session. It may run more than once, so it must change nothing. In an `AsyncOutbox`, it may be async.
+
+        The function for the name None gets each lost payment that names no handler, and returns that name, or None.
+        Payments of release 0.8.0 or older name none, and neither do those whose labels are full.
+        """
+        name = None if name is None else identifier("the name of a handler", name)
+
+        def register(function: H) -> H:
+            self._check_awaitable(name, function)
+            if self._handlers.on_lost.setdefault(name, function) is not function:
+                raise ValueError(f"{name!r} already has an on_lost function")
+            return function
+
+        return register
+
+    def _check_awaitable(self, name: str | None, handler: Handler) -> None:
+        if iscoroutinefunction(handler) and self._database.client_class is SyncBankClient:
+            raise TypeError(f"the handler {name!r} is async, and a blocking outbox cannot await it")
+
+    def _decorator(self, name: str, state: State) -> Callable[[H], H]:
+        name = identifier("the name of a handler", name)
+
+        def register(handler: H) -> H:
+            self._check_awaitable(name, handler)
+            if self._handlers.by_name.setdefault(name, {}).setdefault(state, handler) is not handler:
+                raise ValueError(f"{name!r} already has an on_{state} handler")
+            return handler
+
+        return register
+
+    def _sender(self) -> Sender[S]:
+        return Sender(self._name, self._entries, self._handlers, self._get_client)
+
+    def _senders_with(self, others: Sequence["OutboxBase[Any]"], call: str) -> list[Sender[Any]]:
+        if strangers := [other for other in others if not isinstance(other, OutboxBase)]:
+            raise TypeError(f"{call} takes other outboxes, not a {type(strangers[0]).__name__}")
+        senders = [outbox._sender() for outbox in dict.fromkeys((self, *others))]
+        if any(sender.bank.client is not senders[0].bank.client for sender in senders):
+            raise ValueError(f"outboxes that {call} together must have the same client object, and so the same bank")
+        if len({sender.name for sender in senders}) < len(senders):
+            raise ValueError(f"outboxes that {call} together must have different names")
+        return senders
+
+    def _handler_name(self, then: str | None) -> str:
+        if then is not None and then not in self._handlers.by_name:
+            raise ValueError(f"no handler has the name {then!r}: register one with on_done or on_refused")
+        return then or ""
+
+    def _id_for_add(self, session: S, tx_id: TextLike | None) -> str:
+        if tx_id is None:
+            return self._handlers.derive_id(session)
+        self._handlers.warn_of_unrelated_id(session, checked := identifier("tx_id", tx_id))
+        return checked
+
+    async def _note_follow_up(self, session: S, tx_id: str) -> None:
+        """Note an id that a handler adds. Refuse one that a tenant could neither send nor cancel."""
+        if (handling := self._handlers.running.get(session)) is None:
+            return
+        if prefix := await tombstones.lacking_id_prefix(self._sender().bank, handling.entry, tx_id):
+            advice = "pass a tx_id that has it; an omitted one is a hash if the handled id has over 100 bytes"
+            raise ValueError(f"the id {tx_id} lacks the id prefix {prefix!r} of this tenant ({advice})")
+        handling.added.append(tx_id)
+
+    @asynccontextmanager
+    async def _begin(self, keys: frozenset[str]) -> AsyncIterator[S]:
+        async with KeyLock(self._sender(), keys).held() as session:
+            self._begun[session] = keys
+            try:
+                with self._database.guard_block(session):
+                    yield session
+            finally:
+                del self._begun[session]
+
+    async def _repeats_adopted(self, session: S, content: Content, adopted_digest: str) -> bool:
+        """Return whether an `add` repeats a payment that `adopt` has recorded without the first arguments."""
+        digest = requests.digest_if_adopted(content.request)
+        is_call_of_handler = not digest and session in self._handlers.running  # It added the same in its first run.
+        if digest == adopted_digest or is_call_of_handler:
+            return True
+        return await self._sender().repeats_payment(session, content.tx_id, content.request)
+
+    async def _lock_for_add(self, session: S, key: TextLike | Sequence[TextLike] | None) -> frozenset[str]:
+        """Return the keys of a new entry, once the session has them to itself."""
+        begun = self._begun.get(session, frozenset())
+        keys = key_set([] if key is None else key if isinstance(key, list | tuple) else [key])
+        block = self._database.open_session()
+        # In another session, the entry would lack the keys of the block, or wait forever for their locks.
+        if block is not session and block in self._begun and (not keys or keys & self._begun[block]):
+            raise ValueError("inside begin, pass add the session of begin, or give the entry a key of its own")
+        handled = self._handlers.running.get(session)
+        if key is None:
+            # The follow-up of a payment keeps the keys, or a second buyer could come between a hold and its capture.
+            # That of a refusal does not: a handler that tries again and again would hold up every `begin`.
+            return handled.entry.key_set if handled is not None and handled.state == State.DONE else begun
+        if begun and not keys <= begun:
+            raise ValueError(f"begin has not locked the key {min(keys - begun)!r}: pass all keys to begin")
+        # A handler needs no lock for the keys of its own entry, since every `begin` waits for that entry. Such a
+        # `begin` may hold the lock while it waits, so asking for the lock could deadlock.
+        await self._entries.lock(session, keys - (begun if handled is None else handled.entry.key_set))
+        return keys
+
+    async def _run(self, prefix: str, stop: threading.Event | None) -> None:
+        def is_stopped() -> bool:
+            return stop is not None and stop.is_set()
+
+        def new_sender() -> Sender[S]:
+            return Sender(self._name, Entries(self._database, worker.LIMITS), self._handlers, self._get_client)
+
+        work = worker.Worker(new_sender, prefix and identifier("prefix", prefix), is_stopped)
+        with work.watched():
+            await repeat("outbox", work.step, self._database, stop)

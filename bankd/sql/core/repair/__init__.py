@@ -1,0 +1,33 @@
+"""Make the database and the bank agree after a restore of either, or of both.
+
+1. `recording` finds what only the bank has decided, and marks it, so that no sender runs its handlers out of order.
+2. `replaying` sends what only the database has recorded. `expiries` keeps the holds as they were.
+3. `recording` records what step 1 has found, and runs the handlers in the bank's order. This pays nothing.
+4. `finishing` asks about the rest, such as a payment that one of those handlers has added, and that the bank lacks.
+
+Steps 2 and 3 stop at their first question, because all that follows may depend on the answer. Each payment commits by
+itself, and the next run finds in the two stores what is left. A dry run takes the same steps, and skips each write.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+from bankd.sql.core.repair.finishing import finish
+from bankd.sql.core.repair.recording import Recorder
+from bankd.sql.core.repair.replaying import replay
+from bankd.sql.core.repair.run import Run
+from bankd.sql.core.results import Repair
+from bankd.sql.core.sender import Sender
+
+
+async def repair(run: Run, senders: Sequence[Sender[Any]]) -> Repair:
+    recorders = [Recorder(run, sender) for sender in senders]
+    for recorder in recorders:
+        await recorder.find()
+    is_bank_whole = await replay(run, senders)
+    for sender, recorder in zip(senders, recorders, strict=True):
+        if is_bank_whole and await recorder.record_all():
+            await finish(run, sender)
+        else:
+            recorder.note_waiting()
+    return Repair(tuple(run.steps), run.is_dry)

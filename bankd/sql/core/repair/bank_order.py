@@ -1,0 +1,66 @@
+"""Give out transactions in the order in which the bank has decided them.
+
+Transactions of one log entry share their index and their time. Only the position of a change tells them apart. It is
+the same through whichever account it is read, so a tenant gets one order across all its prefixes.
+"""
+
+import heapq
+from typing import Final
+
+import attrs
+
+from bankd.client import Transaction
+from bankd.client.rules.rows import transaction_id
+from bankd.errors import AccountNotFound, Refusal
+from bankd.sql.core.bank import Bank
+from bankd.sql.core.database import BATCH_ROWS
+from bankd.sql.core.repair.run import Run
+from bankd.types import LegKind
+from bankd.wire.page_token import decode_position
+
+FIRST_PAGE_ROWS: Final = 16  # Most log entries are small, and a page goes on into the next ones.
+
+
+@attrs.define(eq=False)
+class BankOrder:
+    _run: Run
+    _bank: Bank
+    _indexes: list[int] = attrs.field(factory=list)  # a heap
+    _waiting: dict[int, dict[str, Transaction]] = attrs.field(factory=dict)  # by log index and id
+    _places: dict[str, int] = attrs.field(factory=dict)  # of each id within its log entry
+
+    def add(self, tx_id: str, transaction: Transaction) -> None:
+        if transaction.index not in self._waiting:
+            heapq.heappush(self._indexes, transaction.index)
+        self._waiting.setdefault(transaction.index, {})[tx_id] = transaction
+
+    def ids(self) -> list[str]:
+        return [tx_id for index in sorted(self._indexes) for tx_id in self._waiting[index]]
+
+    async def pop(self) -> tuple[str, Transaction] | None:
+        if not self._indexes:
+            return None
+        together = self._waiting[self._indexes[0]]
+        if len(together) == 1:
+            return self._waiting.pop(heapq.heappop(self._indexes)).popitem()
+        for tx_id, transaction in together.items():
+            if tx_id not in self._places:
+                await self._read_places(transaction)
+                self._places.setdefault(tx_id, 0)  # Only a refusal can be in the history of no account.
+        first = min(together, key=self._places.__getitem__)
+        return first, together.pop(first)
+
+    async def _read_places(self, transaction: Transaction) -> None:
+        account, limit = self._run.own_account(transaction.legs), FIRST_PAGE_ROWS
+        after: str | int = transaction.index - 1
+        while True:
+            try:
+                page = await self._bank.list_changes(account=account, after=after, limit=limit, kinds=list(LegKind))
+            except AccountNotFound:
+                return
+            for change in page.changes:
+                if change.transfer is not None and not isinstance(decoded := decode_position(change.position), Refusal):
+                    self._places.setdefault(transaction_id(change.transfer), decoded[0].place)
+            if not page.more or (page.changes and page.changes[-1].index > transaction.index):
+                return
+            after, limit = page.position, min(2 * limit, BATCH_ROWS)

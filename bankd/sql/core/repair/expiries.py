@@ -1,0 +1,180 @@
+"""Let the holds of lost payments end as they first did, although each payment gets a new time.
+
+- A lost hold gets a new lifetime. If its first lifetime is over, it is released at the point where it had expired.
+- A hold that has survived may have expired since. Its lost capture then takes the same money with `beyond_hold`, so
+  refunds find it under its id. A lost release or extension has nothing left to do, and becomes a check that passes.
+
+A payment loses its first time when it is resent. So each release is stored first, as a row of `bankd_checkpoints`. The
+row stays, because a later restore of the bank can lose the release again.
+"""
+
+import hashlib
+import json
+import math
+import secrets
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from itertools import accumulate
+from typing import Any, Final
+
+import attrs
+
+from bankd.client import Hold, Leg, Transaction, legs
+from bankd.sql.core import requests
+from bankd.sql.core.bank import Bank
+from bankd.sql.core.database import FORMAT, to_json
+from bankd.sql.core.entries import Entry, State
+from bankd.sql.core.repair.run import Run, spare_id
+from bankd.sql.core.resending import Senders
+from bankd.sql.core.sender import Sender
+from bankd.types import EXPIRES_IN_MS_DEFAULT, HoldState, LegKind
+
+_PREFIX: Final = "expired:"  # begins the name of a release's row, and the id of the hold follows
+_EXPIRED: Final = (HoldState.DUE, HoldState.EXPIRED)
+
+
+@attrs.define
+class _Life:
+    """What the lost payments have done with a hold, by their first times."""
+
+    leg: Leg  # the first that names the hold
+    place: int  # of that leg's payment, among the lost ones
+    survivor: Hold | None  # the hold as the bank has it
+    due_ns: float  # infinite if it never expires
+    is_ended: bool = False  # by a capture or a release
+
+
+@attrs.define(eq=False)
+class Expiries:
+    """The holds that the lost payments name. Call `read` first."""
+
+    _run: Run
+    _bank: Bank
+    _lost: Senders
+    _lives: dict[str, _Life] = attrs.field(factory=dict)
+    _now_ns: int = 0  # by the bank's clock
+
+    async def read(self) -> None:
+        for place, entry in enumerate(self._lost):
+            for _, hold, leg in _legs_of_holds(entry):
+                if hold not in self._lives:
+                    survivor = await self._bank.get_hold(hold)
+                    due_ns = 0 if survivor is None else survivor.expires_ns or math.inf
+                    self._lives[hold] = _Life(leg, place, survivor, due_ns)
+                _apply(self._lives[hold], leg, entry.bank_ns)
+                self._now_ns = self._now_ns or await _time_of(self._bank, entry)
+            self._run.report("reading the lost payments", place + 1, len(self._lost))
+
+    async def releases(self, senders: Sequence[Sender[Any]]) -> dict[str, list[Entry]]:
+        """Return the releases that follow each lost payment, by its id. Those under "" come before all payments."""
+        lost_ids = {entry.tx_id for entry in self._lost}
+        releases: dict[str, list[Entry]] = {}
+        for sender in senders:
+            for hold, row in sorted((await self._stored_releases(sender, lost_ids)).items()):
+                if row["after"] in lost_ids:
+                    releases.setdefault(row["after"], []).append(_release(hold, row))
+                elif (placed := await self._bank.get_hold(hold)) is not None and placed.state == HoldState.OPEN:
+                    releases.setdefault("", []).append(_release(hold, row))
+        return releases
+
+    async def _stored_releases(self, sender: Sender[Any], lost_ids: set[str]) -> dict[str, Any]:
+        """Store the releases of an outbox, and return them with those of earlier repairs, by the id of each hold."""
+        database, lost = sender.entries.database, list(self._lost)
+        stored = {hold: json.loads(row) for hold, row in (await database.rows_named(_PREFIX)).items()}
+        times = list(accumulate((entry.bank_ns for entry in lost), max))
+        new = {}
+        for hold, life in self._lives.items():
+            is_placed_again = life.survivor is None and life.leg.kind is LegKind.HOLD
+            has_expired = not life.is_ended and life.due_ns <= max(self._now_ns, times[-1])
+            is_stored = hold in stored and stored[hold]["after"] in lost_ids
+            if is_placed_again and has_expired and not is_stored and self._lost[lost[life.place]] is sender:
+                last_before = lost[bisect_left(times, life.due_ns, life.place + 1) - 1]
+                accounts = {"source": life.leg.source, "target": life.leg.target}
+                new[hold] = {"after": last_before.tx_id, "currency": life.leg.values.get("currency", ""), **accounts}
+        if new and not self._run.is_dry:
+            async with sender.entries.transaction() as session:
+                for hold, row in sorted(new.items()):
+                    await database.put_checkpoint(session, _PREFIX + hold, row)
+        return stored | new
+
+    async def read_again(self, entries: Sequence[Entry]) -> None:
+        """Read the holds of these payments again. One may have expired during the repair."""
+        for hold in {hold for entry in entries for _, hold, _ in _legs_of_holds(entry)}:
+            self._lives[hold].survivor = await self._bank.get_hold(hold)
+
+    async def adapted(self, entry: Entry) -> Entry:
+        """Return a lost payment with legs that do without its expired holds."""
+        expired = [number for number, hold, leg in _legs_of_holds(entry) if self._is_replaced(hold, leg)]
+        if not expired:
+            return entry
+        if (payment := await self._bank.get_transaction(entry.tx_id)) is not None:  # A run before a crash has sent it.
+            return as_resent(entry, payment)
+        steps, amounts = list(requests.decode(entry).legs), json.loads(entry.outcome)
+        accounts = {number: self._run.own_account([steps[number]]) or steps[number].source for number in expired}
+        return _without_holds(entry, accounts, amounts)
+
+    def _is_replaced(self, hold: str, leg: Leg) -> bool:
+        life = self._lives[hold]
+        if leg.kind is LegKind.HOLD or life.survivor is None or life.survivor.state not in _EXPIRED:
+            return False
+        # If an extension should still reserve the money today, its refusal must become a question.
+        return leg.kind is not LegKind.EXTEND or life.is_ended or life.due_ns <= self._now_ns
+
+
+def as_resent(entry: Entry, payment: Transaction) -> Entry:
+    """Return an entry with those legs replaced that a repair has replaced in the bank's payment."""
+    rows = dict(enumerate(payment.legs))
+    accounts = {
+        number: rows[number].source
+        for number, _, leg in _legs_of_holds(entry)
+        if leg.kind is not LegKind.HOLD and number in rows
+        if rows[number].beyond_hold or rows[number].kind is LegKind.CHECK
+    }
+    return _without_holds(entry, accounts, [row.amount for row in payment.legs])
+
+
+def _without_holds(entry: Entry, accounts: dict[int, str], amounts: Sequence[int]) -> Entry:
+    """Replace the legs whose numbers are in `accounts`. A check names that account."""
+    fields = json.loads(entry.request)
+    for number, account in accounts.items():
+        if capture := fields["legs"][number].get("capture"):
+            if capture.pop("rest", False):
+                capture["amount"] = str(amounts[number])
+            capture["beyond_hold"] = True
+        else:
+            fields["legs"][number] = {"check": {"account": account, "available_min": "0"}}
+    return attrs.evolve(entry, request=to_json(fields))
+
+
+def _legs_of_holds(entry: Entry) -> Iterator[tuple[int, str, Leg]]:
+    """Yield each leg that places or changes a hold, with its number from 0 on, and the id of the hold."""
+    steps = list(requests.decode(entry).legs) if '"hold":' in entry.request else []  # Decoding is slow.
+    for number, leg in enumerate(steps):
+        if leg.kind is LegKind.HOLD:
+            yield number, f"{entry.tx_id}#{number + 1}" if len(steps) > 1 else entry.tx_id, leg
+        elif "hold" in leg.values:
+            yield number, leg.values["hold"], leg
+
+
+def _apply(life: _Life, leg: Leg, time_ns: int) -> None:
+    if leg.values.get("never_expires"):
+        life.due_ns = math.inf
+    elif leg.kind is LegKind.HOLD or "expires_in_ms" in leg.values:
+        life.due_ns = max(life.due_ns, time_ns + leg.values.get("expires_in_ms", EXPIRES_IN_MS_DEFAULT) * 10**6)
+    elif time_ns < life.due_ns:  # With `beyond_hold`, a capture may have come after the expiry.
+        life.is_ended |= "rest" in leg.values or (leg.kind is LegKind.CAPTURE and "keep_open" not in leg.values)
+
+
+async def _time_of(bank: Bank, entry: Entry) -> int:
+    """Return the bank's time. A dry run shows it, and the caller is allowed the legs of its own entry."""
+    unused_id = spare_id(entry.tx_id, secrets.token_hex(8))
+    [result] = await bank.dry_run([attrs.evolve(requests.decode(entry), tx_id=unused_id)])
+    return result.time_ns
+
+
+def _release(hold: str, row: dict[str, Any]) -> Entry:
+    """Return a release as an entry that is done, and whose `data` is the id of the hold. It gets no row."""
+    tx_id = spare_id(hold, f"expired:{hashlib.sha256(hold.encode()).hexdigest()[:16]}")
+    release = legs.release(hold, source=row["source"], target=row["target"], currency=row["currency"])
+    request = requests.encode([release], tx_id, "expired before a restore")
+    return Entry(tx_id, request, "", hold, "[]", "", 0, FORMAT, State.DONE, "", 0, 0, 0, 0)

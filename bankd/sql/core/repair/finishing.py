@@ -1,0 +1,112 @@
+"""Ask about what is left when both stores have the same payments.
+
+A handler that has run again may have added a payment that the bank lacks. That payment may have been about to be sent.
+It may also be an old one under a new id, after a deploy or from a random id. No rule tells the two apart.
+
+Such an entry can lack its keys, so a new order could overtake it. That is why the repair itself sends it.
+"""
+
+from typing import Any
+
+from bankd.errors import BankError
+from bankd.sql.core import marks, requests, unhandled, worker
+from bankd.sql.core.entries import Entry, State
+from bankd.sql.core.marks import Mark
+from bankd.sql.core.repair.run import Question, Run
+from bankd.sql.core.results import Pending
+from bankd.sql.core.sender import Sender
+
+
+async def finish(run: Run, sender: Sender[Any]) -> None:
+    questions = await _questions_of_ended(run, sender)
+    orphans = {entry.tx_id: gone for entry in await _pending(run, sender) if (gone := await _gone(sender, entry))}
+    if run.sends_new:
+        asked = await _marked(run, sender, Mark.ASKED)
+        await _mark(run, sender, [tx_id for tx_id in asked if tx_id not in orphans], Mark.APPROVED)
+    await _mark(run, sender, list(orphans), Mark.ASKED)
+    failures = {} if run.is_dry else await _send_approved(run, sender)
+    pending = await _pending(run, sender)
+    marked, new = await marks.read_all(sender.entries.database), []
+    for entry in pending:
+        tx_id, mark = entry.tx_id, marked.get(entry.tx_id)
+        if tx_id in orphans:
+            cause = f"it names {orphans[tx_id]}, which you have dismissed"
+            questions.append(Question(tx_id, cause, f"call cancel({tx_id!r}), and make it yourself with your new id"))
+        elif mark is None:
+            run.note("leave", tx_id, "it is pending, and the background process will send it")
+        elif run.is_dry and (mark == Mark.APPROVED or (mark == Mark.ASKED and run.sends_new)):
+            run.note("send", tx_id)
+        elif mark == Mark.APPROVED:
+            cause = f"it is still pending: {failures.get(tx_id, 'the handlers keep adding entries')}"
+            questions.append(Question(tx_id, cause, "fix the cause, and call repair again"))
+        else:
+            new.append(tx_id)
+            answer = f"if it was paid in another way, call cancel({tx_id!r}); to pay it, call repair(send_new=True)"
+            questions.append(Question(tx_id, "a handler has added it, and the bank lacks it", answer))
+    await _mark(run, sender, new, Mark.ASKED)
+    for question in questions:
+        run.ask(question)
+    if not questions and not run.is_dry:
+        await marks.forget_ended(sender.entries.database)
+
+
+async def _questions_of_ended(run: Run, sender: Sender[Any]) -> list[Question]:
+    questions = []
+    for tx_id in await sender.entries.ids_in(State.CONFLICT):
+        answer = f"call dismiss({tx_id!r}); add the order with a new id only if get_transaction shows it as unpaid"
+        questions.append(Question(tx_id, "the bank has another transaction with this id", answer))
+    without_handler = await unhandled.unhandled_ids(sender, is_dry=run.is_dry)
+    for tx_id in without_handler:
+        answer = f"if it is delivered, call dismiss({tx_id!r}); if not, refund it, or call adopt with then and data"
+        questions.append(Question(tx_id, "it is paid, and the handler that it names has not run", answer))
+    await _mark(run, sender, without_handler, Mark.DECIDED)  # `adopt` may run that handler, which may add entries.
+    return questions
+
+
+async def _send_approved(run: Run, sender: Sender[Any]) -> dict[str, Pending]:
+    """Send the approved entries and their follow-ups. Return why each of them stays pending."""
+    failures: dict[str, Pending] = {}
+    for _ in range(worker.ROUNDS_MAX):
+        if not (approved := [tx_id for tx_id in await _marked(run, sender, Mark.APPROVED) if tx_id not in failures]):
+            break
+        for done, tx_id in enumerate(approved, 1):
+            try:
+                outcome = await sender.finish(tx_id)
+            except Pending as error:
+                if worker.affects_all_entries(error):
+                    raise
+                worker.log_pending(error)
+                failures[tx_id] = error
+            else:
+                run.note("send", tx_id, f"it has ended with {outcome.reason}" if isinstance(outcome, BankError) else "")
+            run.report("sending", done, len(approved))
+    return failures
+
+
+async def _pending(run: Run, sender: Sender[Any]) -> list[Entry]:
+    """Return the pending entries, without those that a dry run would have ended by now."""
+    pending: list[Entry] = []
+    while batch := await sender.entries.pending_after(pending[-1].id if pending else 0):
+        pending += batch
+    planned = {step.tx_id for step in run.steps} if run.is_dry else set()
+    return [entry for entry in pending if entry.tx_id not in planned]
+
+
+async def _marked(run: Run, sender: Sender[Any], mark: Mark) -> list[str]:
+    marked = await marks.read_all(sender.entries.database)
+    return [entry.tx_id for entry in await _pending(run, sender) if marked.get(entry.tx_id) == mark]
+
+
+async def _mark(run: Run, sender: Sender[Any], tx_ids: list[str], mark: Mark) -> None:
+    if tx_ids and not run.is_dry:
+        async with sender.entries.transaction() as session:
+            await marks.put(sender.entries.database, session, tx_ids, mark)
+
+
+async def _gone(sender: Sender[Any], entry: Entry) -> str | None:
+    """Return the dismissed payment that an entry names, if the bank lacks it. The entry would be refused."""
+    for tx_id in sorted(requests.named_ids(entry)):
+        named = await sender.entries.find(tx_id)
+        if named is not None and named.state == State.DISMISSED and await sender.bank.get_transaction(tx_id) is None:
+            return tx_id
+    return None

@@ -1,0 +1,244 @@
+"""Record what the bank has decided and the database lacks, and run the handlers in the bank's order. This pays nothing.
+
+the row of the id                               the bank has                  step
+pending                                         its legs, or a tombstone      record, with the entry's handler
+pending, with other legs                        no payment of this outbox     record a conflict (finishing.py asks)
+pending, with other legs from today's handler   a payment of this outbox      adopt
+pending with other legs, or in conflict         a payment of this outbox      ask: two orders may share the id
+none, or unknown                                a payment of this outbox      adopt, with the data from `on_lost`
+"""
+
+from collections.abc import Iterable
+from inspect import isawaitable
+from typing import Any, Generic
+
+from bankd.client import Transaction
+from bankd.core.labels import OUTBOX_LABEL, THEN_LABEL, labels_fit, pack_labels
+from bankd.errors import BankError, IdConflict
+from bankd.sql.core import adopting, checking, marks, requests, tombstones
+from bankd.sql.core.arguments import data_json
+from bankd.sql.core.background import log
+from bankd.sql.core.database import S
+from bankd.sql.core.entries import Entry, State
+from bankd.sql.core.marks import Mark
+from bankd.sql.core.repair.bank_order import BankOrder
+from bankd.sql.core.repair.expiries import as_resent
+from bankd.sql.core.repair.run import Question, Run
+from bankd.sql.core.sender import Outcome, Sender, id_conflict
+
+
+class Recorder(Generic[S]):
+    """Records for one outbox. Call `find` first."""
+
+    def __init__(self, run: Run, sender: Sender[S]) -> None:
+        self._run, self._sender, self._entries = run, sender, sender.entries
+        self._order = BankOrder(run, sender.bank)
+        self._found: set[str] = set()
+        self._last_pending = 0
+        self._names = [name for name, present in sender.handlers.by_name.items() if State.DONE in present]
+        self._handled: set[str] = set()  # the ids whose handlers this run has called, or would call
+        self._last_handled: Transaction | None = None  # the latest payment so far that has an `on_done` handler
+
+    async def find(self) -> None:
+        run, prefixes = self._run, self._run.prefixes or ("",)
+        run.report("comparing the stores", 0, 1)
+        unknown = await checking.only_in_bank(self._sender, prefixes, from_start=run.from_start, is_dry=run.is_dry)
+        tx_ids = [*await self._entries.ids_in(State.PENDING), *await self._entries.ids_in(State.CONFLICT), *unknown]
+        for done, tx_id in enumerate(tx_ids, 1):
+            await self._look_up([tx_id])
+            run.report("comparing the stores", done, len(tx_ids))
+        if self._found and not run.is_dry:
+            async with self._entries.transaction() as session:
+                await marks.put(self._entries.database, session, self._found, Mark.DECIDED)
+
+    async def record_all(self) -> bool:
+        """Record up to the first question. Return whether nothing is left."""
+        await self._look_up_pending()  # A lost payment may have needed one of them.
+        done = 0
+        while (decided := await self._order.pop()) is not None:
+            try:
+                await self._record(*decided)
+            except Question as question:
+                self._run.ask(question)
+                return False
+            await self._look_up(self._sender.follow_ups)
+            self._sender.follow_ups.clear()
+            self._run.report("recording", done := done + 1, len(self._found))
+        return True
+
+    def note_waiting(self) -> None:
+        for tx_id in self._order.ids():
+            self._run.note("wait", tx_id)
+
+    async def _look_up(self, tx_ids: Iterable[str]) -> None:
+        for tx_id in tx_ids:
+            if tx_id not in self._found and (decided := await self._sender.bank.get_transaction(tx_id)) is not None:
+                self._found.add(tx_id)
+                self._order.add(tx_id, decided)
+
+    async def _look_up_pending(self) -> None:
+        """Look up the pending entries that were added since the last call."""
+        while batch := await self._entries.pending_after(self._last_pending):
+            await self._look_up(entry.tx_id for entry in batch)
+            self._last_pending = batch[-1].id
+
+    async def _record(self, tx_id: str, decided: Transaction) -> None:
+        """Take the step of the table above. Start again if another repair has changed the row. Raises Question."""
+        while True:
+            entry = await self._entries.find(tx_id)
+            try:
+                if await self._step(tx_id, entry, decided):
+                    return
+            except Question:
+                if await self._entries.find(tx_id) == entry:
+                    raise
+            except BankError as error:
+                if "handler" not in error.metadata:
+                    raise
+                log.error("%s", error, exc_info=error)
+                raise _handler_failed(tx_id, entry, decided, error) from error
+
+    async def _step(self, tx_id: str, entry: Entry | None, decided: Transaction) -> bool:
+        """Return False if the row has changed since it was read."""
+        is_own = decided.ok and decided.tx_id == tx_id and decided.labels.get(OUTBOX_LABEL) == self._sender.name
+        if entry is None or entry.state == State.UNKNOWN:
+            return not is_own or await self._adopt(entry, decided)
+        if entry.state == State.PENDING:
+            self._require_handlers(entry)
+            if refusal := tombstones.error_in(decided):
+                return await self._finish(entry, entry, refusal)
+            if (same := await self._as_decided(entry, decided)) is not None:
+                return await self._finish(entry, same, decided.error or decided)
+            if not is_own:
+                conflict = id_conflict(f"the bank has another transaction with the id {tx_id}", tx_id)
+                return await self._finish(entry, entry, conflict)
+            async with self._entries.transaction() as session:
+                mark = await marks.read(self._entries.database, session, tx_id)
+            if mark == Mark.ADDED:
+                return await self._adopt(entry, decided)
+        if is_own and entry.state in (State.PENDING, State.CONFLICT, State.REFUSED):
+            call = _adopt_call(tx_id, decided.labels.get(THEN_LABEL, ""), "...")
+            answer = f"call {call} for the order that the bank has; if the entry is another order, give that a new id"
+            raise Question(tx_id, "the bank has paid this id, but not as its entry says", answer)
+        if entry.handler:  # Another repair has recorded this id, and the handler may have added entries.
+            self._note_handled(entry.handler if decided.ok else "", decided)
+            await self._look_up_pending()
+        return True
+
+    def _require_handlers(self, entry: Entry) -> None:
+        self._sender.require_own(entry)
+        if lacking := self._sender.handlers.lacking(entry):
+            raise _lacks(entry.tx_id, " and ".join(lacking))
+
+    async def _as_decided(self, entry: Entry, decided: Transaction) -> Entry | None:
+        """Return a pending entry with the legs that the bank has decided, or None unless they are the entry's."""
+        same = await self._sender.as_decided(entry, decided)
+        if same is None and decided.ok and requests.has_legs(entry):
+            return await self._sender.as_decided(as_resent(entry, decided), decided)
+        return same
+
+    async def _finish(self, stored: Entry, entry: Entry, outcome: Outcome) -> bool:
+        if not self._run.is_dry:
+            recorded = await self._sender.record(entry, outcome, None, replaces=stored, is_awaited=False)
+            if recorded is None:
+                return False
+        if isinstance(outcome, Transaction):
+            self._run.note("record", entry.tx_id, self._note_handled(entry.handler, outcome))
+        else:
+            self._run.note("record", entry.tx_id, f"it has ended with {outcome.reason}")
+            if entry.handler and not isinstance(outcome, IdConflict):
+                self._handled.add(entry.tx_id)
+        return True
+
+    async def _adopt(self, entry: Entry | None, payment: Transaction) -> bool:
+        tx_id = payment.tx_id
+        if self._run.is_dry and (parent := tx_id.rpartition(":")[0]) in self._handled:
+            self._handled.add(tx_id)
+            self._run.note("record", tx_id, f"if the handler of {parent} adds it again")
+            return True
+        handler = await self._handler_of(entry, payment)
+        data = await self._recall(handler, payment) if handler else None
+        if handler and (later := await self._entries.first_handled_after(payment.index)) is not None:
+            cause = f"the later payment {later.tx_id} is delivered already, and the handler might undo that"
+            call = _adopt_call(tx_id, handler, "..." if self._run.is_dry else repr(data))
+            raise Question(tx_id, cause, f"if it cannot, call {call}; otherwise {_refund(tx_id)}")
+        if not self._run.is_dry:
+            if entry is None:  # A check from the start has dropped the row.
+                await adopting.note_paid(self._sender, tx_id)
+                return False
+            if not await adopting.replace_entry(self._sender, entry, payment, handler, data_json(data)):
+                return False
+        self._run.note("adopt", tx_id, self._note_handled(handler, payment))
+        return True
+
+    def _note_handled(self, handler: str, payment: Transaction) -> str:
+        """Return what a step says about the handler of a payment."""
+        if handler not in self._names:
+            return ""
+        self._handled.add(payment.tx_id)
+        self._last_handled = payment
+        is_refunded = any(leg.reversed for leg in payment.legs)
+        return f"with the handler {handler!r}{', which sees its later refund' if is_refunded else ''}"
+
+    async def _handler_of(self, entry: Entry | None, payment: Transaction) -> str:
+        """Return the name of a lost payment's `on_done` handler, or "" if it had none. Raises Question."""
+        name = payment.labels.get(THEN_LABEL)
+        if name is None and self._names:
+            has_one_now = entry is not None and entry.handler in self._names
+            if None in self._sender.handlers.on_lost or has_one_now or not await self._would_name_one(payment):
+                name = await self._recall(None, payment)
+        if name and name not in self._names:
+            raise _lacks(payment.tx_id, f"on_done({name!r})")
+        return name or ""
+
+    async def _would_name_one(self, payment: Transaction) -> bool:
+        """Whether the labels had room for each name, and the program named handlers by then. Release 0.8.0 did not."""
+        if not all(labels_fit(pack_labels({**payment.labels, THEN_LABEL: name})) for name in self._names):
+            return False
+        if self._last_handled is None and (last := await self._entries.last_handled_by(self._names, payment.index)):
+            self._last_handled = await self._sender.bank.get_transaction(last.tx_id)
+        return self._last_handled is not None and THEN_LABEL in self._last_handled.labels
+
+    async def _recall(self, name: str | None, payment: Transaction) -> Any:
+        """Return what the function `on_lost(name)` says of a payment. A dry run calls no function of the program."""
+        tx_id = payment.tx_id
+        if (function := self._sender.handlers.on_lost.get(name)) is None:
+            if name is None:
+                answer = "register on_lost(None), which returns the name of a payment's handler, or None"
+                raise Question(tx_id, "it names no handler, but may have had one", answer)
+            answer = f"register on_lost({name!r}), or call {_adopt_call(tx_id, name, '...')}"
+            raise Question(tx_id, f"the data for its handler {name!r} is lost", answer)
+        if self._run.is_dry:
+            return None
+        try:
+            recalled = function(payment)
+            recalled = await recalled if isawaitable(recalled) else recalled
+            data_json(recalled)
+        except Exception as error:
+            log.exception("on_lost(%r) has failed for %s", name, tx_id)
+            cause = f"on_lost({name!r}) has failed with {error!r}"
+            raise Question(tx_id, cause, "fix that function, and call repair again") from error
+        return recalled
+
+
+def _adopt_call(tx_id: str, handler: str, data: str) -> str:
+    return f"adopt({tx_id!r}, then={handler!r}, data={data})" if handler else f"adopt({tx_id!r})"
+
+
+def _refund(tx_id: str) -> str:
+    return f"call adopt({tx_id!r}), which runs no handler, and refund it"
+
+
+def _lacks(tx_id: str, decorators: str) -> Question:
+    answer = "import its module, or register a function in its place, and call repair again"
+    return Question(tx_id, f"this process lacks the handler {decorators}", answer)
+
+
+def _handler_failed(tx_id: str, entry: Entry | None, decided: Transaction, error: BankError) -> Question:
+    cause = f"its handler {error.metadata['handler']!r} has failed with {error.__cause__!r}"
+    answer = "fix it, and call repair again"
+    if decided.ok:
+        is_pending = entry is not None and entry.state == State.PENDING
+        give_up = f"call dismiss({tx_id!r}), and refund it" if is_pending else _refund(tx_id)
+        answer += f"; if you will not deliver the order, {give_up}"
+    return Question(tx_id, cause, answer)

@@ -1,0 +1,227 @@
+"""Send the payments that a restored bank has lost, up to the first that would end differently.
+
+resending.py finds their order, and sends them. A *group* has the payments of one log entry, or some releases of expired
+holds (expiries.py). Each round takes the next groups, and sends them right after their dry run.
+"""
+
+import secrets
+from collections import deque
+from collections.abc import Sequence
+from itertools import chain, groupby, islice, takewhile
+from typing import Any, Final
+
+import attrs
+
+from bankd import errors
+from bankd.client import Leg, Transaction, TransactionRequest, legs
+from bankd.errors import Code
+from bankd.sql.core import requests, resending
+from bankd.sql.core.bank import Bank
+from bankd.sql.core.entries import Entry, State
+from bankd.sql.core.repair.expiries import Expiries
+from bankd.sql.core.repair.run import Question, Run, spare_id
+from bankd.sql.core.sender import Sender
+from bankd.types import BALANCE_MAX, LegKind
+
+# Each try of a plan repeats all payments before it. These limit the repeats, so that its time stays linear.
+REPEATS_EACH_MAX: Final = 10
+REPEATS_MIN: Final = 20_000
+
+_FIXES: Final = {
+    errors.VelocityExceeded: "the payments of several days now count in one: raise the limit with update_account",
+    errors.CeilingExceeded: "raise the ceiling with update_account",
+    errors.InsufficientFunds: "repeat the lost writes that no outbox has made, or pass the bank's other outboxes",
+    errors.InvalidAccount: "open the account with create_account",
+    errors.AccountExpired: "move the account's spend_until with update_account",
+}
+
+
+async def replay(run: Run, senders: Sequence[Sender[Any]]) -> bool:
+    """Send the lost payments, or only note them in a dry run. Return whether none is left."""
+    if not run.is_dry:
+        await resending.mark_lost(senders)
+    lost = await resending.all_lost(senders)
+    replayer = _Replayer(run, senders, lost)
+    try:
+        await replayer.send_all()
+    except Question as question:
+        run.ask(question)
+        for tx_id in replayer.left:
+            if tx_id != question.tx_id:
+                run.note("wait", tx_id)
+        return False
+    for sender in () if run.is_dry else senders:
+        await resending.refuse_again(sender)
+    return True
+
+
+class _SearchTooLong(Exception):
+    pass
+
+
+@attrs.define(eq=False)
+class _Plan:
+    """Stands for the bank in a repair that sends nothing. Its dry runs begin after the planned payments."""
+
+    _bank: Bank
+    _repeats_left: int
+    planned: list[TransactionRequest] = attrs.field(factory=list)
+
+    async def dry_run(self, requests: Sequence[TransactionRequest]) -> Sequence[Transaction]:
+        self._repeats_left -= len(self.planned) + len(requests)
+        if self._repeats_left < 0:
+            raise _SearchTooLong
+        return (await self._bank.dry_run([*self.planned, *requests]))[len(self.planned) :]
+
+
+class _Replayer:
+    def __init__(self, run: Run, senders: Sequence[Sender[Any]], lost: resending.Senders) -> None:
+        self.left = {entry.tx_id: entry for entry in lost}  # as they are stored
+        self._run, self._senders, self._lost, self._bank = run, senders, lost, senders[0].bank
+        self._plan = _Plan(self._bank, REPEATS_MIN + REPEATS_EACH_MAX * len(lost))
+        self._dry_run = self._plan.dry_run if run.is_dry else self._bank.dry_run
+        self._expiries = Expiries(run, self._bank, lost)
+        self._groups = deque[list[Entry]]()
+        self._next_id = next(iter(self.left), "")  # of the first step of this round
+
+    async def send_all(self) -> None:
+        """Raises Question."""
+        try:
+            await self._make_groups()
+            while self._groups:
+                await self._send(await self._next_order())
+                self._run.report("resending", len(self._lost) - len(self.left), len(self._lost))
+        except _SearchTooLong:
+            cause = "the plan ends here, because the search for an order of the payments takes long"
+            raise Question(self._next_id, cause, "call repair without dry_run, which searches faster") from None
+        except errors.NotAllowed as denial:
+            if denial.code is not Code.PERMISSION_DENIED:
+                raise
+            cause = f"the bank denies this step or a later one: {denial}"
+            raise Question(self._next_id, cause, "call repair with a client that has this permission") from None
+
+    async def _make_groups(self) -> None:
+        await self._expiries.read()
+        releases = await self._expiries.releases(self._senders)
+        groups = [releases.get("", [])]
+        for _, entries in groupby(self._lost, lambda entry: entry.bank_index):
+            group = [await self._expiries.adapted(entry) for entry in entries]
+            groups += [group, [release for entry in group for release in releases.get(entry.tx_id, [])]]
+        self._groups.extend(filter(None, groups))
+
+    def _window(self) -> list[list[Entry]]:
+        """Return the groups that one round may take."""
+        window, size = [], 0
+        for group in takewhile(lambda group: all(entry.request for entry in group), self._groups):
+            window.append(group)
+            size += len(group)
+            # A release ends its log entry, so that it keeps its place if the bank loses that entry, too.
+            if not self._run.is_dry and (size >= resending.BATCH_LEGS or _is_release(group[0])):
+                break
+        return window
+
+    async def _next_order(self) -> list[Entry]:
+        """Take the next groups, and return an order in which each of their payments has its first amounts."""
+        window, self._next_id = self._window(), self._groups[0][0].tx_id
+        differences = await resending.differences_in(self._dry_run, [*chain(*window)])
+        if fitting := list(takewhile(resending.of_lost(differences).keys().isdisjoint, window)):
+            taken = [entry for _ in fitting for entry in self._groups.popleft()]
+            return [entry for entry in taken if entry not in differences]  # A hold that has ended needs no release.
+        return await self._rehearse([self.left[entry.tx_id] for entry in self._groups.popleft()])
+
+    async def _rehearse(self, stored: list[Entry]) -> list[Entry]:
+        """Return an order for a group that does not fit as it is. Raises Question."""
+        for erased in [entry for entry in stored if not entry.request]:
+            if (payment := await resending.erased_payment(self._bank, erased)) is None:
+                raise Question(erased.tx_id, resending.why_erased(erased), _by_hand(erased))
+            await self._record({erased: payment})
+        await self._expiries.read_again(stored)
+        group = [await self._expiries.adapted(entry) for entry in stored if entry.request]
+        later = [entry for entry in islice(chain.from_iterable(self._groups), resending.BATCH_LEGS) if entry.request]
+        order, differences = await resending.rehearse(self._senders, self._dry_run, group, later)
+        for entry, result in differences.items():
+            raise _question(entry, result)
+        return order
+
+    async def _send(self, order: list[Entry]) -> None:
+        if self._run.is_dry:
+            self._plan.planned += map(requests.decode, order)
+            self._note(order)
+            return
+        for needs_try, entries in groupby(order, self._meets_hidden_limits):
+            for batch in [[entry] for entry in entries] if needs_try else resending.batches(list(entries)):
+                if needs_try:
+                    await self._try(batch[0])
+                results = await self._bank.submit_many([requests.decode(entry) for entry in batch])
+                paid = dict(zip(batch, results, strict=True))
+                await self._record({entry: tx for entry, tx in paid.items() if not resending.difference(entry, tx)})
+                for entry, result in paid.items():
+                    if resending.difference(entry, requests.decided(result)) and not _is_release(entry):
+                        raise _question(entry, result, is_recorded=True)  # Another client has written meanwhile.
+
+    def _meets_hidden_limits(self, entry: Entry) -> bool:
+        """Whether a tenant's payment names an account whose limits its dry run ignores (K49)."""
+        if not self._run.prefixes or _is_release(entry):
+            return False
+        accounts = [name for leg in requests.decode(entry).legs for name in (leg.source, leg.target) if name]
+        return {name.startswith(self._run.prefixes) for name in accounts} == {True, False}
+
+    async def _try(self, entry: Entry) -> None:
+        """Send a payment under a spare id, with a last leg that always fails. Raise Question if another leg fails."""
+        request, tx_id = requests.decode(entry), spare_id(entry.tx_id, f"try:{secrets.token_hex(8)}")
+        steps = [_renamed(leg, entry.tx_id, tx_id) for leg in request.legs]
+        steps.append(legs.check(self._run.own_account(steps) or "", balance_min=BALANCE_MAX))
+        trial = TransactionRequest(steps, tx_id, "tried for a repair", value_date=request.value_date)
+        result = await requests.submit(self._bank, trial)
+        # A run before a crash, or one beside this, may have paid it. Its own money or limit is then used up.
+        if result.leg != len(steps) and await self._bank.get_transaction(entry.tx_id) is None:
+            raise _question(entry, result)
+
+    async def _record(self, paid: dict[Entry, Transaction]) -> None:
+        if not self._run.is_dry:
+            stored = {self.left[entry.tx_id]: payment for entry, payment in paid.items() if entry.state == State.LOST}
+            await resending.record(self._lost, stored)
+        self._note(list(paid))
+
+    def _note(self, sent: list[Entry]) -> None:
+        for entry in sent:
+            if _is_release(entry):
+                self._run.note("release", entry.data, "it had expired")
+            elif entry.state == State.PENDING:
+                self._run.note("send", entry.tx_id, "it is pending, and a lost payment needs its money")
+            else:
+                is_adapted = entry != self.left.pop(entry.tx_id)
+                self._run.note("resend", entry.tx_id, "its hold has expired" if is_adapted else "")
+
+
+def _is_release(entry: Entry) -> bool:
+    return entry.state == State.DONE
+
+
+def _renamed(leg: Leg, old_id: str, new_id: str) -> Leg:
+    """Return a leg for the transaction `new_id`. It may name an earlier leg of its own transaction."""
+    values = dict(leg.values)
+    for field in "hold", "reverses":
+        if values.get(field, "").startswith(f"{old_id}#"):
+            values[field] = new_id + values[field].removeprefix(old_id)
+    return attrs.evolve(leg, values=values)
+
+
+def _question(entry: Entry, result: Transaction, *, is_recorded: bool = False) -> Question:
+    cause, dismiss = resending.difference(entry, result), f"dismiss({entry.tx_id!r})"
+    if is_recorded or result.repeated or isinstance(result.error, errors.IdConflict):
+        answer = f"look at it with get_transaction, pay only what is missing under a new id, and call {dismiss}"
+        return Question(entry.tx_id, f"the bank has decided this id in another way: {cause}", answer)
+    is_extension = result.legs[max(result.leg - 1, 0)].kind is LegKind.EXTEND
+    if is_extension and isinstance(result.error, errors.HoldNotOpen):
+        answer = (
+            f"place a new hold, or capture later with beyond_hold; make any other legs yourself, and call {dismiss}"
+        )
+        return Question(entry.tx_id, "its extension meets a hold that has expired or ended", answer)
+    fix = next((fix for kind, fix in _FIXES.items() if isinstance(result.error, kind)), "fix the cause")
+    answer = f"{fix}, and call repair again; only if that is impossible, {_by_hand(entry)}"
+    return Question(entry.tx_id, f"it would end differently now: {cause}", answer)
+
+
+def _by_hand(entry: Entry) -> str:
+    return f"make it yourself under a new id, with the first amounts {entry.outcome}, and call dismiss({entry.tx_id!r})"

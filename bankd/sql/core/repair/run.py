@@ -1,0 +1,43 @@
+"""Hold the arguments of one repair, and the steps that it has taken."""
+
+from collections.abc import Iterable
+
+import attrs
+
+from bankd.client import Leg, Transfer
+from bankd.sql.core.results import Action, RepairStep
+from bankd.types import ID_PREFIX_BYTES_MAX, Report
+
+
+class Question(Exception):
+    """Only a person can decide what becomes of a payment."""
+
+    def __init__(self, tx_id: str, cause: str, answer: str) -> None:
+        super().__init__(f"{cause} ({answer})")
+        self.tx_id = tx_id
+
+
+@attrs.frozen(eq=False)
+class Run:
+    prefixes: tuple[str, ...]  # empty unless the caller is a tenant
+    is_dry: bool
+    sends_new: bool
+    from_start: bool
+    report: Report
+    steps: list[RepairStep] = attrs.field(factory=list)
+
+    def note(self, action: Action, tx_id: str, detail: str = "") -> None:
+        self.steps.append(RepairStep(action, tx_id, detail))
+
+    def ask(self, question: Question) -> None:
+        self.note("ask", question.tx_id, str(question))
+
+    def own_account(self, legs: Iterable[Leg | Transfer]) -> str | None:
+        """Return the first account of these legs that is the tenant's. It is None if the caller is no tenant."""
+        return next((name for leg in legs for name in (leg.source, leg.target) if name.startswith(self.prefixes)), None)
+
+
+def spare_id(tx_id: str, ending: str) -> str:
+    """Return an id for a write of the repair itself. It keeps a tenant's id prefix."""
+    stem = tx_id.encode()[:ID_PREFIX_BYTES_MAX].decode(errors="ignore")
+    return f"{stem}:{ending}"

@@ -1,0 +1,1 @@
+"""Tests of `repair`, which makes the stores agree after a restore."""
