@@ -15,7 +15,7 @@ Limits: the file is held in memory, which takes about 800 bytes for each row.
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final
 
 import attrs
@@ -55,7 +55,7 @@ from bankd.base.text.money_text import parse_amount
 from bankd.base.text.tidy import tidy
 from bankd.client.toolkit.requests import are_transfers_valid
 from bankd.core.columns import NO_VALUES, Column, Kind
-from bankd.core.labels import pack_labels
+from bankd.core.labels import pack_labels, unpack_labels
 from bankd.core.ledger.validation import ids_well_formed
 from bankd.types import BALANCE_MAX, ID_BYTES_MAX
 
@@ -116,6 +116,8 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
             payment = with_reading_of_0_2_0(payment, cells, read_as_0_2_0) if read_as_0_2_0 else payment
             if record is not None:
                 payment = as_recorded(payment, record, forced_holds, keeps_transactions="transaction" not in skipped)
+            if source.labels:
+                payment = attrs.evolve(payment, labels=join_labels(payment.labels, source.labels))
             payments.append(payment)
         except ValueError as error:
             if is_recorded or isinstance(cells, ValueError) or not is_zero(cells[2], amounts):
@@ -137,6 +139,18 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
     if is_suspect and (doubt := find_split_thousands(table.text, layout, source.naming)):
         return [attrs.evolve(row, doubt=doubt[row.line]) if row.line in doubt else row for row in payments]
     return payments
+
+
+@lru_cache(maxsize=256)
+def join_labels(of_row: str, of_flag: str) -> str:
+    """Return the packed labels of a row together with those of --label. Raises ValueError."""
+    labels = unpack_labels(of_row)
+    for key, value in unpack_labels(of_flag).items():
+        if labels.setdefault(key, value) != value:
+            raise ValueError(f"labels: the row has {key}={labels[key]}, and --label says {key}={value}")
+    if sentence := labels_fault(labels):
+        raise ValueError(f"{sentence} (those of --label count, too)")
+    return pack_labels(labels)
 
 
 def is_zero(cell: object, amounts: Amounts) -> bool:

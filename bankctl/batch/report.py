@@ -20,7 +20,7 @@ from bankd.base.text.units import format_money
 from bankd.client import Transaction, Transfer
 from bankd.client.toolkit.causes import refused_words
 from bankd.core.columns import BY_NAME
-from bankd.errors import BankError
+from bankd.errors import BankError, IdConflict
 from bankd.types import Currency, Reason, TransferStatus
 
 _TEXTS: Final = frozenset({*BY_NAME, "value_date", "labels"})  # what a line shows after the id
@@ -126,6 +126,10 @@ def word_of(result: Result, *, is_repeated: bool) -> str:
     if result.reason is None:
         return error_words(result.error.reason) if result.error else WORDS[result.status]
     return f"{'already ' if is_repeated else ''}{refused_words(result.reason)}"
+
+
+def differs_in_labels(result: Result) -> bool:
+    return isinstance(result.error, IdConflict) and tuple(result.error.differs) == ("labels",)
 
 
 def kind_of(result: Result) -> str:

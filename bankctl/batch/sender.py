@@ -14,7 +14,7 @@ from typing import Final
 import attrs
 
 from bankctl.batch.plan import Plan, Step
-from bankctl.batch.report import Result, Sums, rows_of, unanswered, word_of
+from bankctl.batch.report import Result, Sums, differs_in_labels, rows_of, unanswered, word_of
 from bankctl.batch.tally import CHUNK_ROWS, IN_DOUBT, NOT_SENT, Tally
 from bankctl.errors import OutOfTime
 from bankctl.ledger.causes import find_missing
@@ -56,6 +56,7 @@ class Sending:
         self.refused = 0  # now or before
         self.repeated = 0  # payments that were made before, and moved nothing now
         self.first_paid_ns = 0  # when the first of them was made
+        self.has_other_labels = False  # a step differs from its record in nothing but its labels
         self.needs_upgrade = False  # the cluster does not know transactions
         self.sums = Sums()  # only if the file uses currencies or transactions
         self._context = context
@@ -111,6 +112,7 @@ class Sending:
 
     def _count(self, result: Result, *, is_repeated: bool) -> None:
         if not result.ok:
+            self.has_other_labels |= differs_in_labels(result)
             self.refused += result.status is not _UNKNOWN
         elif is_repeated:
             self.repeated += 1

@@ -8,7 +8,7 @@ The ledger pays an id only once. So a file without ids is paid again exactly if 
 | was converted between CSV and JSON | It gets its old ids. |
 | has a sender with an id prefix | It gets its old ids. |
 | has gained or lost a HASHED column | It is refused, and the error says how to go on with it. |
-| has gained value dates or labels, or has other labels | It is refused, too. |
+| has gained value dates or labels, or has other labels or none | It is refused, too. |
 | has other value dates | It is a new file, and is paid. But see `other_order`. |
 | has another row, or is sent under another run | It is a new file, and is paid. |
 """
@@ -36,6 +36,7 @@ SENT_BEFORE: Final = (
     "this file was sent before, and an edited file pays all its rows again: send corrected rows in a file of their own"
 )
 NEW_OR_CORRECTED: Final = "for a correction, send only the unpaid rows; only new payments get a new --batch-id"
+SAME_LABELS: Final = "to go on with the file, give the same --label as then, or none if it had none"
 
 
 class Difference(Enum):
@@ -246,7 +247,8 @@ def refuse_other_details(spelling: Spelling, ledger: Records) -> None:
     differences = differences_from_record(spelling, ledger)
     changed = [name for name, how in differences.items() if how is Difference.SENT_WITH_OTHER]
     if changed:
-        refuse(spelling.rows, changed, f"with other {plurals(changed)}", "send it as it was")
+        with_label = ", and with any --label that it had" if "labels" in changed else ""
+        refuse(spelling.rows, changed, f"with other {plurals(changed)}", f"send it as it was{with_label}")
     if differences:
         refuse_as_forgotten(spelling.rows, list(differences))
 
@@ -262,6 +264,11 @@ def differences_from_record(spelling: Spelling, ledger: Records) -> dict[str, Di
         ):
             if in_file != on_record:
                 differences[name] = Difference.SENT_WITH_OTHER if on_record else Difference.SENT_WITHOUT
+    first = first_without_id(spelling.rows) or 0
+    if not any(row.labels for row in spelling.rows):  # --label was on every row, so the first one shows it.
+        recorded = ledger.transfers({spelling.ids.of_row(first)})
+        if any(transfer.labels for transfer in recorded.values()):
+            differences["labels"] = Difference.SENT_WITH_OTHER
     return differences
 
 
@@ -287,7 +294,8 @@ def plurals(columns: Sequence[str]) -> str:
 
 
 def refuse_as_forgotten(payments: Sequence[Payment], columns: Sequence[str]) -> NoReturn:
-    refuse(payments, columns, f"without its {plurals(columns)}", f"add --ignore {shell_word(','.join(columns))}")
+    go_on = f"add --ignore {shell_word(','.join(columns))}" + (", and give no --label" if "labels" in columns else "")
+    refuse(payments, columns, f"without its {plurals(columns)}", go_on)
 
 
 def refuse(payments: Sequence[Payment], columns: Sequence[str], how: str, go_on: str) -> NoReturn:

@@ -152,6 +152,7 @@ BATCH: Final = Command(
             one_of(DATE_ORDERS),
             offers=DATE_ORDERS,
         ),
+        attrs.evolve(LABEL, summary="give each row this label, as the column labels does; may be repeated"),
         Flag("--skip-zero-rows", "leave out the rows with the amount 0, as if the file did not have them"),
         Flag(
             "--refuse-lookalikes",

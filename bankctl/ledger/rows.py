@@ -196,3 +196,14 @@ def _settings(row: Transfer) -> Iterator[tuple[str, Value]]:
             yield column.key, value.isoformat()
         elif value is not None and value is not False:
             yield column.key, tuple(value.items()) if column.kind is USER_LABELS else value
+
+
+# The record of `batch --batch-id` has these in its id and its memo (batch/guard/batch_id.py).
+BATCH_ID: Final = "batch-id:"
+BATCH_MEMO: Final = "payment list "
+
+
+def batch_of(row: Transfer) -> str:
+    """Return the batch id of which this row is the record, or "" for any other row."""
+    is_record = row.ok and row.kind is LegKind.CHECK and row.memo.startswith(BATCH_MEMO) and BATCH_ID in row.tx_id
+    return row.tx_id.rpartition(BATCH_ID)[2] if is_record else ""

@@ -66,6 +66,7 @@ def understood(line, **environ):
                 "column": {},
                 "from_": None,
                 **dict.fromkeys(("confirm", "expect_rows", "date_order")),
+                "label": {},
                 "skip_zero_rows": False,
                 **dict.fromkeys(("yes", "refuse_lookalikes", "allow_lookalikes", "force_expired"), False),
                 "keep_dates": False,

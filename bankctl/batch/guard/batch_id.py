@@ -21,6 +21,7 @@ from bankctl.batch.plan import Plan
 from bankctl.batch.report import DAY_CHARS, Result
 from bankctl.errors import CommandFailed, Failure, failure_of, refusal, usage
 from bankctl.ledger.lookups import Lookups
+from bankctl.ledger.rows import BATCH_ID, BATCH_MEMO
 from bankctl.session.command_context import LOOK_UP_S, CommandContext
 from bankd.base.text.times import rfc3339
 from bankd.client import NO_FLOOR, DryRunResult, TransferRequest, legs
@@ -92,11 +93,11 @@ def first_few(accounts: Iterable[str]) -> list[str]:
 
 def record_id(context: CommandContext, name: str) -> str:
     """A name has no colon and no #, so this is neither a computed id nor the id of a leg."""
-    return f"{context.id_prefix}batch-id:{name}"
+    return f"{context.id_prefix}{BATCH_ID}{name}"
 
 
 def memo_of(plan: Plan) -> str:
-    return f"payment list {digest_of(sorted(map(line_of, plan.payments, plan.requests)))}"
+    return f"{BATCH_MEMO}{digest_of(sorted(map(line_of, plan.payments, plan.requests)))}"
 
 
 def line_of(payment: Payment, request: TransferRequest) -> str:
@@ -107,9 +108,12 @@ def line_of(payment: Payment, request: TransferRequest) -> str:
 
 
 def other_list(name: str, time_ns: int) -> CommandFailed:
-    message = f"the batch {name} was sent on {rfc3339(time_ns)[:DAY_CHARS]} with another list of payments"
+    message = (
+        f"the batch {name} was sent on {rfc3339(time_ns)[:DAY_CHARS]} with another list of payments, or another --label"
+    )
     # To send the old file would pay the row that the user is correcting, or one that has a new batch id by then.
     advice = "once that run has ended, use its file only with --dry-run, to see which rows it has paid"
+    advice = f"if only --label has changed, give it as it was; otherwise, {advice}"
     return id_refusal("BATCH_ID_USED", message, f"{advice}; then {UNPAID_ALONE}, unless you have sent them since")
 
 

@@ -55,6 +55,7 @@ class Source:
     has_stated_units: bool = attrs.Factory(lambda own: own.units is not None, takes_self=True)
     date_order: str | None = None
     skips_zero_rows: bool = False
+    labels: str = ""  # of --label, packed (`core.labels`)
     # Of --expect-total. They answer each suspicion of a misreading, so the caller must compare them before it sends.
     expected_totals: Sequence[str] = ()
 

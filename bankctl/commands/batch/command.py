@@ -6,7 +6,7 @@ row. Sending the same file again continues where it stopped, because every row k
 the worst row.
 """
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, date, datetime, tzinfo
 from functools import partial
@@ -24,13 +24,13 @@ from bankctl.batch.ledger import EitherPrefix
 from bankctl.batch.local_formats import check_payment_formats
 from bankctl.batch.older_versions import choose_payments_reading, payments_in_0_2_0, readable_rows
 from bankctl.batch.other_order import refuse_other_order
-from bankctl.batch.payment import PAYMENTS, Payment
+from bankctl.batch.payment import PAYMENTS, Payment, labels_fault
 from bankctl.batch.payment_file import read_batch
 from bankctl.batch.plan import Plan, make_plan, unchecked_plan
 from bankctl.batch.recorded import capture_warning, check_expired, split_warning
 from bankctl.batch.report import COLUMNS, DAY_CHARS, line_of
 from bankctl.batch.sender import Prepared, Sending
-from bankctl.batch.sent_before import NEW_OR_CORRECTED, refuse_ignored_columns
+from bankctl.batch.sent_before import NEW_OR_CORRECTED, SAME_LABELS, refuse_ignored_columns
 from bankctl.batch.source.loading import FileFlags, read_versions, refuse_file
 from bankctl.batch.source.table import Source
 from bankctl.batch.source.versions import FileVersions
@@ -44,6 +44,7 @@ from bankctl.session.command_context import CommandContext
 from bankctl.session.confirmation import wants_confirmation
 from bankd.base.text.shell import shell_word
 from bankd.base.text.times import rfc3339
+from bankd.core.labels import pack_labels
 from bankd.errors import BankError, Code, Exit, NotAllowed, Refusal, Unavailable
 from bankd.types import ReadMode
 
@@ -58,6 +59,7 @@ def batch(
     expect_rows: int | None,
     expect_total: Sequence[str],
     date_order: str | None,
+    label: Mapping[str, str],
     skip_zero_rows: bool,
     refuse_lookalikes: bool,
     allow_lookalikes: bool,
@@ -72,6 +74,8 @@ def batch(
     **flags: Unpack[FileFlags],
 ) -> Exit:
     run = choose_run(context, run, batch_id)
+    if label and (fault := labels_fault(label)):
+        raise usage(fault.replace("labels:", "--label:", 1), "nothing was sent")
     readings = read_versions(context, file, PAYMENTS, flags, {"from": from_} if from_ else None)
     stated = attrs.evolve(
         readings.present, date_order=date_order, skips_zero_rows=skip_zero_rows, expected_totals=expect_total
@@ -84,6 +88,7 @@ def batch(
 
     try:
         source = choose_reading(context, attrs.evolve(readings, present=stated), run)
+        source = attrs.evolve(source, labels=pack_labels(label))  # An older version has sent the file without them.
         payments = read_with_notes(context.printer, source)
         if faults := source.format_faults:
             check_payment_formats(faults, payments, run, Lookups(context), context.id_prefix, context.printer.warn)
@@ -109,11 +114,15 @@ def batch(
     options = BatchOptions(expect_rows, expect_total, run, batch_id, refuse_lookalikes, allow_lookalikes, confirms)
     if dry_run:
         return dry.rehearse(context, file, source, plan, as_of, check(context, plan, options, as_of.index))
+    paid_before = ""
     if prepared.failure is None:
-        admit(context, file, source, prepared.plan, options, prepared.last_index)
+        paid_before = admit(context, file, source, prepared.plan, options, prepared.last_index)
         if confirms:
             prepared = attrs.evolve(prepared, last_index=context.last_index())  # A colleague may have sent it since.
-    return send(context, file, prepared, options)
+    code = send(context, file, prepared, options)
+    if paid_before:  # After thousands of rows, only the last lines are read.
+        context.printer.warn(f"this run did not pay {paid_before}")
+    return code
 
 
 def read_with_notes(printer: Printer, source: Source) -> list[Payment]:
@@ -161,17 +170,18 @@ def choose_run(context: CommandContext, run: str | None, batch_id: str | None) -
     return name
 
 
-def admit(context: CommandContext, file: str, source: Source, plan: Plan, options: BatchOptions, index: int) -> None:
+def admit(context: CommandContext, file: str, source: Source, plan: Plan, options: BatchOptions, index: int) -> str:
     """Return if the rows may be sent. A new batch id is recorded last, so that every refusal leaves it free.
 
     A batch that is recorded goes on whatever its rows will meet, because its file can no longer be corrected.
+    The result is what `paid_before` says of a new batch.
     """
     verdict = check(context, plan, options, index)
     verdict.warn(context)
     verdict.enforce()
     new_name = verdict.free_batch_id
     if not (new_name or options.confirms):
-        return
+        return ""
     decided = dry.decide(context, plan, index)
     if new_name:
         dry.require_every_row(context, file, plan, decided, verdict)
@@ -183,6 +193,7 @@ def admit(context: CommandContext, file: str, source: Source, plan: Plan, option
         dry.confirm_batch(context, source, plan, index, decided)
     if new_name:
         record(context, plan, new_name, decided, how_to_go_on(None, context.id_prefix, new_name))
+    return dry.paid_before(plan, decided) if new_name else ""
 
 
 def warn_of_reading(printer: Printer, source: Source, payments: Sequence[Payment], ignored: Collection[str]) -> None:
@@ -228,7 +239,9 @@ def send(context: CommandContext, file: str, prepared: Prepared, options: BatchO
     code = tally.finish()
     for note in sending.sums.lines():
         context.printer.note(note)
-    if code is Exit.ID_CONFLICT:
+    if sending.has_other_labels:
+        context.printer.note(f"note: a row was sent before with other labels, and was not paid again ({SAME_LABELS})")
+    elif code is Exit.ID_CONFLICT:
         how = "see bankctl status ID; if that payment was refused or is another one, send the row alone with a new id"
         how += ", under a new --batch-id" if options.batch_id else ""
         context.printer.note(f"note: a row was not paid now, because its id was used with other fields ({how})")

@@ -13,13 +13,22 @@ import attrs
 
 from bankctl.batch.guard.checks import Verdict
 from bankctl.batch.guard.moved_ids import refuse_moved_ids
-from bankctl.batch.guard.summary import summary_of
+from bankctl.batch.guard.summary import money, summary_of, totals_of
 from bankctl.batch.layout import BatchInvalid, Fault
 from bankctl.batch.plan import Plan, Step
-from bankctl.batch.report import DAY_CHARS, FIRST_COLUMNS, LATER_COLUMNS, Result, kind_of, rows_of, transfers_of
+from bankctl.batch.report import (
+    DAY_CHARS,
+    FIRST_COLUMNS,
+    LATER_COLUMNS,
+    Result,
+    differs_in_labels,
+    kind_of,
+    rows_of,
+    transfers_of,
+)
 from bankctl.batch.source.loading import refuse_file
 from bankctl.batch.source.table import Source
-from bankctl.batch.tally import CHUNK_ROWS, SEVERITY
+from bankctl.batch.tally import CHUNK_ROWS, SEVERITY, rows_in_words
 from bankctl.errors import exit_code, refusal
 from bankctl.ledger.lookups import Lookups
 from bankctl.ledger.outcomes import outcome
@@ -91,6 +100,8 @@ def rehearse(context: CommandContext, file: str, source: Source, plan: Plan, as_
     verdict.enforce()
     if verdict.free_batch_id:
         require_every_row(context, file, plan, decided, verdict)
+        if unpaid := paid_before(plan, decided):
+            context.printer.warn(f"this run would not pay {unpaid}")
     return max((exit_code(one.error) if one.error else Exit.OK for one in results), key=SEVERITY.index, default=Exit.OK)
 
 
@@ -117,6 +128,18 @@ def require_every_row(context: CommandContext, file: str, plan: Plan, decided: D
         raise refuse_moved_ids(context, plan, decided.index) or refuse_file(context, file, error)
 
 
+def paid_before(plan: Plan, decided: DryRunResult) -> str:
+    """Say how much of a new batch is paid already under the ids of its rows, or return "" if nothing is."""
+    steps = zip(plan.steps(), cast("Sequence[Result]", decided.results), strict=True)
+    if not (rows := [row for step, result in steps if result.ok and result.repeated for row in step.payments]):
+        return ""
+    totals = totals_of(plan.payments)
+    parts = [f"{money(amount, unit)} of {money(totals[unit], unit)}" for unit, amount in totals_of(rows).items()]
+    why = f"earlier runs have paid the ids of {rows_in_words(len(rows))}, the first in line {rows[0].line}"
+    advice = "only if these are new payments, send them alone, with new ids and a new --batch-id"
+    return f"{' and '.join(parts)}: {why} ({advice})"
+
+
 def fault_of(step: Step, result: Result) -> Fault:
     """Say why a step would not be paid, in the line that has the cause."""
     rows = zip(step.payments, transfers_of(step, result), rows_of(step, result, {}, is_repeated=False), strict=True)
@@ -124,6 +147,8 @@ def fault_of(step: Step, result: Result) -> Fault:
     sentence = words_of(result, transfer, row)
     if isinstance(result.error, IdConflict):
         sentence += f"; if {step.tx_id} was refused or is another payment, write a new tx_id"
+        if differs_in_labels(result):
+            sentence += "; if it is the same payment, leave the row out, or give its first --label"
     elif result.repeated:
         sentence += "; to try it again, write a new tx_id"
     return Fault(payment.line, sentence)

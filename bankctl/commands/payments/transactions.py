@@ -12,7 +12,7 @@ from bankctl.commands.payments.sending import before_sending, begin, id_conflict
 from bankctl.errors import CommandFailed, failure_of, how_to_extend, usage
 from bankctl.ledger.causes import LOOK_S, cause, ended_sources, find_background, held_back
 from bankctl.ledger.outcomes import STATUS, WORDS, action, named_values, optional_columns, outcome, row_of
-from bankctl.ledger.rows import AMOUNT, OF_CARDS, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, leg_columns
+from bankctl.ledger.rows import AMOUNT, OF_CARDS, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, batch_of, leg_columns
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.columns import (
     EXACT_TEXT,
@@ -250,6 +250,12 @@ def listing_of(context: CommandContext, done: Transaction, *when: str, is_repeat
     if not done.legs[0].legs:
         [leg] = done.legs
         what, words, lines = action(leg), outcome(leg, known=find_background(context, leg)), [""]
+        if batch := batch_of(leg):
+            what = f"the record of the batch {batch}"
+            lines = [
+                "It moved no money, and binds this batch id to one list of payments.\n"
+                "To see which rows are paid, send the file with the same flags and --dry-run."
+            ]
     else:
         hidden = done.legs[0].legs - len(done.legs)
         what = f"transaction of {len(done.legs) + hidden} legs" + (f", {hidden} between others" if hidden else "")
