@@ -16,12 +16,13 @@ REVERSE_ABOUT: Final = """\
 Moves money from the account that was paid to the one that paid. The original transfer stays as it is, and
 `bankctl status` shows what was returned of it. All reversals of a transfer together never return more than it moved.
 Without --amount, the command sends and records nothing if nothing is left to return. **A part is returned again each
-time**, unless you give the reversal an id with --tx-id.
+time**, unless you give the reversal an id with --tx-id. A reversal cannot be reversed, so try it with --dry-run first.
 
 For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first.
 Its other legs are not undone: its holds stay open, and no hold opens again. With --amount, name the --payer, who gets
-exactly that much. Add --pro-rata to let each leg return its share. Without it, all payments must have gone to one
-account, or be one waterfall. --account or --prefix takes only the legs of these accounts, such as one seller of a cart.
+exactly that much. Add --pro-rata to let each leg return its share, also to other payers. Without it, all payments must
+have gone to one account, or be one waterfall. --account or --prefix takes only the legs of these accounts,
+such as one seller of a cart.
 
 Without TX_ID, it reverses all payments that match --reference, --label and --caller, between --since and --until. It
 shows their count and total, and asks. It takes whole transactions, at most 100,000 legs, and is safe to run again.
@@ -64,6 +65,7 @@ OF_BOTH: Final = (
     VALUE_DATE,
     attrs.evolve(LABEL, summary="a label of the reversal; without TX_ID, select by it; may be repeated"),
     Flag("--force", "pay back in spite of a floor, ceiling, freeze or velocity limit; needs a manager's permissions"),
+    Flag("--dry-run", "say what each account would get or pay, or what a selection would reverse, and send nothing"),
 )
 OF_SELECTION: Final = (
     Flag("--caller", "select the payments that the caller of this name made", "NAME"),
@@ -72,7 +74,6 @@ OF_SELECTION: Final = (
     TIMEZONE,
     Flag("--holds", "also release the open holds of the selection, and refund the captures of its holds"),
     Flag("--keep-dates", "for a selection: let each reversal count on the day of its payment, unless that is closed"),
-    Flag("--dry-run", "for a selection: say what would be reversed or refused, and send nothing"),
     YES,
 )
 
@@ -81,8 +82,6 @@ def choose_form(arguments: Sequence[str], given: Collection[str]) -> Command:
     """Return the form that these arguments and flags mean. Raises CommandFailed (usage) for a mix of both."""
     if arguments:
         _refuse(OF_SELECTION, given, "is for a selection, and TX_ID names one payment")
-        if "amount" not in given:
-            _refuse((*PAYERS, PRO_RATA), given, "needs --amount", "to return all that is left, give neither")
         if all(flag.name in given for flag in PAYERS):
             raise usage("give --payer or --payer-prefix, but not both", SEE_HELP)
         if "account" in given and "prefix" in given:
@@ -100,10 +99,10 @@ def choose_form(arguments: Sequence[str], given: Collection[str]) -> Command:
     return attrs.evolve(REVERSE, run=run, arguments=(), flags=(*flags, *OF_SELECTION), timeout_s=None)
 
 
-def _refuse(flags: Sequence[Flag], given: Collection[str], why: str, hint: str = SEE_HELP) -> None:
+def _refuse(flags: Sequence[Flag], given: Collection[str], why: str) -> None:
     for flag in flags:
         if flag.name in given:
-            raise usage(f"{flag.word} {why}", hint)
+            raise usage(f"{flag.word} {why}", SEE_HELP)
 
 
 REVERSE: Final = Command(

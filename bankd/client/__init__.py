@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from bankd.client.legs import NEVER, AtMost
     from bankd.client.payments.results import Payment, PaymentsPage, PaymentState
     from bankd.client.payments.undo_results import Reversal, UndoOutcome, UndoPlan, UndoResult
+    from bankd.client.refund_plans import BalanceChange, RefundPlan
     from bankd.client.results import (
         Account,
         AccountsPage,
@@ -66,6 +67,7 @@ _HOMES = {
     "Backup": "backup",
     "BackupStatus": "backup",
     "Balance": "results",
+    "BalanceChange": "refund_plans",
     "BalanceSum": "transaction_results",
     "BankClient": "aio",
     "Change": "results",
@@ -89,6 +91,7 @@ _HOMES = {
     "UndoResult": "payments.undo_results",
     "Prefix": "spending.sources",
     "AtMost": "legs",
+    "RefundPlan": "refund_plans",
     "RetryPolicy": "retry",
     "Statement": "statements",
     "StatementLine": "statements",
@@ -122,6 +125,7 @@ __all__ = [
     "Backup",
     "BackupStatus",
     "Balance",
+    "BalanceChange",
     "BalanceSum",
     "BankClient",
     "Bounded",
@@ -143,6 +147,7 @@ __all__ = [
     "PaymentsPage",
     "Prefix",
     "ReadMode",
+    "RefundPlan",
     "RetryPolicy",
     "Reversal",
     "Rollback",

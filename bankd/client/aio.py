@@ -19,6 +19,7 @@ from bankd.client.dry_run_operations import DryRunOperations
 from bankd.client.history_operations import HistoryOperations
 from bankd.client.hold_operations import HoldOperations
 from bankd.client.payments.operations import PaymentOperations
+from bankd.client.refund_plans import RefundPlanOperations
 from bankd.client.retry import RetryPolicy
 from bankd.client.spending.operations import SpendingOperations
 from bankd.client.statement_operations import StatementOperations
@@ -145,6 +146,7 @@ class BankClient:
     submit_many = TransactionOperations.submit_many
     dry_run = DryRunOperations.dry_run
     get_transaction = TransactionOperations.get_transaction
+    plan_refund = RefundPlanOperations.plan_refund
     reverse_transaction = TransactionOperations.reverse_transaction
     hold = HoldOperations.hold
     extend_hold = HoldOperations.extend_hold

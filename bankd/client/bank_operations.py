@@ -12,6 +12,7 @@ from bankd.client.core.arguments import read_mode
 from bankd.client.core.transactions import transaction_row
 from bankd.client.operations import Client, countdown, id_or_new, run
 from bankd.client.payments.results import Payment
+from bankd.client.refunding import WriteFields, id_to_refund, reversing_leg
 from bankd.client.results import Transfer, TransferRequest
 from bankd.client.rules import refund_advice, reversals
 from bankd.client.rules.refunds import Refund
@@ -20,7 +21,7 @@ from bankd.client.sending.writes import send_many, send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import money, whole
 from bankd.client.toolkit.options import BATCH_SIZE
-from bankd.client.transaction_operations import TransactionOperations, WriteFields, id_to_refund
+from bankd.client.transaction_operations import TransactionOperations
 from bankd.client.transaction_results import Transaction
 from bankd.errors import NotATransfer, TransferNotFound
 from bankd.types import LINEARIZABLE, LegKind, ReadMode
@@ -182,8 +183,7 @@ class BankOperations(Client, Protocol):
         if first is None:
             refund = partial(TransactionOperations.reverse_transaction, force=force, **fields)
             return header_of(await refund(self, original, timeout_s=left_s()))
-        amount = await _rest(self, first, tx_id, left_s) if amount is None else amount
-        reversals.check_left(first, amount)
+        amount = await amount_to_reverse(self, first, amount, tx_id, left_s)
         done = await _send_reversal(self, first, amount, force, fields, left_s())
         if done.error is not None:
             raise reversals.with_limit(first, done, done.error)
@@ -295,8 +295,7 @@ async def _send_reversal(
             currency=original.currency,
         )  # fmt: skip
         return await send_row(client, row, timeout_s)
-    leg = legs.transfer(source, target, amount, currency=original.currency, reverses=original.tx_id, force=force)
-    alone = transaction_row([leg], tx_id, memo, reference, value_date, labels)
+    alone = transaction_row([reversing_leg(original, amount, force)], tx_id, memo, reference, value_date, labels)
     return (await send_row(client, alone, timeout_s)).legs[0]
 
 
@@ -306,6 +305,15 @@ async def _with_advice(client: Client, error: NotATransfer, amount: int, timeout
         return error
     original = await run(client, calls.get_transaction(error.metadata["client_tx_id"], LINEARIZABLE), timeout_s)
     return refund_advice.several_legs(error, original, amount)
+
+
+async def amount_to_reverse(
+    client: Client, original: Transfer, amount: int | None, tx_id: TextLike | None, left_s: Callable[[], float]
+) -> int:
+    """Return the amount that `reverse` sends. Raises IdConflict or InvalidReversal."""
+    amount = await _rest(client, original, tx_id, left_s) if amount is None else amount
+    reversals.check_left(original, amount)
+    return amount
 
 
 async def _rest(client: Client, original: Transfer, tx_id: TextLike | None, left_s: Callable[[], float]) -> int:

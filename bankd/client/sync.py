@@ -17,6 +17,7 @@ from bankd.client.dry_run_operations import DryRunOperations
 from bankd.client.history_operations import HistoryOperations
 from bankd.client.hold_operations import HoldOperations
 from bankd.client.payments.operations import PaymentOperations
+from bankd.client.refund_plans import RefundPlanOperations
 from bankd.client.retry import RetryPolicy
 from bankd.client.spending.operations import SpendingOperations
 from bankd.client.statement_operations import StatementOperations
@@ -157,6 +158,7 @@ class SyncBankClient:
     submit_many = blocking(TransactionOperations.submit_many)
     dry_run = blocking(DryRunOperations.dry_run)
     get_transaction = blocking(TransactionOperations.get_transaction)
+    plan_refund = blocking(RefundPlanOperations.plan_refund)
     reverse_transaction = blocking(TransactionOperations.reverse_transaction)
     hold = blocking(HoldOperations.hold)
     extend_hold = blocking(HoldOperations.extend_hold)

@@ -1,40 +1,24 @@
 """Define the methods for transactions, currencies and periods, once for both clients (see operations.py)."""
 
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Mapping
 from datetime import date
-from typing import Protocol, TypedDict
-
-import attrs
+from typing import Protocol
 
 from bankd.client import legs as make_leg
 from bankd.client.core import calls, transactions
 from bankd.client.core.arguments import read_mode
-from bankd.client.operations import Client, countdown, id_of, id_or_new, mode_of, run
+from bankd.client.operations import Client, countdown, id_or_new, mode_of, run
 from bankd.client.payments.results import Payment
+from bankd.client.refunding import WriteFields, id_to_refund, refund_request
 from bankd.client.results import Transfer
-from bankd.client.rules import refund_advice, reversals
-from bankd.client.rules.party import WHOLE_BANK, Party
-from bankd.client.rules.refunds import PayerLike, Refund, needs_pro_rata, select
+from bankd.client.rules.refunds import PayerLike, Refund
 from bankd.client.sending.writes import send_many, send_row
 from bankd.client.toolkit.argument_types import IntLike, TextLike
-from bankd.client.toolkit.arguments import text
-from bankd.client.toolkit.lookups import ClientLookups, Lookups
 from bankd.client.toolkit.options import BATCH_SIZE
 from bankd.client.transaction_results import ClosedPeriod, Transaction, TransactionRequest
 from bankd.core.ledger.commands import Leg
-from bankd.errors import Code, IdConflict, InvalidArgument, Refusal, TransferNotFound
+from bankd.errors import IdConflict, TransferNotFound
 from bankd.types import LINEARIZABLE, Currency, ReadMode
-
-
-class WriteFields(TypedDict):
-    """The keywords that a reversal passes on to its write."""
-
-    tx_id: TextLike | None
-    memo: TextLike
-    reference: TextLike
-    value_date: date | str | None
-    labels: Mapping[str, TextLike] | None
 
 
 class TransactionOperations(Client, Protocol):
@@ -156,11 +140,12 @@ class TransactionOperations(Client, Protocol):
         """Pay back what is left of each transfer and capture of the transaction `original`, last first, or a part.
 
         `original` is a result or its id. An id alone means the whole payment. A line that `is_part` needs `account` or
-        `prefix`. With an `amount`, name the `payer`.
+        `prefix`. With an `amount`, name the `payer`. `plan_refund` shows the result first.
 
         The reversal, which is returned, is one transaction with the id `tx_id`. Legs of other kinds, such as `open` or
         `hold`, are not undone, and no hold reopens. `force` works as in `legs.transfer`, and `value_date` and `labels`
-        as in `submit`. The reversal inherits neither the original's value date nor its labels.
+        as in `submit`. The reversal inherits neither the original's value date nor its labels. If the `payer` got more
+        in the payment than it paid, the reversal gets the label `bankd.refund`, so that lines count it as a refund.
 
         A retry gets the recorded outcome, also after later refunds. If two partial refunds run at the same time, one
         may be refused although enough is left. Send that refund again with a new id.
@@ -172,8 +157,8 @@ class TransactionOperations(Client, Protocol):
             nothing moves. A top-up or a bonus that they got in this transaction stays, and so does a refund of an
             earlier payment. Their own money that came back, such as a cashback, lowers the price. Without `payer`, all
             accounts that paid more than they got share `amount`, even a card that only topped the buyer up.
-          pro_rata: every leg returns the same fraction of what is left of it. Each leg and each account is within one
-            minor unit of its exact share.
+          pro_rata: every leg returns the same fraction of what is left of it, so other payers get their shares, too.
+            Each leg and each account is within one minor unit of its exact share.
           currency: the currency of `amount`, with `pro_rata`. It is required if the payer paid in several. Without
             `payer`, it is required if the payment has several.
           account: pay back only the legs from or to this account. `amount` and `pro_rata` then apply to these legs. An
@@ -202,7 +187,18 @@ class TransactionOperations(Client, Protocol):
         left_s, refund = countdown(self, timeout_s), Refund.of(amount, pro_rata, currency, account, prefix, payer)
         fields = WriteFields(tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, labels=labels)
         original = await id_to_refund(self, original, refund, tx_id, left_s)
-        return await send_refund(self, original, refund, force, fields, left_s)
+
+        async def send() -> Transaction:
+            request = await refund_request(self, original, refund, force, fields, left_s)
+            sent = fields | {"labels": request.labels}
+            return await TransactionOperations.try_submit(self, request.legs, timeout_s=left_s(), **sent)
+
+        done = await send()
+        if isinstance(done.error, IdConflict):  # An earlier try may have been recorded since this one looked for it.
+            done = await send()
+        if done.error is not None:
+            raise done.error
+        return done
 
     async def add_currency(
         self,
@@ -255,88 +251,3 @@ class TransactionOperations(Client, Protocol):
         `read` and `at_least` work as in `get_balance`.
         """
         return await run(self, calls.list_closed_periods(mode_of(self, read, at_least)), timeout_s)
-
-
-async def whole_transaction(lookups: Lookups, tx_id: str, advice: str) -> Transaction:
-    """Read a whole transaction. The id of a single leg is refused with `advice`, where `{}` stands for the right id."""
-    found = await lookups.transaction(tx_id)
-    if found.tx_id != tx_id:
-        message = f"{tx_id} is one leg of the transaction {found.tx_id} ({advice.format(found.tx_id)})"
-        raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "NOT_A_TRANSACTION", message))
-    return found
-
-
-async def id_to_refund(
-    client: Client,
-    original: Transfer | Transaction | Payment | TextLike,
-    refund: Refund,
-    tx_id: TextLike | None,
-    left_s: Callable[[], float],
-) -> str:
-    """Return the id of what a refund is given. Raises InvalidArgument for a line that shows a part of its payment."""
-    original_id = id_of("original", original)
-    if not isinstance(original, Payment) or not original.is_part or refund.party != WHOLE_BANK:
-        return original_id
-    # The line may be old, or a tenant may have listed it, and this caller may see more legs.
-    whole = await run(client, calls.get_transaction(original.transaction.tx_id, LINEARIZABLE), left_s())
-    party = Party(original.account, original._prefix)
-    if party.stands_for(whole.legs):
-        return original_id
-    # If the id is taken, nothing can move. So a retry goes on, and gets the recorded outcome.
-    if tx_id is None or await TransactionOperations.get_transaction(client, tx_id, timeout_s=left_s()) is None:
-        raise refund_advice.part_of_payment(whole, party, refund)
-    return original_id
-
-
-async def send_refund(
-    client: Client, original: str, refund: Refund, force: bool, fields: WriteFields, left_s: Callable[[], float]
-) -> Transaction:
-    """Work out the legs of a refund, and send them. Raises as `reverse_transaction` does."""
-
-    async def send() -> Transaction:
-        steps = await reversing_legs(ClientLookups(client, left_s), original, refund, force, fields["tx_id"])
-        return await TransactionOperations.try_submit(client, steps, timeout_s=left_s(), **fields)
-
-    done = await send()
-    if isinstance(done.error, IdConflict):  # An earlier try may have been recorded since this one looked for it.
-        done = await send()
-    if done.error is not None:
-        raise done.error
-    return done
-
-
-async def reversing_legs(
-    lookups: Lookups, original: str, refund: Refund, force: bool, tx_id: TextLike | None
-) -> list[Leg]:
-    """Return the legs that `reverse_transaction` sends. This only reads."""
-    return [
-        make_leg.transfer(leg.target, leg.source, part, currency=leg.currency, reverses=leg.tx_id, force=force)
-        for leg, part in await _to_pay_back(lookups, original, refund, tx_id)
-    ]
-
-
-async def _to_pay_back(lookups: Lookups, original: str, refund: Refund, tx_id: TextLike | None) -> reversals.Plan:
-    """Return the payments that a reversal pays back, each with its amount (rules/reversals.py)."""
-    advice = "reverse {} as a whole, or use reverse for a leg that moved money, and release for a hold"
-    part = select(await whole_transaction(lookups, original, advice), refund)
-    sent = None if tx_id is None else await _recorded(lookups, text("tx_id", tx_id))
-    reservation = None
-    if refund.amount is None:
-        if sent is not None and reversals.is_partial_reversal(sent.legs, part.legs):
-            part = select(await lookups.transaction(original), refund)
-            if reversals.is_partial_reversal(sent.legs, part.legs):
-                raise reversals.conflict_with_partial(sent.tx_id, original)
-    elif not refund.pro_rata:
-        if needs_pro_rata(part, refund):
-            raise refund_advice.several_targets(part, refund)
-        if hold_id := reversals.settled_hold(part):
-            reservation = await _recorded(lookups, hold_id)
-    elif refund.currency == "":  # Rows have the code of the default currency, once it has one.
-        refund = attrs.evolve(refund, currency=(await lookups.currencies())[0].code)
-    return reversals.plan_reversal(part, refund, sent, reservation)
-
-
-async def _recorded(lookups: Lookups, tx_id: str) -> Transaction | None:
-    with suppress(TransferNotFound):
-        return await lookups.transaction(tx_id)
-    return None

@@ -80,6 +80,8 @@ def reverse_transaction(
 ) -> Call:
     """Pay back what is left of the transaction with the id `original`, or the part that the other arguments name."""
     original, refund = identifier("original", original), Refund.of(amount, pro_rata, currency, account, prefix, payer)
+    if refund.lacks_amount:
+        raise refund.missing_amount()
     arguments = {"original": original, "amount": refund.amount, "force": flag("force", force)}
     if refund.has_only_amount and refund.payer is None:
         return Call({"name": "reverse_transaction", **arguments}, _sample(1))

@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.tools, pytest.mark.processes]
 
 CASES = {"young": 120, "old": 4}  # An old bank writes a file for every other row, which is slow.
 
-# Makes the calls of a file in their order, and prints the reason of each.
+# Makes the calls of a file in their order, and prints the reason of each. Of a plan it prints the changes or the error.
 MAKE_CALLS = """
 const { BankClient } = require('bank-cluster');
 (async () => {
@@ -29,7 +29,9 @@ const { BankClient } = require('bank-cluster');
   const calls = JSON.parse(require('fs').readFileSync(process.argv[1]),
     (key, value) => (key === 'amount' ? BigInt(value) : value));
   for (const [method, id, options] of calls) {
-    console.log(await bank[method](id, options).then(() => 'OK', (error) => error.reason ?? error.message));
+    const said = (result) => result.changes?.map((one) => `${one.account} ${one.amount}`).join() ?? 'OK';
+    const why = (error) => (method === 'planRefund' ? `${error.reason ?? ''} ${error.message}` : error.reason ?? '');
+    console.log(await bank[method](id, options).then(said, why));
   }
   await bank.close();
 })();
@@ -49,10 +51,11 @@ def refunds_of_a_payment(bank, dice, name):
         pro_rata = amount | {"pro_rata": True}
         how_much = dice.choice([{}, amount, pro_rata, pro_rata, pro_rata, pro_rata | {"currency": ""}])
         payers = [name + "ann", [name + "ann", name + dice.choice(ACCOUNTS)], {"prefix": f"{name}s:"}]
-        if how_much and dice.random() < 0.6:
+        if dice.random() < (0.6 if how_much else 0.3):
             how_much = how_much | {"payer": dice.choice(payers)}
         tx_id = f"{name}refund-{dice.choice([number] * 5 + [0])}"  # A used id is a retry or a conflict.
-        calls.append(("reverse_transaction", f"{name}order", {"tx_id": tx_id, **whose, **how_much}))
+        for method in "plan_refund", "reverse_transaction":
+            calls.append((method, f"{name}order", {"tx_id": tx_id, **whose, **how_much}))
     return calls
 
 
@@ -87,17 +90,26 @@ def in_python(bank, calls):
         if isinstance(arguments.get("payer"), dict):
             arguments = arguments | {"payer": Prefix(**arguments["payer"])}
         try:
-            getattr(bank, method)(first_id, **arguments)
-        except BankError as error:
-            return error.reason
-        return "OK"
+            result = getattr(bank, method)(first_id, **arguments)
+        except (BankError, ValueError) as error:
+            return getattr(error, "reason", "") + (f" {error}" if method == "plan_refund" else "")
+        return ",".join(f"{one.account} {one.amount}" for one in result.changes) if method == "plan_refund" else "OK"
 
-    return [reason_of(*call) for call in calls]
+    return [facts_in(reason_of(*call)) for call in calls]
+
+
+def facts_in(line):
+    """Return a line without the name of the client. Of an error, keep the reason, and the facts of its advice."""
+    line = re.sub("py/|js/", "", line)
+    if not re.match("[A-Z_]* ", line):
+        return line
+    facts = r"^\w+|also refunds [^;)]+|works is \d+|(?:legs of|cost of|may also be|leg to reverse:) [^,;)]+"
+    return tuple(re.findall(facts, line))
 
 
 def in_node_js(address, calls, file):
     file.write_text(re.sub(r"_([a-z])", lambda found: found[1].upper(), json.dumps(calls)))
-    return run("node", "-e", MAKE_CALLS, str(file), BANK_GATEWAY=address).splitlines()
+    return [*map(facts_in, run("node", "-e", MAKE_CALLS, str(file), BANK_GATEWAY=address).splitlines())]
 
 
 def recorded(bank, call):
@@ -105,7 +117,7 @@ def recorded(bank, call):
     if (found := bank.get_transaction(call[2]["tx_id"])) is None:
         return None
     fields = ("kind", "source", "target", "amount", "status", "reverses", "hold", "force", "at_most", "settings")
-    fields += ("beyond_hold", "keep_open", "memo", "reference")
+    fields += ("beyond_hold", "keep_open", "memo", "reference", "labels")
     return [re.sub("py/|js/", "", repr([getattr(leg, field) for field in fields])) for leg in found.legs]
 
 

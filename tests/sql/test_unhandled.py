@@ -149,3 +149,15 @@ def test_undo_and_late_charge_do_not_inherit_the_handler_and_its_label_displaces
     assert ledger.settle("direct", 5, beyond_hold=True).labels == labels
     charged = app.pay("charge", calls.settle("entry", 5, beyond_hold=True), labels={"own": "v"})
     assert charged.labels == {**labels, "own": "v", **OF_0_8_0}
+
+
+@pytest.mark.slow
+@once
+@pytest.mark.parametrize(("count", "state"), [(13, "partly refunded"), (14, "paid")])
+def test_label_of_a_refund_leaves_the_handler_its_room_and_is_no_conflict_after_a_restore(app, ledger, count, state):
+    app.pay("lunch", move("ann", "bob", 20) + move("bob", "cy", 6))
+    refund, dump = calls.reverse_transaction("lunch", amount=6, payer="bob", pro_rata=True), app.dump()
+    for _ in range(2):
+        app.restore(dump)
+        assert app.pay("r", refund, labels={f"k{n}": "v" for n in range(count)}).labels["bankd.then"] == "note"
+    assert (ledger.get_payment("lunch").state, balances_of(ledger)["bob"]) == (state, 20)

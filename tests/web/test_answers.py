@@ -247,6 +247,35 @@ def test_a_tenant_learns_nothing_of_others_from_reports_sums_or_dry_runs(secured
         assert (run["ok"], run["denied"], run["results"][0]["ok"]) == (False, True, True)
 
 
+@pytest.mark.slow
+def test_a_refund_plan_needs_the_permissions_of_a_dry_run_and_shows_a_tenant_only_its_legs(secured_url):
+    def plan(token, **body):
+        status, answer = api.post("refund-plans", None, {"original": "lunch", **body}, token=token)
+        return status, {change["account"]: change["amount"] for change in answer.get("changes", ())}, answer
+
+    admin, acme, moves = TOKENS["admin"], TOKENS["acme"], [("secret", "pupil", 20), ("pupil", "acme:canteen", 6)]
+    for api in api_of(create_app(secured_url)):
+        for account in "secret", "pupil", "acme:canteen":
+            api.post("accounts", account, {"account": account, "initial_balance": 777}, token=admin)
+        steps = [dict(zip(("source", "target", "amount"), move, strict=True)) for move in moves]
+        api.post("transactions", "lunch", {"legs": steps}, token=admin)
+        status, changes, answer = plan(TOKENS["reader"])
+        assert (status, changes, answer["denied"]) == (
+            200,
+            {"secret": "20", "pupil": "-14", "acme:canteen": "-6"},
+            True,
+        )
+        assert plan(admin, original="lunch#2", amount=7)[0] == 402
+        assert plan(acme, original="lunch#1")[0] == 404
+        refused, part = plan(acme), plan(acme, amount=6, payer="pupil", tx_id="acme-r")
+        assert (refused[0], "the largest amount that works is 6" in json.dumps(refused)) == (403, True)
+        assert (part[1], "secret" in json.dumps([refused, part])) == ({"pupil": "6", "acme:canteen": "-6"}, False)
+        assert (
+            api.post("reversals", "acme-r", {"original": "lunch", "amount": 6, "payer": "pupil"}, token=acme)[0] == 201
+        )
+        assert api.get("payments/lunch", admin)["refunded"] == "6"
+
+
 def fields(count):
     return dict.fromkeys(map(str, range(count)), 0)
 

@@ -1,30 +1,33 @@
 """`reverse` with an id: pay back one transfer, one leg, or a transaction."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import date
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import attrs
 
 from bankctl.commands.payments import transactions
-from bankctl.commands.payments.sending import before_sending, was_sent
+from bankctl.commands.payments.refund_wording import FlagAdviser, plan_listing, refused_plan
+from bankctl.commands.payments.sending import before_sending, id_conflict, was_sent
 from bankctl.commands.payments.transfers import find, not_recorded, send_once
-from bankctl.errors import CommandFailed, failure_of, usage
+from bankctl.errors import usage
 from bankctl.ledger.currencies import Currencies, read_amount
 from bankctl.ledger.rows import money_of
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.session.command_context import CommandContext
 from bankd.base.text.money_text import parse_amount
 from bankd.base.text.shell import shell_command
-from bankd.base.text.units import format_money
-from bankd.client import Prefix, Transaction, Transfer
+from bankd.client import Prefix, RefundPlan, Transaction, Transfer
+from bankd.client.refund_plans import plan_reverse
 from bankd.client.rules.price import paid_by
-from bankd.client.rules.refunds import SEE_GUIDE, Refund
-from bankd.client.rules.rows import hidden_waterfall_note
+from bankd.client.rules.refunds import Refund
 from bankd.client.rules.totals import has_moved, is_charge
-from bankd.errors import Exit, InvalidArgument, InvalidReversal, TransferRefused
-from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, HoldState, LegKind
+from bankd.client.toolkit.blocking import blocking
+from bankd.errors import Exit, IdConflict, TransferRefused
+from bankd.types import LINEARIZABLE, Currency, HoldState, LegKind
+
+T = TypeVar("T")
 
 HOLDS_NAMED_MAX: Final = 10  # each in a warning of its own
 
@@ -46,22 +49,57 @@ def reverse(
     value_date: date | None,
     label: Mapping[str, str],
     force: bool,
+    dry_run: bool,
 ) -> Exit:
     refund = Refund(None, pro_rata, currency, account, prefix, Prefix(payer_prefix) if payer_prefix else payer or None)
-    fields = {"memo": memo, "reference": reference, "value_date": value_date, "labels": label, "force": force}
+    fields: dict[str, Any] = {
+        "memo": memo,
+        "reference": reference,
+        "value_date": value_date,
+        "labels": label,
+        "force": force,
+    }
     warn_of_value_dates(context.printer, [value_date])
     with before_sending("transfer", tx_id):
-        recorded, unit = _find_original(context, original, refund), DEFAULT_CURRENCY
+        recorded = _find_original(context, original, refund)
         if amount is not None:
             unit = _currency_of_amount(context, original, recorded, refund)
             refund = attrs.evolve(refund, amount=read_amount("--amount", amount, parse_amount, unit, command="reverse"))
+        if currency == "":  # Rows have the code of the default currency, once it has one.
+            refund = attrs.evolve(refund, currency=Currencies(context).named("").code)
         if isinstance(recorded, Transaction):
             _refuse_hold(original, recorded)
+            if refund.lacks_amount:
+                raise FlagAdviser(recorded, refund).missing_amount()
         _warn_of_holds(context, original, recorded)
     if not isinstance(recorded, Transaction):
+        if dry_run:
+            plan = partial(blocking(plan_reverse), context.bank, original, refund.amount, **fields)
+            return _show_plan(context, recorded, lambda: plan(tx_id=tx_id, timeout_s=context.left_s()))
         return send_once(context, tx_id, partial(_send_transfer, context, original, refund.amount, fields))
-    send = partial(_send_transaction, context, original, recorded, refund, unit, fields)
-    return transactions.send_transaction(context, tx_id, send)
+
+    def call(method: Callable[..., T], sent_id: str | None) -> T:
+        with FlagAdviser(recorded, refund).rewording():
+            return method(original, tx_id=sent_id, timeout_s=context.left_s(), **fields, **refund.given())
+
+    if dry_run:
+        return _show_plan(context, recorded, partial(call, context.bank.plan_refund, tx_id))
+    return transactions.send_transaction(context, tx_id, partial(call, context.bank.reverse_transaction))
+
+
+def _show_plan(
+    context: CommandContext, recorded: Transfer | Transaction | None, make_plan: Callable[[], RefundPlan]
+) -> Exit:
+    try:
+        plan = make_plan()
+    except IdConflict as error:
+        raise id_conflict(error, "transaction") from None
+    except TransferRefused as error:
+        raise refused_plan(error, recorded) from None
+    context.printer.listing(plan_listing(plan))
+    if plan.denied:
+        context.printer.warn("this caller may not send this refund")
+    return Exit.OK
 
 
 def _find_original(context: CommandContext, original: str, refund: Refund) -> Transfer | Transaction | None:
@@ -131,38 +169,3 @@ def _send_transfer(
         if not refused:
             raise
         return attrs.evolve(refused, error=error)
-
-
-def _send_transaction(
-    context: CommandContext,
-    original: str,
-    recorded: Transaction,
-    refund: Refund,
-    unit: Currency,
-    fields: Mapping[str, Any],
-    sent_id: str,
-) -> Transaction:
-    arguments = {**fields, **refund.given()}
-    try:
-        return context.bank.reverse_transaction(original, tx_id=sent_id, timeout_s=context.left_s(), **arguments)
-    except InvalidReversal as error:
-        if was_sent(error) or not error.left:
-            raise
-        left = format_money(error.left, unit.exponent, unit.code)
-        whose = " and ".join(filter(None, [refund.party.name, "this payer" if refund.payer else ""]))
-        message = f"only {left} of transaction {original} is left to reverse" + (f" for {whose}" if whose else "")
-        raise CommandFailed(attrs.evolve(failure_of(error), message=message, hint="nothing was sent")) from None
-    except InvalidArgument as error:
-        if error.reason != "SEVERAL_TARGETS":
-            raise
-        raise _several_targets(recorded, refund, error.metadata) from None
-
-
-def _several_targets(found: Transaction, refund: Refund, advised: Mapping[str, str]) -> CommandFailed:
-    """Return the failure for an amount that needs --pro-rata. `advised` has the arguments that the client advises."""
-    message = f"transaction {found.tx_id} paid several accounts, and --amount does not say which one pays back"
-    hint = SEE_GUIDE
-    if "pro_rata" in advised:
-        and_payer = "" if refund.payer else ", and --payer with the account that gets the amount"
-        hint = f"to let each leg return its share, add --pro-rata{and_payer}"
-    return usage(message + hidden_waterfall_note(filter(has_moved, found.legs)), hint)

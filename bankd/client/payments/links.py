@@ -14,8 +14,9 @@ from typing import Any, Literal
 
 import attrs
 
-from bankd.client.result_parts import NO_FIELDS
+from bankd.client.result_parts import NO_FIELDS, Fields
 from bankd.client.results import Transfer
+from bankd.client.rules import refund_label
 from bankd.client.rules.lines import LISTED_KINDS, ShownTexts
 from bankd.client.rules.party import Party
 from bankd.client.rules.rows import transaction_id
@@ -55,8 +56,8 @@ class LinkedTransaction:
 
     def _shown(self, field: TextField, legs: Sequence[Transfer], party: Party) -> Any:
         """Return the transaction's text if it describes these legs, and else the first text that they have."""
-        of_header = getattr(self.transaction, field)
-        if of_header and (any(getattr(leg, field) == of_header for leg in legs) or self._are_all_amounts(legs)):
+        of_header = _text_of(self.transaction, field)
+        if of_header and (any(_text_of(leg, field) == of_header for leg in legs) or self._are_all_amounts(legs)):
             return of_header
         return next(filter(None, self._texts_by_rank(field, legs, party)), of_header)
 
@@ -74,8 +75,8 @@ class LinkedTransaction:
         for leg in legs:
             # An undo copies each leg's reference, last leg first. It must show the same one as its original.
             original = self.earlier_rows[leg.reverses] if leg.reverses in self.originals else None
-            if original is None or getattr(leg, field) != getattr(original, field):
-                yield getattr(leg, field)
+            if original is None or _text_of(leg, field) != getattr(original, field):
+                yield _text_of(leg, field)
         for linked, refunded in self._refunded_legs(legs):
             yield linked._shown(field, refunded, party)
             if not linked._are_separate_orders(refunded):
@@ -181,3 +182,10 @@ def named_hold_ids(legs: Iterable[Transfer]) -> list[str]:
 def refunded_ids(legs: Iterable[Transfer]) -> list[str]:
     """Return the ids of the rows that these legs paid back."""
     return [leg.reverses for leg in legs if leg.reverses and has_moved(leg)]
+
+
+def _text_of(row: Transfer | Transaction, field: TextField) -> Any:
+    """The client's own label is no text of a refund, or it would hide the labels that the refund inherits."""
+    if field == "labels" and refund_label.LABEL in row.labels:
+        return Fields({key: value for key, value in row.labels.items() if key != refund_label.LABEL})
+    return getattr(row, field)

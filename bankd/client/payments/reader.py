@@ -1,6 +1,6 @@
 """Read what makes rows into payments, and make their lines.
 
-A listed row does not say all that its line shows. `read` gets the rest in six steps. Each step asks for ids that only
+A listed row does not say all that its line shows. `read` gets the rest in seven steps. Each step asks for ids that only
 the steps before it have brought, so their order is fixed:
 
     step  reads                                       named by         needed for
@@ -11,12 +11,13 @@ the steps before it have brought, so their order is fixed:
     4     the other rows of the refunded payments     step 2           the texts that a refund inherits from them
     5     the holds that those payments captured      step 4           the texts of the refund of a capture
     6     the headers of all captured holds           steps 2 and 5    a search for a text on such a header
+    7     the refunds to an account that kept money   step 1           to tell a buyer's refund from a waived fee
 
 A step makes no call if it has nothing new to ask for. Step 1 already asks for what the given rows name for step 2, so
 a page of plain payments takes one call.
 
-These steps all lead to earlier rows, or to the rows of a hold. A search by text must also go forward, from a match to
-the captures and refunds that inherit its text. `read_with_followers` finds those, and reads each in the same six steps.
+Steps 1 to 6 lead to earlier rows, or to the rows of a hold. A search by text must also go forward, from a match to
+the captures and refunds that inherit its text. `read_with_followers` finds those, and reads each in the same steps.
 
 The methods that make lines read nothing. Call `read` first, or a line silently lacks legs and texts.
 """
@@ -33,6 +34,7 @@ from bankd.client.payments.row_cache import Ids, RowCache, one_per_transaction, 
 from bankd.client.results import Transfer
 from bankd.client.rules.lines import ShownTexts, captures_of, fast_line, is_unrefunded_charge, make_lines
 from bankd.client.rules.party import WHOLE_BANK, Party
+from bankd.client.rules.refund_label import buyers_in, legs_in_doubt
 from bankd.client.rules.rows import transaction_id
 from bankd.client.rules.totals import has_moved
 from bankd.types import HOLD_PARTS_MAX, HoldState, LegKind
@@ -70,11 +72,15 @@ class PaymentReader(RowCache):
         legs = self._known(chain.from_iterable(transactions))
         await self._fetch(self._unread_links(legs), placed_ids(legs))  # 2
         await self._fetch([(capture.tx_id,) for capture in captures_of(self._holds)])  # 3
+        refunded = one_per_transaction([leg for leg in legs if leg.reversed and leg.legs])
         if self._with_originals and (originals := self._known(refunded_ids(legs))):
             legs += await self._read_other_legs(originals)  # 4
             await self.read_rows(named_hold_ids(legs))  # 5
         if self._with_hold_headers:
             await self._read_other_legs(self._known(named_hold_ids(legs)))  # 6
+        if in_doubt := [leg for row in refunded for leg in legs_in_doubt(self._rows_of_all([row]))]:  # 7
+            await self.read_refunds(in_doubt)
+            await self._read_other_legs([refund for leg in in_doubt for refund in self.refunds_of(leg)])
 
     async def read_with_followers(self, rows: Sequence[Transfer], since_ns: int = 0) -> None:
         """Read these rows as `read` does, and also their `followers`. Those before `since_ns` may be left out."""
@@ -117,7 +123,7 @@ class PaymentReader(RowCache):
         if len(legs) == 1 and is_unrefunded_charge(legs[0]) and (party.account or len(linked.transaction.legs) == 1):
             return [fast_line(linked.transaction, legs[0], party, balance, linked.shown_texts(legs, party))]
         holds = self.holds_placed_by(legs if party.account else linked.transaction.legs)
-        return make_lines(linked.transaction, holds, party, balance, linked.shown_texts)
+        return make_lines(linked.transaction, holds, party, balance, linked.shown_texts, self._buyers(row))
 
     def linked(self, row: Transfer, *, is_original: bool = False) -> LinkedTransaction:
         """Return the transaction of a row. An original has no originals, because texts pass through only one refund."""
@@ -145,6 +151,14 @@ class PaymentReader(RowCache):
     def reference_of(self, leg: Transfer) -> str:
         """Return the reference of a leg, or else that of the hold which it settles."""
         return leg.reference or self.linked(leg).reference_of(leg)
+
+    def _buyers(self, row: Transfer) -> set[str]:
+        """Return the accounts that kept money of a row's transaction, and were refunded as its payers."""
+        legs = self.linked(row).transaction.legs
+        in_doubt = legs_in_doubt(legs) if any(leg.reversed for leg in legs) else []
+        refunds = one_per_transaction(refund for leg in in_doubt for refund in self.refunds_of(leg))
+        named = {buyer for refund in refunds for buyer in buyers_in(self._rows_of_all([refund]))}
+        return named.intersection(leg.source for leg in in_doubt)
 
     def _later_captures(self, row: Transfer) -> list[Transfer]:
         legs = self._rows_of_all([row])

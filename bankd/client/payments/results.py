@@ -52,9 +52,9 @@ class Payment:
     moved. So add up only the payments that have `moved`. A refund is a payment of its own, and changes no `amount`.
 
     `refunded` is what has gone back to accounts that paid the money or passed all of it on, in the line's `currency`.
-    What returns to an account that kept money does not count, such as a fee that a shop gets back. It is at most the
-    total that the line's legs charged. The state is "refunded" once each of these legs is reversed in full. Until
-    then it is "partly refunded" if `refunded` is more than 0.
+    What returns to an account that kept money does not count, such as a fee that a shop gets back, unless a refund has
+    named that account as its `payer`. It is at most the total that the line's legs charged. The state is "refunded"
+    once each of these legs is reversed in full. Until then it is "partly refunded" if `refunded` is more than 0.
 
     A transaction that both pays and places holds has two lines. The line of the holds has the id of the first hold,
     such as "rental-1#2". Both have the same `transaction` and `holds`.

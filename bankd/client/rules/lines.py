@@ -1,6 +1,6 @@
 """Make the lines of a transaction: decide their amounts, states and other parties. This module reads nothing."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Final, NamedTuple
 
 import attrs
@@ -54,7 +54,12 @@ TextsOf = Callable[[Sequence[Transfer], Party], ShownTexts]  # gets the legs tha
 
 
 def make_lines(
-    transaction: Transaction, holds: Mapping[str, Hold], party: Party, balance: int | None, texts_of: TextsOf
+    transaction: Transaction,
+    holds: Mapping[str, Hold],
+    party: Party,
+    balance: int | None,
+    texts_of: TextsOf,
+    buyers: Set[str],
 ) -> list[Payment]:
     """Return a party's line of a transaction, which placed `holds`. If it both paid and reserved, return two lines.
 
@@ -64,11 +69,11 @@ def make_lines(
     own_holds = holds_of(legs, holds)
     paying, reserving = _paying_and_reserving(legs)
     if not reserving or not any(map(has_moved, legs)):
-        lines = [_make_line(transaction, legs, own_holds, party, balance, texts_of)]
+        lines = [_make_line(transaction, legs, own_holds, party, balance, texts_of, buyers)]
     else:
-        lines = [_make_line(transaction, paying, own_holds, party, balance, texts_of)]
+        lines = [_make_line(transaction, paying, own_holds, party, balance, texts_of, buyers)]
         if own_holds:
-            hold_line = _make_line(transaction, reserving, own_holds, party, balance, texts_of)
+            hold_line = _make_line(transaction, reserving, own_holds, party, balance, texts_of, buyers)
             lines.append(attrs.evolve(hold_line, tx_id=next(iter(own_holds))))
     if party.prefix and not party.account:
         return [_with_whole_total(line, holds) for line in lines]
@@ -105,13 +110,14 @@ def _make_line(
     party: Party,
     balance: int | None,
     texts_of: TextsOf,
+    buyers: Set[str],
 ) -> Payment:
     own_holds = holds_of(legs, holds)
     amount_of = _amount_function(own_holds)
     sums = add_up(legs, amount_of)
     first = sums[0] if sums else Sum("", EXPONENT, False, {}, {})
     totals, moved = totals_of(sums), any(map(has_moved, legs))
-    state = state_of(legs, own_holds, first.currency) if transaction.ok else PaymentState.REFUSED
+    state = state_of(legs, own_holds, first.currency, buyers) if transaction.ok else PaymentState.REFUSED
     # The captures of an open hold have lines of their own, and a refund must count only there.
     charges = [] if state is PaymentState.HELD else charges_of(legs, own_holds)
     own_legs = legs or party.legs_of(transaction.legs) or transaction.legs
@@ -135,7 +141,7 @@ def _make_line(
         reference=texts.reference,
         labels=texts.labels,
         value_date=value_dates.pop() if len(value_dates) == 1 else transaction.value_date,
-        refunded=refunded_of(charges, first.currency),
+        refunded=refunded_of(charges, first.currency, buyers),
         account=party.account,
         passed_on=first.passed_on(party.account) if moved else 0,
         balance=balance,
@@ -145,12 +151,13 @@ def _make_line(
     )
 
 
-def refunded_of(charges: Sequence[Transfer], currency: str) -> int:
+def refunded_of(charges: Sequence[Transfer], currency: str, buyers: Set[str] = frozenset()) -> int:
     """Return how much of these charges has gone back in one currency, to accounts that kept none of the money.
 
     These are the payers, and accounts that passed everything on, such as a wallet that a card filled for the purchase.
     What returns to an account that kept money is no refund of the payment: a shop's waived fee has not reached the
-    buyer. A price that returns to a wallet with a larger top-up has the same rows, so it cannot count either.
+    buyer. A price that returns to a wallet with a larger top-up has the same rows, so it counts only if a refund has
+    named that wallet as its payer. `buyers` are those accounts (refund_label.py).
     """
     if not (sums := _paid_and_returned(charges, currency)):
         return 0
@@ -159,7 +166,7 @@ def refunded_of(charges: Sequence[Transfer], currency: str) -> int:
     if not payees:  # All money went in a circle, so its way back may change no balance.
         return min(returned.total, paid.total)
     # `returned` has the direction of the charges, so an account that got money back has a negative change in it.
-    got_back = sum(max(-returned.change(account), 0) for account in returned.paid.keys() - payees)
+    got_back = sum(max(-returned.change(account), 0) for account in returned.paid.keys() - (payees - buyers))
     return min(got_back, paid.total)  # A price can go back in full, although a cashback has lowered the total.
 
 
@@ -261,14 +268,16 @@ def charges_of(legs: Sequence[Transfer], holds: Mapping[str, Hold]) -> list[Tran
     return [*filter(is_charge, legs)]
 
 
-def state_of(legs: Sequence[Transfer], holds: Mapping[str, Hold], currency: str) -> PaymentState:
+def state_of(
+    legs: Sequence[Transfer], holds: Mapping[str, Hold], currency: str, buyers: Set[str] = frozenset()
+) -> PaymentState:
     """Return the state of legs that took effect, and placed these holds. `currency` is that of their line."""
     hold_states, charges = {hold.state for hold in holds.values()}, charges_of(legs, holds)
     if HoldState.OPEN in hold_states:
         return PaymentState.HELD
     if charges and all(row.reversed == row.amount for row in charges):
         return PaymentState.REFUNDED
-    if refunded_of(charges, currency):
+    if refunded_of(charges, currency, buyers):
         return PaymentState.PARTLY_REFUNDED
     if charges:
         return PaymentState.PAID if any(map(is_charge, legs)) else PaymentState.CAPTURED

@@ -1,34 +1,232 @@
 """Advise a call in place of a refund that is refused.
 
-A call is named only if it can be planned as things stand. The exception is an amount without a payer. Only the caller
-knows the payer, so the advice asks for one, and checks only the total that is left.
+A call is named only if it can be planned as things stand, and the advice names each other payer that it would refund.
+The exception is an amount without a payer. Only the caller knows the payer, so the advice asks for one, and checks only
+the total that is left.
 """
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
 
 import attrs
 
-from bankd.client.rules.party import Party, payers_of
+from bankd.client.results import Transfer
+from bankd.client.rules.party import WHOLE_BANK, Party, payers_of
+from bankd.client.rules.price import paid_by
 from bankd.client.rules.refunds import SEE_GUIDE, Part, Refund, needs_pro_rata, select
-from bankd.client.rules.reversals import plan_reversal, too_much
+from bankd.client.rules.reversals import Plan, plan_reversal, sums_of_plan, too_much
 from bankd.client.rules.rows import hidden_waterfall_note
-from bankd.client.rules.totals import add_up, is_charge
+from bankd.client.rules.totals import Sum, add_up, is_charge
+from bankd.client.spending.sources import Prefix
 from bankd.client.transaction_results import Transaction
 from bankd.core.ledger.validation import refuse
 from bankd.errors import BankError, InvalidArgument, InvalidReversal, NotATransfer
+from bankd.types import BALANCE_MAX
+
+NAMED_MAX: Final = 10  # accounts or legs in one sentence
+ACCOUNTS_TRIED_MAX: Final = 50  # Each try reads all legs, of which there may be a thousand.
+
+
+@attrs.frozen
+class Adviser:
+    """Advises on a refund of `original` that was called with `given`. A subclass may word calls in its own way."""
+
+    original: Transaction
+    given: Refund
+
+    # The wording
+
+    def call(self, refund: Refund) -> str:
+        arguments = "".join(f", {name}={value!r}" for name, value in refund.given().items())
+        call = f"call reverse_transaction({self.original.tx_id!r}{arguments}"
+        needs_payer = refund.amount is not None and refund.payer is None
+        return f"{call}, payer=...) with the account that gets the amount" if needs_payer else f"{call})"
+
+    def call_for_leg(self, leg: Transfer, amount: int) -> str:
+        return f"call reverse({leg.tx_id!r}, {amount})"
+
+    def money(self, amount: int, unit: Sum | Transfer) -> str:
+        return f"{amount} minor units{f' of {unit.currency}' if unit.currency else ''}"
+
+    def preview(self) -> str:
+        return "plan_refund"
+
+    # The advice
+
+    def on_call(self, wanted: Refund, purpose: str = "") -> tuple[str, dict[str, str]]:
+        """Return how to make this refund, and the arguments of that call as metadata."""
+        if wanted.amount is not None and wanted.amount < 1:
+            return "the amount of a refund must be 1 or more minor units", {}
+        try:
+            refund = self._workable(wanted)
+        except InvalidReversal as error:
+            why = f"only {self._amount(error.left, wanted)} of it are left to refund" if error.left else str(error)
+            return f"{why}; {SEE_GUIDE}", {}
+        except BankError as error:
+            is_unclear = error.reason == "PRICE_UNCLEAR"
+            return (is_unclear and self._on_unclear_price(attrs.evolve(wanted, pro_rata=True))) or SEE_GUIDE, {}
+        without_payer = attrs.evolve(refund, payer=None).given()
+        metadata = {name: "true" if value is True else str(value) for name, value in without_payer.items()}
+        purpose = purpose or ("to let each leg return its share" if refund.pro_rata else "to refund this part")
+        advice = f"{purpose}, {self.call(refund)}"
+        if refund.pro_rata and refund.payer is None:
+            return advice + self._note_of_payers(refund), metadata
+        if refund.pro_rata and (others := self._other_payers(refund)):
+            return f"{self._on_payer_alone(refund)}; or {advice}, but that also refunds {_listed(others)}", metadata
+        return advice, metadata
+
+    def with_advice(self, error: BankError) -> BankError:
+        """Return an error of `select`, with the call that works if there is one."""
+        advice = ""
+        if error.reason == "PRICE_UNCLEAR":
+            advice = self._on_unclear_price(self.given)
+        elif error.reason in ("PART_NOT_SEPARABLE", "PERMISSION_DENIED") and self.given.amount is None:
+            advice = self._on_buyer()
+        if not advice:
+            return error
+        message = f"{error.refusal.message.removesuffix(f' ({SEE_GUIDE})')} ({advice})"
+        return type(error)(attrs.evolve(error.refusal, message=message))
+
+    def on_missing_amount(self, wanted: Refund) -> str:
+        """Return the largest amount that works with these arguments, or "" if none does."""
+        if (largest := self._largest(wanted)) is None:
+            return ""
+        most = f"the largest amount that works is {self._amount(largest, wanted)}"
+        if wanted.payer is None:
+            return f"{most}, which all payers share"
+        return f"{most}: {self.on_call(attrs.evolve(wanted, amount=largest))[0]}"
+
+    def _on_buyer(self) -> str:
+        """The one who paid these legs may be a wallet or a clearing account. Only the caller knows which."""
+        payers = payers_of([*filter(is_charge, Part(self.original, self.given.party).paid)])
+        advice = len(payers) == 1 and self.on_missing_amount(attrs.evolve(self.given, payer=tuple(payers)))
+        return f"if {min(payers)} is the buyer, and is to keep the refund, {advice}" if advice else ""
+
+    def _on_unclear_price(self, wanted: Refund) -> str:
+        if wanted.party != WHOLE_BANK:  # Another account would refund another seller's part.
+            return ""
+        paid = paid_by(wanted.payers_in(self.original), [*filter(is_charge, self.original.legs)])
+        payees = [*dict.fromkeys(leg.target for leg in paid)]
+        tried = [attrs.evolve(wanted, account=payee) for payee in payees[:ACCOUNTS_TRIED_MAX]]
+        working = [refund for refund in tried if self._works(refund)]
+        own = _of_own_legs(wanted)
+        if own is not None and not len(working) == len(payees) == 1 and self._works(own):
+            working.insert(0, own)
+        if not working:
+            return ""
+        advice, _ = self.on_call(working[0], f"to refund only the legs of {working[0].party.name}")
+        others = [refund.party.name for refund in working[1:]]
+        return f"{advice}; the account may also be {_listed(others, 'or')}" if others else advice
+
+    def _on_payer_alone(self, refund: Refund) -> str:
+        assert refund.amount is not None, "a refund with a payer has an amount"
+        if (own := _of_own_legs(refund)) is not None and self._works(own) and not self._other_payers(own):
+            return f"to refund this payer alone, {self.call(own)}"
+        part, unit = select(self.original, refund), self._unit(refund)
+        legs = [leg for leg in paid_by(part.payers, part.paid[::-1]) if leg.currency == unit.currency]
+        legs = [leg for leg in legs if leg.reversed < leg.amount]
+        if len(legs) == 1:
+            call = self.call_for_leg(legs[0], refund.amount)
+            return f"to refund this payer alone, at the cost of {legs[0].target}, {call}"
+        return f"to refund this payer alone, choose which leg to reverse: {_listed([leg.tx_id for leg in legs], 'or')}"
+
+    def _other_payers(self, refund: Refund) -> list[str]:
+        """Return each account besides the payer's that would get money, with its amount."""
+        payers = refund.payers_in(self.original)
+        return [
+            f"{self.money(-sums.change(account), sums)} to {account}"
+            for sums in sums_of_plan(self._plan(refund))
+            for account in sorted(sums.paid.keys() - payers)
+            if sums.change(account) < 0
+        ]
+
+    def _note_of_payers(self, refund: Refund) -> str:
+        """Warn if there are several payers. What each gets depends on which of them the caller names."""
+        for sums in add_up([*filter(is_charge, select(self.original, refund).paid)]):
+            payers = [account for account in sorted(sums.paid) if sums.change(account) < 0]
+            if len(payers) > 1:
+                paid = _listed([f"{account} paid {self.money(-sums.change(account), sums)}" for account in payers])
+                return f"; but {paid}, and the others may get their shares, too, so try it with {self.preview()} first"
+        return ""
+
+    # What would work
+
+    def _plan(self, refund: Refund) -> Plan:
+        return plan_reversal(select(self.original, refund), refund, None)
+
+    def _works(self, refund: Refund) -> bool:
+        with suppress(BankError):
+            return bool(self._plan(refund))
+        return False
+
+    def _largest(self, wanted: Refund) -> int | None:
+        try:
+            self._plan(self._with_pro_rata(attrs.evolve(wanted, amount=BALANCE_MAX)))
+        except BankError as error:
+            return (error.left or None) if isinstance(error, InvalidReversal) else None
+        return BALANCE_MAX
+
+    def _unit(self, refund: Refund) -> Transfer:
+        """Return a leg in the currency of the refund's amount."""
+        charges = [leg for leg in self.original.legs if is_charge(leg) and refund.currency in (None, leg.currency)]
+        return (paid_by(refund.payers_in(self.original), charges) or charges or self.original.legs)[0]
+
+    def _amount(self, amount: int, refund: Refund) -> str:
+        return self.money(amount, self._unit(refund))
+
+    def _with_pro_rata(self, wanted: Refund) -> Refund:
+        is_needed = wanted.amount is not None and needs_pro_rata(select(self.original, wanted), wanted)
+        return attrs.evolve(wanted, pro_rata=True) if is_needed else wanted
+
+    def _workable(self, wanted: Refund) -> Refund:
+        """Add `pro_rata` if the amount needs it. Raises the error that this refund would get, whatever its payer is."""
+        wanted = self._with_pro_rata(wanted)
+        part = select(self.original, wanted)  # A tenant may be allowed an amount, but not `pro_rata`.
+        charges = [leg for leg in part.paid if is_charge(leg) and leg.reversed < leg.amount]
+        if wanted.amount is not None and wanted.payer is None and payers_of(charges):
+            left, *other_currencies = add_up(charges, lambda leg: leg.amount - leg.reversed)
+            if wanted.amount > left.total and not other_currencies:
+                raise too_much(part, left.total, wanted.amount)
+        elif any(leg.reverses for leg, _ in plan_reversal(part, wanted, None)):
+            raise InvalidArgument(refuse("INVALID_REVERSAL", "a refund cannot be reversed"))
+        return wanted
+
+
+def _of_own_legs(refund: Refund) -> Refund | None:
+    """Return the refund of only the payer's legs, if its arguments can say that."""
+    if refund.party != WHOLE_BANK or refund.payer is None:
+        return None
+    if isinstance(refund.payer, Prefix):
+        return attrs.evolve(refund, prefix=refund.payer.prefix)
+    return attrs.evolve(refund, account=refund.payer[0]) if len(refund.payer) == 1 else None
+
+
+def _listed(items: Sequence[str], conjunction: str = "and") -> str:
+    *first, last = [*items[:NAMED_MAX], f"{len(items) - NAMED_MAX} more"] if len(items) > NAMED_MAX else items
+    return f"{', '.join(first)} {conjunction} {last}" if first else last
+
+
+def select_or_advise(adviser: Adviser) -> Part:
+    """Return the legs that a refund is about. Raises the errors of `select`, with advice."""
+    try:
+        return select(adviser.original, adviser.given)
+    except BankError as error:
+        raise adviser.with_advice(error) from None
 
 
 def several_targets(part: Part, refund: Refund) -> InvalidArgument:
     """Return the error for an amount that does not say which legs pay it back."""
-    advice, metadata = _advice(part.original, refund)
+    advice, metadata = Adviser(part.original, refund).on_call(refund)
     message = f"{part.name} pays several accounts, so an amount alone does not say which one pays back"
-    return InvalidArgument(
-        refuse("SEVERAL_TARGETS", f"{message} ({advice}{hidden_waterfall_note(part.paid)})", **metadata)
-    )
+    note = hidden_waterfall_note(Part(part.original, part.party).paid)
+    return InvalidArgument(refuse("SEVERAL_TARGETS", f"{message} ({advice}{note})", **metadata))
 
 
 def part_of_payment(original: Transaction, party: Party, refund: Refund) -> InvalidArgument:
     """Return the error for a line that shows only a part of `original`, whose refund would pay others back."""
     of_line = attrs.evolve(refund, account=party.account or None, prefix=None if party.account else party.prefix)
-    advice, metadata = _advice(original, of_line)
+    advice, metadata = Adviser(original, refund).on_call(of_line)
     message = (
         f"the line of {party.name} is only a part of {original.tx_id}, whose id alone means the whole payment, "
         f"so nothing was sent ({advice})"
@@ -38,42 +236,5 @@ def part_of_payment(original: Transaction, party: Party, refund: Refund) -> Inva
 
 def several_legs(error: NotATransfer, original: Transaction, amount: int) -> NotATransfer:
     """Name the call that refunds `amount` of a transaction, whose id `reverse` could not take."""
-    advice, _ = _advice(original, Refund(amount))
+    advice, _ = Adviser(original, Refund(amount)).on_call(Refund(amount))
     return NotATransfer(attrs.evolve(error.refusal, message=f"{original.tx_id} has several legs ({advice})"))
-
-
-def _advice(original: Transaction, wanted: Refund) -> tuple[str, dict[str, str]]:
-    """Return the advice, and the arguments of its call as metadata, from which `bankctl` makes a command."""
-    if wanted.amount is not None and wanted.amount < 1:
-        return "the amount of a refund must be 1 or more minor units", {}
-    try:
-        refund = _workable(original, wanted)
-    except InvalidReversal as error:
-        why = f"only {error.left} minor units of it are left to refund" if error.left else str(error)
-        return f"{why}; {SEE_GUIDE}", {}
-    except BankError:
-        return SEE_GUIDE, {}
-    arguments = "".join(f", {name}={value!r}" for name, value in refund.given().items())
-    without_payer = attrs.evolve(refund, payer=None).given()
-    metadata = {name: "true" if value is True else str(value) for name, value in without_payer.items()}
-    purpose = "to let each leg return its share" if refund.pro_rata else "to refund this part"
-    call = f"{purpose}, call reverse_transaction({original.tx_id!r}{arguments}"
-    if refund.amount is not None and refund.payer is None:
-        return f"{call}, payer=...) with the account that gets the amount", metadata
-    return f"{call})", metadata
-
-
-def _workable(original: Transaction, wanted: Refund) -> Refund:
-    """Add `pro_rata` if the amount needs it. Raises the error that this refund would get, whatever its payer is."""
-    part = select(original, wanted)
-    if wanted.amount is not None and needs_pro_rata(part, wanted):
-        wanted = attrs.evolve(wanted, pro_rata=True)
-        part = select(original, wanted)  # A tenant may be allowed an amount, but not `pro_rata`.
-    charges = [leg for leg in part.paid if is_charge(leg) and leg.reversed < leg.amount]
-    if wanted.amount is not None and wanted.payer is None and payers_of(charges):
-        left, *other_currencies = add_up(charges, lambda leg: leg.amount - leg.reversed)
-        if wanted.amount > left.total and not other_currencies:
-            raise too_much(part, left.total, wanted.amount)
-    elif any(leg.reverses for leg, _ in plan_reversal(part, wanted, None)):
-        raise InvalidArgument(refuse("INVALID_REVERSAL", "a refund cannot be reversed"))
-    return wanted

@@ -38,7 +38,7 @@ class Refund:
     def of(
         cls, amount: object, pro_rata: object, currency: object, account: object, prefix: object, payer: object
     ) -> Self:
-        """Return the checked arguments. Raises TypeError, ValueError or InvalidArgument."""
+        """Return the checked arguments, but see `lacks_amount`. Raises TypeError, ValueError or InvalidArgument."""
         refund = cls(
             None if amount is None else money("amount", amount),
             flag("pro_rata", pro_rata),
@@ -49,15 +49,19 @@ class Refund:
         )
         if refund.amount is not None and (refusal := validate_amount(refund.amount)):
             raise InvalidArgument(refusal)
-        if refund.pro_rata and amount is None:
-            raise ValueError("pro_rata needs an amount (to refund all that is left, give neither)")
-        if payer is not None and amount is None:
-            raise ValueError("payer needs an amount (to refund all that is left, give neither)")
         if currency is not None and not refund.pro_rata:
             raise ValueError("currency is that of an amount with pro_rata, so give both or leave it out")
         if account is not None and prefix is not None:
             raise ValueError("give account or prefix, but not both")
         return refund
+
+    @property
+    def lacks_amount(self) -> bool:
+        return self.amount is None and (self.pro_rata or self.payer is not None)
+
+    def missing_amount(self, advice: str = "") -> ValueError:
+        advice = advice or "give neither to refund all that is left of every leg"
+        return ValueError(f"{'pro_rata' if self.pro_rata else 'payer'} needs an amount ({advice})")
 
     @property
     def party(self) -> Party:

@@ -22,7 +22,7 @@ from bankd.client.rules import shares
 from bankd.client.rules.party import WHOLE_BANK
 from bankd.client.rules.refunds import Part, Refund
 from bankd.client.rules.rows import has_all_legs
-from bankd.client.rules.totals import has_moved
+from bankd.client.rules.totals import Sum, add_up, has_moved
 from bankd.client.toolkit.answers import wildcard_note
 from bankd.client.transaction_results import Transaction
 from bankd.errors import BankError, Code, IdConflict, InvalidReversal, Refusal
@@ -126,6 +126,12 @@ def _gain(payers: Collection[str], plan: Plan) -> int:
     """Return what the payers get back, less what they give back."""
     to_payers = sum([amount for leg, amount in plan if leg.source in payers])
     return to_payers - sum([amount for leg, amount in plan if leg.target in payers])
+
+
+def sums_of_plan(plan: Plan) -> list[Sum]:
+    """Add a plan up in the direction of the payment. So an account that gets money back has a negative change."""
+    amounts = {leg.tx_id: amount for leg, amount in plan}
+    return add_up([leg for leg, _ in plan], lambda leg: amounts[leg.tx_id])
 
 
 def too_much(part: Part, left: int, amount: int) -> InvalidReversal:

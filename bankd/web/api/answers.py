@@ -248,6 +248,22 @@ class DryRun(TypedDict):
     index: Index
 
 
+class BalanceChange(_InCurrency):
+    """What an account would get, less what it would pay."""
+
+    account: str
+    amount: Money
+
+
+class RefundPlan(TypedDict):
+    """What a reversal would do now. The `index` and the `time` of a leg count only if it is `repeated`."""
+
+    changes: list[BalanceChange]
+    legs: list[Transfer]
+    repeated: Annotated[bool, Field(description="It is recorded under this `tx_id`, so nothing would change.")]
+    denied: Annotated[bool, Field(description="The caller's token may not send it. The plan ignores that.")]
+
+
 class Hold(_InCurrency, total=False):
     """Money that is reserved for another account.
 

@@ -326,6 +326,10 @@ class NewReversal(_Notes, total=False):
     labels: Labels
 
 
+class NewRefundPlan(NewReversal, total=False):
+    tx_id: Annotated[str, _about("The key that the reversal would have. By default a new one.", minLength=1)]
+
+
 class NewLimit(_Body, total=False):
     direction: Required[Literal["out", "in"]]
     period: Required[Literal["day", "week", "month"]]

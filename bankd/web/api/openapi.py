@@ -18,7 +18,7 @@ from starlette.responses import HTMLResponse, JSONResponse, Response
 from starlette.routing import Route
 
 from bankd import __version__
-from bankd.web.api.answers import Problem
+from bankd.web.api.answers import Problem, RefundPlan
 from bankd.web.api.operations import OPERATIONS, Operation, get_transfer
 from bankd.web.api.reading import KEY_PATTERN
 from bankd.web.problems import PROBLEM_JSON
@@ -91,7 +91,11 @@ def _describe(operation: Operation, schemas: Schema, id_place: str = "path") -> 
     example, given = EXAMPLES[name], schemas[operation.given.__name__]
     summary, _, description = (getdoc(operation.function) or "").partition("\n\n")
     answer = {"description": "It took effect, now or before." if operation.writes else "The answer."}
-    is_possible = {402: operation.writes, 413: operation.has_body, 415: operation.has_body}
+    is_possible = {
+        402: operation.writes or operation.answer is RefundPlan,
+        413: operation.has_body,
+        415: operation.has_body,
+    }
     statuses = [status for status in _PROBLEMS if is_possible.get(status, True)]
     described: Schema = {
         "operationId": name if id_place == "path" else f"{name}_by_query",

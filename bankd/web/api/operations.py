@@ -13,6 +13,7 @@ import attrs
 from bankd.books import Chart
 from bankd.books.reading import read_balance_sheet, read_income_statement
 from bankd.client import NEVER, AtMost, BankClient, Leg, Limit, Prefix, Transaction, TransactionRequest, legs
+from bankd.client.refund_plans import plan_reverse
 from bankd.client.rules.rows import header_of
 from bankd.client.rules.totals import add_up
 from bankd.errors import BankError, Code, HoldNotFound, InvalidArgument, NotATransfer, Refusal, TransferNotFound
@@ -132,6 +133,17 @@ async def _is_one_transfer(bank: BankClient, tx_id: str) -> bool:
         return await bank.get_transfer_status(tx_id) is not None
     except NotATransfer:
         return False
+
+
+async def _refund_arguments(bank: BankClient, given: inputs.NewReversal) -> tuple[dict[str, Any], bool]:
+    """Return the arguments for the client, and whether they are those of `reverse`."""
+    selects_legs = given.get("pro_rata") or given.keys() & {"currency", "account", "prefix", "payer"}
+    arguments: dict[str, Any] = dict(given)
+    if isinstance(payer := given.get("payer"), dict):
+        arguments["payer"] = Prefix(payer["prefix"])
+    if is_one_transfer := not selects_legs and await _is_one_transfer(bank, given["original"]):
+        arguments.pop("pro_rata", None)
+    return arguments, is_one_transfer
 
 
 async def _report_arguments(bank: BankClient, given: inputs.ReportQuery, chart: Chart | None) -> dict[str, Any]:
@@ -281,6 +293,17 @@ async def dry_run(bank: BankClient, given: inputs.NewDryRun) -> Json:
     return {"ok": is_ok, "denied": run.denied, "results": results, "index": str(run.index)}
 
 
+@_operation("POST /v1/refund-plans", answers.RefundPlan)
+async def plan_refund(bank: BankClient, given: inputs.NewRefundPlan) -> object:
+    """See what a reversal would pay, and record nothing.
+
+    The body is that of a reversal, and so is the problem if the reversal would be refused. It needs no key. If your
+    token may use only certain ids, give the `tx_id`.
+    """
+    arguments, is_one_transfer = await _refund_arguments(bank, given)
+    return await (plan_reverse(bank, **arguments) if is_one_transfer else bank.plan_refund(**arguments))
+
+
 @_operation("POST /v1/reversals", answers.Transfer)
 async def create_reversal(bank: BankClient, given: inputs.NewReversal, key: str) -> object:
     """Pay a transfer or a transaction back.
@@ -294,12 +317,8 @@ async def create_reversal(bank: BankClient, given: inputs.NewReversal, key: str)
     than it moved. The answer's `parts` and `total` say what was paid back. In `total`, money that was passed on counts
     once.
     """
-    selects_legs = given.get("pro_rata") or given.keys() & {"currency", "account", "prefix", "payer"}
-    arguments: dict[str, Any] = dict(given)
-    if isinstance(payer := given.get("payer"), dict):
-        arguments["payer"] = Prefix(payer["prefix"])
-    if not selects_legs and await _is_one_transfer(bank, given["original"]):
-        arguments.pop("pro_rata", None)
+    arguments, is_one_transfer = await _refund_arguments(bank, given)
+    if is_one_transfer:
         row = await bank.reverse(**arguments, tx_id=key)
         parts = [row]
     else:

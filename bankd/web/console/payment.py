@@ -78,7 +78,8 @@ def notes(payment: Payment, prefix: str = "") -> list[str]:
     charges = charges_of(payment.legs, holds)
     units = add_up(charges)
     amounts = {unit.currency: refunded_of(charges, unit.currency) for unit in units}
-    if prefix and payment.refunded:  # The line of a prefix has also compared its figure with the other legs.
+    # The line has also read the labels of its refunds, and that of a prefix has compared its figure with other legs.
+    if payment.refunded and (prefix or payment.refunded > amounts.get(payment.currency, 0)):
         amounts[payment.currency] = payment.refunded
     refunded = [money(unit, amounts[unit.currency]) for unit in units if amounts[unit.currency]]
     if refunded and payment.state is not PaymentState.REFUNDED:

@@ -58,6 +58,7 @@ async def transaction(visit: Visit) -> Values:
         "followers": sorted([*followers, *refused], key=lambda one: one.index),
         "has_more_followers": has_more,
         "refusals": refusals,
+        "previews": [shell_command("bankctl reverse --dry-run", tx_id) for tx_id in _ids_to_refund(payment)],
         "commands": [shell_command("bankctl reverse", tx_id) for tx_id in _ids_to_refund(payment)],
         "release_commands": [shell_command("bankctl hold release", hold.id) for hold in open_holds],
         "part_commands": _part_commands(found, legs),
@@ -147,7 +148,9 @@ def _part_commands(found: Transaction, shown: Sequence[Transfer]) -> dict[str, s
         with suppress(InvalidArgument):
             if select(found, Refund(account=payee)).party != WHOLE_BANK:
                 joint = "=" if payee.startswith("-") else " "
-                commands[payee] = shell_command(f"bankctl reverse --account{joint}{shell_word(payee)}", found.tx_id)
+                commands[payee] = shell_command(
+                    f"bankctl reverse --dry-run --account{joint}{shell_word(payee)}", found.tx_id
+                )
     return commands
 
 

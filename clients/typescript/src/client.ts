@@ -51,7 +51,9 @@ import {
   ListTransfersRequestSchema,
   SumBalancesRequestSchema,
 } from './pb/bankd/pb/ledger_pb.js';
-import { checkRefund, REFUND_FIELDS, reversingLegs, settledHold, type RefundOptions } from './refunds.js';
+import { missingAmount } from './refund_advice.js';
+import { refundRequest, toPlan, type RefundPlan, type ReversalOptions } from './refund_plans.js';
+import { checkRefund, REFUND_FIELDS, settledHold } from './refunds.js';
 import {
   NO_CEILING,
   type Account,
@@ -77,7 +79,7 @@ import type { ReserveRequest, SettleRequest, SpendRequest, WaterfallRequest } fr
 import {
   checkTransaction,
   sendTransactions,
-  toRecorded,
+  toRecorded, tryTransaction,
   type RecordedTransaction,
   type SentTransaction,
   type Transaction,
@@ -484,30 +486,47 @@ export class BankClient {
   /**
    * Pay back what is left of each transfer and capture of the transaction `original`, last first, in one transaction.
    * Other kinds of legs are not undone. An id alone means the whole payment, and `RefundOptions` choose a part. If two partial refunds run at the
-   * same time, one may be refused although enough is left. Send that refund again with a new id. It has only the `labels` that you give it.
+   * same time, one may be refused although enough is left. Send that refund again with a new id. It does not inherit `labels`.
    *
    * Rejects with an `InvalidReversalError` if too little is left, with a `TransferNotFoundError` if no transaction has that id, with an
    * `InvalidArgumentError` if the options do not fit the payment, and as `submit` does.
    */
-  async reverseTransaction(
-    original: string,
-    options: WriteOptions & Pick<TransactionRequest, 'memo' | 'reference' | 'labels'> & RefundOptions = {},
-  ): Promise<SentTransaction> {
+  async reverseTransaction(original: string, options: ReversalOptions = {}): Promise<SentTransaction> {
+    const { request, left } = await this.#refunding(original, options);
+    const send = async () => this.submit(await request(), left());
+    // An earlier try may have been recorded since this one looked for it.
+    return send().catch((error: unknown) => (error instanceof IdConflictError ? send() : Promise.reject(error)));
+  }
+
+  /**
+   * What `reverseTransaction` would pay with these options. It rejects as that call would. Nothing moves or is reserved, and no id is used up.
+   * A tenant needs the permissions of the refund, and its plan ignores the limits of other accounts. Any other caller needs only to read.
+   */
+  async planRefund(original: string, options: ReversalOptions = {}): Promise<RefundPlan> {
+    const { request, left } = await this.#refunding(original, options);
+    const { result, denied } = await tryTransaction(this.#caller, checkTransaction(await request(), this.#caller.idPrefix), left());
+    if (!result.ok) throw await explained(this.#caller, result.error, left());
+    return toPlan(result, denied);
+  }
+
+  /** Check the options of a refund. `request` reads what it must send. */
+  async #refunding(original: string, options: ReversalOptions) {
     const given = check.withFields('options', options, { ...WRITE_FIELDS, ...REFUND_FIELDS, memo: true, reference: true, labels: true });
     const { timeoutMs, signal, amount, payer, proRata, currency, account, prefix, ...fields } = given;
     const refund = checkRefund(given);
     const left = this.#countdown({ timeoutMs, signal });
+    const read = () => this.#getWhole(original, 'name that, or send a transfer that reverses the leg', left());
     if (refund.currency === '') refund.currency = (await this.listCurrencies(left()))[0]!.code; // rows have the code, once there is one
-    const send = async () => {
-      const first = await this.#getWhole(original, 'name that, or send a transfer that reverses the leg', left());
+    if (amount === undefined && (proRata || payer !== undefined)) throw missingAmount(await read().catch(() => null), refund);
+    const request = async (): Promise<TransactionRequest> => {
+      const first = await read();
       const sent = fields.txId === undefined ? null : await this.getTransaction(fields.txId, left());
       const latest = sent?.ok ? await this.#getTransaction(original, left()) : first; // the first try may have arrived between the two reads
       const hold = settledHold(latest, refund);
       const reservation = hold ? await this.getTransaction(hold, left()) : null;
-      return this.submit({ ...fields, legs: reversingLegs(latest, refund, sent, reservation) }, left());
+      return { ...fields, ...refundRequest(latest, refund, sent, reservation, fields.labels) };
     };
-    // An earlier try may have been recorded since this one looked for it.
-    return send().catch((error: unknown) => (error instanceof IdConflictError ? send() : Promise.reject(error)));
+    return { request, left };
   }
 
   /**

@@ -1,8 +1,7 @@
 /** Work out the legs of a refund from the recorded payment. This module does no I/O. */
 
 import * as check from './arguments.js';
-import { BankError, invalid, toError } from './errors.js';
-import { legs, type Leg } from './legs.js';
+import { invalid, toError, type BankError } from './errors.js';
 import { doubtAbout, incomesOf, paidBy } from './price.js';
 import { idConflict } from './refusals.js';
 import type { Transfer } from './results.js';
@@ -19,7 +18,7 @@ export interface RefundOptions {
    * cashback lowers the price. Without it, all accounts that paid more than they got share the amount, even a card that only topped the buyer up.
    */
   payer?: string | readonly string[] | Prefix;
-  /** With `amount`: every leg returns the same fraction of what is left of it, within one minor unit. */
+  /** With `amount`: every leg returns the same fraction of what is left of it, within one minor unit. So other payers get their shares, too. */
   proRata?: boolean;
   /** With `proRata`: the currency of `amount`. It is required if the payer paid in several. */
   currency?: string;
@@ -33,14 +32,14 @@ export const REFUND_FIELDS: check.Fields<RefundOptions> = { amount: false, payer
 
 const ID_BYTES_MAX = 128;
 const PAYERS_MAX = 1000;
-const SEE_GUIDE = 'see "Refund a payment" in docs/guide/transactions.md';
+export const SEE_GUIDE = 'see "Refund a payment" in docs/guide/transactions.md';
 
 type Row = RecordedTransaction['legs'][number];
 /** What is paid back of the leg `txId`. The accounts are those of that leg. */
-type Rest = Pick<Transfer, 'txId' | 'from' | 'to' | 'amount' | 'currency' | 'reverses'>;
+export type Rest = Pick<Transfer, 'txId' | 'from' | 'to' | 'amount' | 'currency' | 'reverses'>;
 
 /** The legs of a transaction that a refund may pay back. `paid` has those that moved money, last first. */
-interface Part {
+export interface Part {
   readonly original: RecordedTransaction;
   readonly name: string;
   readonly rows: readonly Row[];
@@ -60,8 +59,6 @@ export function checkRefund({ amount, payer, proRata, currency, account, prefix 
   if (account !== undefined) refund.account = accounts('account', account);
   if (prefix !== undefined) refund.prefix = accounts('prefix', prefix);
   if (amount !== undefined && amount <= 0n) throw invalid('AMOUNT_NOT_POSITIVE', 'amount must be 1 or more minor units');
-  if (proRata && amount === undefined) throw new TypeError('proRata needs an amount (to refund all that is left, give neither)');
-  if (payer !== undefined && amount === undefined) throw new TypeError('payer needs an amount (to refund all that is left, give neither)');
   if (currency !== undefined && !proRata) throw new TypeError('currency is that of an amount with proRata, so give both or leave it out');
   if (account !== undefined && prefix !== undefined) throw new TypeError('give account or prefix, but not both');
   return refund;
@@ -84,18 +81,15 @@ function accounts(name: string, value: unknown): string {
 }
 
 /**
- * The legs that make a refund. `sent` is what is recorded under its id: a retry must send the legs of the first try, although less may be left by
- * now. `original` must not be older than `sent`. `reservation` is the transaction of the `settledHold`.
+ * What a refund pays back. `sent` is what is recorded under its id: a retry must send the legs of the first try, although less may be left by
+ * now. `part` must not be older than `sent`. `reservation` is the transaction of the `settledHold`.
  */
-export function reversingLegs(original: RecordedTransaction, refund: RefundOptions, sent: Transaction | null, reservation: Transaction | null): Leg[] {
-  const part = select(original, refund);
-  if (refund.amount !== undefined && !refund.proRata && needsProRata(part, refund)) throw severalTargets(part, refund);
+export function toPayBack(part: Part, refund: RefundOptions, sent: Transaction | null, reservation: Transaction | null): Rest[] {
   const code = refund.proRata && part.paid.length > 0 ? currencyOf(part, refund.currency) : undefined;
   const inCurrency = part.paid.filter(({ currency }) => currency === (code ?? currency));
   const named = part.namedPayers && inCurrency.flatMap(({ from, to }) => [from, to]).filter((account) => part.namedPayers!.has(account));
   const payers = named ? new Set(named) : payersOf(inCurrency);
-  const rests = (sent && repeat(part, refund, sent, payers)) ?? plan(part, refund, payers, reservation);
-  return rests.map(({ txId, from, to, amount, currency }) => legs.transfer({ from: to, to: from, amount, currency, reverses: txId }));
+  return (sent && repeat(part, refund, sent, payers)) ?? plan(part, refund, payers, reservation);
 }
 
 function plan(part: Part, { amount, ...refund }: RefundOptions, payers: ReadonlySet<string>, reservation: Transaction | null): Rest[] {
@@ -144,7 +138,7 @@ function repeat(part: Part, refund: RefundOptions, sent: Transaction, payers: Re
   return rests;
 }
 
-function select(original: RecordedTransaction, refund: RefundOptions): Part {
+export function select(original: RecordedTransaction, refund: RefundOptions): Part {
   if (!hasAllLegs(original) && (refund.amount === undefined || !hasOnlyAmount(refund))) {
     const advice = 'reverse each of its own by the id of the leg, or name only an amount and its payer';
     const message = `this caller does not see all legs of ${original.txId} (${advice})`;
@@ -152,7 +146,7 @@ function select(original: RecordedTransaction, refund: RefundOptions): Part {
   }
   if (refund.payer === undefined) return separable(original, original.legs, refund, undefined);
   const payers = payersIn(original, refund.payer);
-  const incomes = incomesOf(payers, original.legs.filter((leg) => hasMoved(leg) && !leg.reverses));
+  const incomes = incomesOf(payers, original.legs.filter(isCharge));
   const staying = new Set(incomes);
   // A leg that reverses another belongs to an earlier payment, so it stays, too.
   const part = separable(original, original.legs.filter((leg) => !staying.has(leg) && !leg.reverses), refund, payers);
@@ -167,13 +161,13 @@ function select(original: RecordedTransaction, refund: RefundOptions): Part {
 }
 
 /** The accounts that `payer` names. A prefix names those of this transaction. */
-function payersIn(original: RecordedTransaction, payer: NonNullable<RefundOptions['payer']>): Set<string> {
+export function payersIn(original: RecordedTransaction, payer: NonNullable<RefundOptions['payer']>): Set<string> {
   if (typeof payer === 'string' || !('prefix' in payer)) return new Set([payer].flat());
   return new Set(original.legs.flatMap(({ from, to }) => [from, to]).filter((account) => account.startsWith(payer.prefix)));
 }
 
 /** The legs that `account` or `prefix` selects among `rows`. */
-function partOf(original: RecordedTransaction, rows: readonly Row[], refund: RefundOptions, namedPayers?: ReadonlySet<string>): Part {
+export function partOf(original: RecordedTransaction, rows: readonly Row[], refund: RefundOptions, namedPayers?: ReadonlySet<string>): Part {
   const owns = (account: string) => (refund.account === undefined ? account.startsWith(refund.prefix ?? '') : account === refund.account);
   const touches = ({ from, to }: Row) => owns(from) || owns(to);
   const whole = { original, name: `transaction ${original.txId}`, rows, paid: rows.filter(hasMoved).reverse(), isPartial: false, namedPayers };
@@ -213,22 +207,6 @@ function currencyOf({ name, paid, namedPayers }: Part, given: string | undefined
     throw invalid('CURRENCY_NOT_PAID', `${namedPayers ? 'the payer of ' : ''}${name} paid nothing in ${check.shown(given)}, so nothing was sent (its currency is ${choices})`);
   }
   return given ?? codes[0]!;
-}
-
-/** Name the call with `proRata` only if it can be planned as things stand. Only the caller knows the payer. */
-function severalTargets({ original, name, paid }: Part, refund: RefundOptions): BankError {
-  const andPayer = refund.payer === undefined ? ', and payer with the account that gets the amount' : '';
-  let advice = `to let each leg return its share, add proRata: true${andPayer}`;
-  try {
-    if (refund.payer !== undefined) reversingLegs(original, { ...refund, proRata: true }, null, null);
-    else if (!restsOf(select(original, { ...refund, proRata: true })).some(({ reverses }) => !reverses)) advice = SEE_GUIDE;
-  } catch (error) {
-    if (!(error instanceof BankError)) throw error;
-    advice = SEE_GUIDE;
-  }
-  const hasOneSource = paid.every(({ from }) => from === paid[0]!.from);
-  const note = hasOneSource ? '; a tenant sees a waterfall as separate payments unless it may read the source and all targets' : '';
-  return invalid('SEVERAL_TARGETS', `${name} pays several accounts, so an amount alone does not say which one pays back (${advice}${note})`);
 }
 
 function tooLittle({ original }: Part, message: string, left: bigint, needed = 0n): BankError {
@@ -277,7 +255,7 @@ function firstOf(rests: readonly Rest[], missing: bigint): bigint[] {
 }
 
 /** The legs that a named payer keeps count, too. */
-function needsProRata(part: Part, refund: RefundOptions): boolean {
+export function needsProRata(part: Part, refund: RefundOptions): boolean {
   return !hasOrder(part) || !hasOrder(partOf(part.original, part.original.legs, refund));
 }
 
@@ -294,13 +272,18 @@ function isOneWaterfall(rows: readonly Row[]): boolean {
 }
 
 /** The accounts that paid more than they got. */
-function payersOf(paid: readonly Row[]): Set<string> {
+export function payersOf(paid: readonly Rest[]): Set<string> {
+  return new Set([...changesOf(paid)].filter(([, change]) => change < 0n).map(([account]) => account));
+}
+
+/** What each account got, less what it paid. */
+export function changesOf(paid: readonly Rest[]): Map<string, bigint> {
   const changes = new Map<string, bigint>();
   for (const { from, to, amount } of paid) {
     changes.set(from, (changes.get(from) ?? 0n) - amount);
     changes.set(to, (changes.get(to) ?? 0n) + amount);
   }
-  return new Set([...changes.keys()].filter((account) => changes.get(account)! < 0n));
+  return changes;
 }
 
 /** What the payers get back, less what they give back. */
@@ -308,7 +291,7 @@ function gain(payers: ReadonlySet<string>, rests: readonly Rest[]): bigint {
   return sum(rests.filter(({ from }) => payers.has(from))) - sum(rests.filter(({ to }) => payers.has(to)));
 }
 
-function restsOf({ paid }: Part): Rest[] {
+export function restsOf({ paid }: Part): Rest[] {
   return paid.map((leg) => ({ ...leg, amount: leg.amount - leg.reversed })).filter(({ amount }) => amount > 0n);
 }
 
@@ -321,7 +304,11 @@ function hasMoved({ ok, kind }: Row): boolean {
   return ok && (kind === 'transfer' || kind === 'capture');
 }
 
-function hasAllLegs({ legs: rows }: RecordedTransaction): boolean {
+export function isCharge(leg: Row): boolean {
+  return hasMoved(leg) && !leg.reverses;
+}
+
+export function hasAllLegs({ legs: rows }: RecordedTransaction): boolean {
   return rows.length >= rows[0]!.legs;
 }
 

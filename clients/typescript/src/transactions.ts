@@ -10,6 +10,7 @@ import { checkLeg, toMessage, type Leg, type Notes } from './legs.js';
 import type { CallOptions } from './options.js';
 import { TransferStatus as Status } from './pb/bankd/pb/bank_pb.js';
 import {
+  DryRunRequestSchema,
   LedgerService,
   SubmitTransactionsRequestSchema,
   TransferSchema,
@@ -78,9 +79,21 @@ export function checkTransaction(request: TransactionRequest, idPrefix: string):
 
 /** Send one request. It rejects only if it fails as a whole. */
 export async function sendTransactions(caller: Caller, asked: readonly Asked[], options: CallOptions): Promise<TransactionResult[]> {
-  const request = create(SubmitTransactionsRequestSchema, { transactions: asked.map((one) => ({ ...one, legs: one.legs.map(toMessage) })) });
-  const { outcomes, currencies } = await caller.call(LedgerService.method.submitTransactions, request, options, { client_tx_id: asked[0]!.txId });
+  const { outcomes, currencies } = await caller.call(LedgerService.method.submitTransactions, toRequest(asked), options, { client_tx_id: asked[0]!.txId });
   return asked.map((one, number) => toResult(one, outcomes[number], currencies));
+}
+
+/** Decide one transaction in a dry run. */
+export async function tryTransaction(caller: Caller, asked: Asked, options: CallOptions): Promise<{ result: TransactionResult; denied: boolean }> {
+  const request = create(DryRunRequestSchema, { calls: [{ request: { case: 'submitTransactions', value: toRequest([asked]) } }] });
+  const { answers, denied } = await caller.call(LedgerService.method.dryRun, request, options);
+  const answer = answers[0]?.response;
+  if (answer?.case !== 'submitTransactions') throw unreadable('outcome');
+  return { result: toResult(asked, answer.value.outcomes[0], answer.value.currencies), denied };
+}
+
+function toRequest(asked: readonly Asked[]) {
+  return create(SubmitTransactionsRequestSchema, { transactions: asked.map((one) => ({ ...one, legs: one.legs.map(toMessage) })) });
 }
 
 function toResult(asked: Asked, outcome: TransactionOutcome | undefined, currencies: readonly CurrencyMessage[]): TransactionResult {

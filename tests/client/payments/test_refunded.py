@@ -1,7 +1,8 @@
 """The `state` and `refunded` of lines, as stories. Their figures follow from who got which money back.
 
 A story has the legs of one order, its refunds, and what the lines show then. A refund is the number of a leg and an
-amount. The line of the whole bank has the name "", and a name that ends with a colon is a prefix.
+amount, or a payer and an amount. The line of the whole bank has the name "",
+and a name that ends with a colon is a prefix.
 """
 
 from typing import NamedTuple
@@ -16,7 +17,7 @@ PAID, PARTLY, WHOLLY = ("paid", 0), "partly refunded", "refunded"
 
 class Story(NamedTuple):
     moves: list[tuple[str, str, int]]
-    refunds: list[tuple[int, int]]
+    refunds: list[tuple[int | str, int]]
     lines: dict[str, tuple[str, int]]
 
 
@@ -92,6 +93,20 @@ STORIES = {
     "after a larger top-up, only the seller's line shows the refund": Story(
         LARGER_TOP_UP, [(2, 60_00)], paid("", "ann", "card") | wholly(60_00, "shop")
     ),
+    "after a larger top-up, a refund to the payer shows": Story(
+        LARGER_TOP_UP, [("ann", 60_00)], partly(60_00, "", "ann") | paid("card") | wholly(60_00, "shop")
+    ),
+    "two refunds to the payer add up, and the shop's waived fee does not count": Story(
+        [("card", "w:ann", 100_00), ("w:ann", "shop", 60_00), ("shop", "fees", 6_00)],
+        [("w:ann", 1_00), ("w:ann", 1_00), (3, 5_80)],
+        partly(2_00, "", "w:ann", "w:", "shop") | paid("card") | wholly(6_00, "fees"),
+    ),
+    "the payer gets the price, and then the card its top-up": Story(
+        LARGER_TOP_UP, [("ann", 60_00), (1, 100_00)], wholly(100_00, "", "ann", "card") | wholly(60_00, "shop")
+    ),
+    "a payer with a larger top-up returns a share of her cashback": Story(
+        [("card", "ann", 200_00), *CASHBACK], [("ann", 38_00)], partly(38_00, "", "ann", "shop") | paid("card")
+    ),
     "a platform refunds at its own cost to a wallet that a card filled": Story(
         [("card", "ann", 100_00), *PLATFORM],
         [(2, 40_00)],
@@ -166,7 +181,10 @@ def test_lines_show_what_was_refunded(bank, story):
     open_accounts(bank, *sorted({name for move in story.moves for name in move[:2]}))
     bank.submit([legs.transfer(*move, currency=code_of(move[0])) for move in story.moves], tx_id="order")
     for leg, amount in story.refunds:
-        bank.reverse(f"order#{leg}", amount)
+        if isinstance(leg, str):
+            bank.reverse_transaction("order", amount=amount, payer=leg, pro_rata=True)
+        else:
+            bank.reverse(f"order#{leg}", amount)
     assert {name: shown(bank, "order", name) for name in story.lines} == story.lines
 
 
@@ -199,3 +217,29 @@ def test_capture_counts_its_refunds_and_not_its_waived_fee(bank):
     bank.reverse("bill#1", 40_00)
     assert {shown(bank, "bill", name) for name in ("", "ann", "hotel")} == {(PARTLY, 40_00)}
     assert of_hold() == [(PARTLY, 40_00)] * 2
+
+
+LABEL, FULL = {"bankd.refund": "payer"}, {"note": "x" * 492}
+
+
+@pytest.mark.parametrize(
+    ("moves", "labels", "first_try", "recorded"),
+    [
+        (LARGER_TOP_UP, {}, None, LABEL),
+        (LARGER_TOP_UP, {"by": "eve"}, None, {"by": "eve", **LABEL}),
+        (LARGER_TOP_UP, FULL, None, FULL),
+        (EXACT_TOP_UP, {}, None, {}),
+        (LARGER_TOP_UP, {}, {}, {}),
+        (EXACT_TOP_UP, {}, LABEL, LABEL),
+    ],
+    ids=["needed", "beside others", "no room", "not needed", "retry of 0.9.0", "retry of a tenant"],
+)
+def test_refund_has_the_label_where_a_line_needs_it_and_a_retry_copies_it(bank, moves, labels, first_try, recorded):
+    open_accounts(bank, "card", "ann", "shop")
+    bank.submit([legs.transfer(*move) for move in moves], tx_id="order", labels={"order": "7"})
+    if first_try is not None:
+        bank.reverse("order#2", 5, tx_id="refund", labels=first_try)
+    for _ in range(2):
+        refund = bank.reverse_transaction("order", amount=5, payer="ann", pro_rata=True, tx_id="refund", labels=labels)
+        assert refund.labels == recorded
+    assert (bank.get_payment("refund").labels, bank.get_balance("shop").balance) == (labels or {"order": "7"}, 59_95)

@@ -41,6 +41,8 @@ def reconcile(bank, story, prefix):
 
 def order(bank, story, prefix):
     payment = [legs.transfer(f"{prefix}bank", prefix + payee, amount) for payee, amount in story["paid"].items()]
+    if story["top_up"]:
+        payment.insert(0, legs.transfer(f"{prefix}card", f"{prefix}bank", story["top_up"]))
     if story["way"] == "client":
         bank.submit(payment, tx_id=prefix)
         for refund in story["refunds"]:

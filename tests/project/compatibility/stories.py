@@ -131,6 +131,16 @@ def order(chance, prefix):
     kept = {payee: amount - back.get(payee, 0) for payee, amount in paid.items()}
     right = [kept, "partly refunded" if any(kept.values()) else "refunded", sum(back.values())]
     way = chance.choice(["client", "client", "outbox", "failing handler"])
+    top_up = sum(paid.values()) * chance.randint(0, 4) // 2 if "payer" in refunds[0] else 0
     return Story(
-        {"kind": "order", "prefix": prefix, "accounts": payees, "paid": paid, "refunds": refunds, "way": way}, right
+        {
+            "kind": "order",
+            "prefix": prefix,
+            "accounts": [*payees, "card"],
+            "paid": paid,
+            "top_up": top_up,
+            "refunds": refunds,
+            "way": way,
+        },
+        right,
     )

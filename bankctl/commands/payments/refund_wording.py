@@ -1,0 +1,129 @@
+"""Say the plan of a refund, and the advice for a refused one, in flags and major units."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+import attrs
+
+from bankctl.commands.payments.sending import was_sent
+from bankctl.errors import CommandFailed, failure_of, usage
+from bankctl.printing.columns import CURRENCY, EXACT_TEXT, MONEY, YES_NO, Column, Row, currency_values
+from bankctl.printing.output import Listing, Record
+from bankd.base.text.shell import shell_word
+from bankd.base.text.units import format_money
+from bankd.client import BalanceChange, Prefix, RefundPlan, Transaction, Transfer
+from bankd.client.rules.refund_advice import Adviser, select_or_advise
+from bankd.client.rules.refunds import Refund
+from bankd.client.rules.rows import hidden_waterfall_note
+from bankd.client.rules.totals import Sum, has_moved
+from bankd.errors import InsufficientFunds, InvalidArgument, InvalidReversal, NotAllowed, TransferRefused
+
+HEAD: Final = (Column("dry_run", YES_NO), Column("repeated", YES_NO), Column("denied", YES_NO))
+CHANGES: Final = (Column("account", EXACT_TEXT), Column("amount", MONEY), *CURRENCY)
+
+
+class FlagAdviser(Adviser):
+    """Says how to change the command, so that its other flags stay, above all --tx-id."""
+
+    def call(self, refund: Refund) -> str:
+        before = self._flags(self.given)
+        added = " ".join(flag for flag in self._flags(refund) if flag not in before)
+        needs_payer = refund.amount is not None and refund.payer is None
+        return f"add {added}{', and --payer with the account that gets the amount' if needs_payer else ''}"
+
+    def call_for_leg(self, leg: Transfer, amount: int) -> str:
+        unwanted = [flag.replace("=", " ").split()[0] for flag in self._flags(attrs.evolve(self.given, amount=None))]
+        steps = [f"name {shell_word(leg.tx_id)} in place of {shell_word(self.original.tx_id)}"]
+        if self.given.amount is None:
+            steps.append(f"add --amount {format_money(amount, leg.exponent)}")
+        if unwanted:
+            steps.append(f"leave out {' '.join(dict.fromkeys(unwanted))}")
+        return ", and ".join(steps)
+
+    def money(self, amount: int, unit: Sum | Transfer) -> str:
+        return format_money(amount, unit.exponent, unit.currency)
+
+    def preview(self) -> str:
+        return "--dry-run"
+
+    def _flags(self, refund: Refund) -> list[str]:
+        amount = refund.amount and format_money(refund.amount, self._unit(refund).exponent)
+        values = [("amount", amount), ("account", refund.account), ("prefix", refund.prefix)]
+        if refund.currency is not None:
+            values.append(("currency", refund.currency or "default"))
+        if isinstance(refund.payer, Prefix):
+            values.append(("payer-prefix", refund.payer.prefix))
+        else:
+            values += [("payer", payer) for payer in refund.payer or ()]
+        flags = [f"--{name}{'=' if value[0] == '-' else ' '}{shell_word(value)}" for name, value in values if value]
+        return [*flags, "--pro-rata"] if refund.pro_rata else flags
+
+    def missing_amount(self) -> CommandFailed:
+        payer = "--payer-prefix" if isinstance(self.given.payer, Prefix) else "--payer"
+        advice = self.on_missing_amount(self.given) or "give neither to return all that is left of every leg"
+        return usage(f"{payer if self.given.payer else '--pro-rata'} needs --amount", advice)
+
+    @contextmanager
+    def rewording(self) -> Iterator[None]:
+        """Surround a refund or its plan."""
+        refund, tx_id = self.given, self.original.tx_id
+        try:
+            yield
+        except InvalidReversal as error:
+            if was_sent(error) or not error.left:
+                raise
+            whose = " and ".join(filter(None, [refund.party.name, "this payer" if refund.payer else ""]))
+            message = f"only {self._amount(error.left, refund)} of transaction {tx_id} is left to reverse"
+            message += f" for {whose}" if whose else ""
+            raise CommandFailed(attrs.evolve(failure_of(error), message=message, hint="nothing was sent")) from None
+        except (InvalidArgument, NotAllowed) as error:
+            if error.reason == "SEVERAL_TARGETS":
+                message = f"transaction {tx_id} paid several accounts, and --amount does not say which one pays back"
+                note = hidden_waterfall_note(filter(has_moved, self.original.legs))
+                raise usage(message + note, self.on_call(refund)[0]) from None
+            if error.reason != "NOT_A_TRANSACTION":
+                select_or_advise(self)  # If the error came from there, this raises it with advice in flags.
+            raise
+
+
+def refused_plan(error: TransferRefused, original: Transfer | Transaction | None) -> CommandFailed:
+    """Return the failure of a dry run. No row is recorded, so the original shows the decimals of the amounts."""
+    failure, facts = failure_of(error), error.metadata
+    if not was_sent(error):
+        return CommandFailed(failure)
+    legs = original.legs if isinstance(original, Transaction) else [original]
+    message = failure.message
+    unit = next((leg for leg in legs if leg is not None and leg.currency == facts.get("currency", "")), None)
+    if unit is not None and "available" in facts and "needed" in facts:
+        has, needs = (format_money(int(facts[key]), unit.exponent, unit.currency) for key in ("available", "needed"))
+        if isinstance(error, InsufficientFunds):
+            message = f"{facts['from']} has {has} available, {needs} needed"
+        elif isinstance(error, InvalidReversal) and error.left:
+            message = f"only {has} is left to reverse, {needs} needed"
+    return CommandFailed(attrs.evolve(failure, message=message, hint="dry run: nothing was sent"))
+
+
+def plan_listing(plan: RefundPlan) -> Listing:
+    width = max((len(change.account) for change in plan.changes), default=0)
+    rows: list[Row] = [
+        {
+            "account": change.account,
+            "amount": change.amount,
+            **currency_values(change.currency, change.exponent),
+            "line": f"{change.account:{width}}  {_words(change)}",
+        }
+        for change in plan.changes
+    ]
+    text = (
+        "dry run: this refund was made already, so nothing would move" if plan.repeated else "dry run: nothing was sent"
+    )
+    head = Record(HEAD, {"dry_run": True, "repeated": plan.repeated, "denied": plan.denied}, text)
+    return Listing("changes", CHANGES, rows, lambda row: str(row["line"]), head, is_wide=True)
+
+
+def _words(change: BalanceChange) -> str:
+    if not change.amount:
+        return "would pass on all that it gets"
+    amount = format_money(abs(change.amount), change.exponent, change.currency)
+    return f"would get {amount}" if change.amount > 0 else f"would pay {amount}"

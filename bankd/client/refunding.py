@@ -1,0 +1,139 @@
+"""Read what a refund needs, and make its request. The refund, its preview and the outbox all use this code."""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from datetime import date
+from typing import TypedDict
+
+import attrs
+
+from bankd.client import legs as make_leg
+from bankd.client.operations import Client, id_of
+from bankd.client.payments.results import Payment
+from bankd.client.results import Transfer
+from bankd.client.rules import refund_advice, refund_label, reversals
+from bankd.client.rules.party import WHOLE_BANK, Party
+from bankd.client.rules.refunds import Part, Refund, needs_pro_rata, select
+from bankd.client.toolkit.argument_types import TextLike
+from bankd.client.toolkit.arguments import text
+from bankd.client.toolkit.lookups import ClientLookups, Lookups
+from bankd.client.transaction_results import Transaction, TransactionRequest
+from bankd.core.ledger.commands import Leg
+from bankd.errors import BankError, Code, InvalidArgument, Refusal, TransferNotFound
+
+
+class WriteFields(TypedDict):
+    """The keywords that a reversal passes on to its write."""
+
+    tx_id: TextLike | None
+    memo: TextLike
+    reference: TextLike
+    value_date: date | str | None
+    labels: Mapping[str, TextLike] | None
+
+
+async def whole_transaction(lookups: Lookups, tx_id: str, advice: str) -> Transaction:
+    """Read a whole transaction. The id of a single leg is refused with `advice`, where `{}` stands for the right id."""
+    found = await lookups.transaction(tx_id)
+    if found.tx_id != tx_id:
+        message = f"{tx_id} is one leg of the transaction {found.tx_id} ({advice.format(found.tx_id)})"
+        raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "NOT_A_TRANSACTION", message))
+    return found
+
+
+async def id_to_refund(
+    client: Client,
+    original: Transfer | Transaction | Payment | TextLike,
+    refund: Refund,
+    tx_id: TextLike | None,
+    left_s: Callable[[], float],
+) -> str:
+    """Return the id of what a refund is given.
+
+    Raises InvalidArgument for a line that shows a part of its payment, and ValueError if the amount is missing.
+    """
+    original_id, lookups = id_of("original", original), ClientLookups(client, left_s)
+    is_part = isinstance(original, Payment) and original.is_part and refund.party == WHOLE_BANK
+    if refund.lacks_amount:
+        raise refund.missing_amount() if is_part else await _missing_amount(lookups, original_id, refund)
+    if not isinstance(original, Payment) or not is_part:
+        return original_id
+    # The line may be old, or a tenant may have listed it, and this caller may see more legs.
+    whole = await lookups.transaction(original.transaction.tx_id)
+    party = Party(original.account, original._prefix)
+    if party.stands_for(whole.legs):
+        return original_id
+    # If the id is taken, nothing can move. So a retry goes on, and gets the recorded outcome.
+    if tx_id is None or await _recorded(lookups, text("tx_id", tx_id)) is None:
+        raise refund_advice.part_of_payment(whole, party, refund)
+    return original_id
+
+
+async def _missing_amount(lookups: Lookups, original: str, refund: Refund) -> ValueError:
+    with suppress(BankError):  # The mistake is in the call, whatever the bank says.
+        whole, refund = await lookups.transaction(original), await _with_code(lookups, refund)
+        if whole.tx_id == original:
+            return refund.missing_amount(refund_advice.Adviser(whole, refund).on_missing_amount(refund))
+    return refund.missing_amount()
+
+
+async def refund_request(
+    client: Client, original: str, refund: Refund, force: bool, fields: WriteFields, left_s: Callable[[], float]
+) -> TransactionRequest:
+    """Return what `reverse_transaction` sends. This only reads."""
+    lookups, tx_id = ClientLookups(client, left_s), fields["tx_id"]
+    steps, labels = await reversing_legs(lookups, original, refund, force, tx_id, fields["labels"])
+    return TransactionRequest(
+        steps, tx_id, text("memo", fields["memo"]), fields["reference"], fields["value_date"], labels
+    )
+
+
+async def reversing_legs(
+    lookups: Lookups,
+    original: str,
+    refund: Refund,
+    force: bool,
+    tx_id: TextLike | None,
+    labels: Mapping[str, TextLike] | None,
+) -> tuple[list[Leg], Mapping[str, TextLike] | None]:
+    """Return the legs of a refund, and its labels. This only reads."""
+    advice = "reverse {} as a whole, or use reverse for a leg that moved money, and release for a hold"
+    whole, refund = await whole_transaction(lookups, original, advice), await _with_code(lookups, refund)
+    part = refund_advice.select_or_advise(refund_advice.Adviser(whole, refund))
+    sent = None if tx_id is None else await _recorded(lookups, text("tx_id", tx_id))
+    plan = await _to_pay_back(lookups, part, refund, sent)
+    if refund_label.is_wanted(part, plan, sent):
+        labels = refund_label.added_to(labels)
+    return [reversing_leg(leg, amount, force) for leg, amount in plan], labels
+
+
+def reversing_leg(leg: Transfer, amount: int, force: bool) -> Leg:
+    return make_leg.transfer(leg.target, leg.source, amount, currency=leg.currency, reverses=leg.tx_id, force=force)
+
+
+async def _with_code(lookups: Lookups, refund: Refund) -> Refund:
+    """Rows have the code of the default currency, once it has one."""
+    return attrs.evolve(refund, currency=(await lookups.currencies())[0].code) if refund.currency == "" else refund
+
+
+async def _to_pay_back(lookups: Lookups, part: Part, refund: Refund, sent: Transaction | None) -> reversals.Plan:
+    """Return the payments that a reversal pays back, each with its amount (rules/reversals.py)."""
+    original = part.original.tx_id
+    reservation = None
+    if refund.amount is None:
+        if sent is not None and reversals.is_partial_reversal(sent.legs, part.legs):
+            part = select(await lookups.transaction(original), refund)
+            if reversals.is_partial_reversal(sent.legs, part.legs):
+                raise reversals.conflict_with_partial(sent.tx_id, original)
+    elif not refund.pro_rata:
+        if needs_pro_rata(part, refund):
+            raise refund_advice.several_targets(part, refund)
+        if hold_id := reversals.settled_hold(part):
+            reservation = await _recorded(lookups, hold_id)
+    return reversals.plan_reversal(part, refund, sent, reservation)
+
+
+async def _recorded(lookups: Lookups, tx_id: str) -> Transaction | None:
+    with suppress(TransferNotFound):
+        return await lookups.transaction(tx_id)
+    return None

@@ -1,0 +1,149 @@
+/** Advise a call in place of a refund that is refused. A call is named only if it can be planned as things stand. This module does no I/O. */
+
+import { BankError, invalid, toError } from './errors.js';
+import { paidBy } from './price.js';
+import { changesOf, isCharge, needsProRata, partOf, payersIn, payersOf, restsOf, SEE_GUIDE, select, toPayBack } from './refunds.js';
+import type { Part, RefundOptions, Rest } from './refunds.js';
+import type { RecordedTransaction } from './transactions.js';
+
+const NAMED_MAX = 10;
+const ACCOUNTS_TRIED_MAX = 50;
+const AMOUNT_MAX = 2n ** 63n - 1n;
+
+/** The legs that a refund is about. Its errors name the call that works, if there is one. */
+export function selectOrAdvise(original: RecordedTransaction, refund: RefundOptions): Part {
+  const part = attempt(() => select(original, refund));
+  if (part instanceof BankError) throw withAdvice(part, original, refund);
+  if (refund.amount === undefined || refund.proRata || !needsProRata(part, refund)) return part;
+  const hasOneSource = new Set(partOf(original, original.legs, refund).paid.map(({ from }) => from)).size === 1;
+  const note = hasOneSource ? '; a tenant sees a waterfall as separate payments unless it may read the source and all targets' : '';
+  const advice = onCall(original, refund, { ...refund, proRata: true });
+  throw invalid('SEVERAL_TARGETS', `${part.name} pays several accounts, so an amount alone does not say which one pays back (${advice}${note})`);
+}
+
+/** The error for `payer` or `proRata` without an amount. `original` is null if it could not be read. */
+export function missingAmount(original: RecordedTransaction | null, refund: RefundOptions): TypeError {
+  const advice = (original && onMissingAmount(original, refund, refund)) || 'give neither to refund all that is left of every leg';
+  return new TypeError(`${refund.proRata ? 'proRata' : 'payer'} needs an amount (${advice})`);
+}
+
+function withAdvice(error: BankError, original: RecordedTransaction, given: RefundOptions): BankError {
+  const { code, reason, metadata } = error;
+  let advice = '';
+  if (reason === 'PRICE_UNCLEAR') advice = onUnclearPrice(original, given, given);
+  else if (given.amount === undefined) advice = onBuyer(original, given);
+  return advice ? toError({ code, reason, metadata, retryable: false, message: `${error.message.replace(` (${SEE_GUIDE})`, '')} (${advice})` }) : error;
+}
+
+/** How to make the refund `wanted`, and which other payers it would refund. Only the caller knows a payer that is not named. */
+function onCall(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions, purpose = ''): string {
+  const advice = `${purpose || (wanted.proRata ? 'to let each leg return its share' : 'to refund this part')}, ${added(given, wanted)}`;
+  if (wanted.payer === undefined) {
+    const part = attempt(() => select(original, wanted));
+    if (part instanceof BankError || restsOf(part).every(({ reverses }) => reverses)) return SEE_GUIDE;
+    return `${advice}, and payer with the account that gets the amount${noteOfPayers(part)}`;
+  }
+  const rests = planOf(original, wanted);
+  if (rests instanceof BankError) return (rests.reason === 'PRICE_UNCLEAR' && onUnclearPrice(original, given, wanted)) || SEE_GUIDE;
+  const others = otherPayers(original, wanted, rests);
+  return others.length === 0 ? advice : `${onPayerAlone(original, given, wanted)}; or ${advice}, but that also refunds ${listed(others)}`;
+}
+
+function onPayerAlone(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions): string {
+  const own = ofOwnLegs(wanted);
+  const ownRests = own && planOf(original, own);
+  if (own && Array.isArray(ownRests) && otherPayers(original, own, ownRests).length === 0) return `to refund this payer alone, ${added(given, own)}`;
+  const part = select(original, wanted);
+  const rests = paidBy(part.namedPayers!, restsOf(part).reverse()).filter(({ currency }) => currency === (wanted.currency ?? currency));
+  if (rests.length !== 1) return `to refund this payer alone, choose which leg to reverse: ${listed(rests.map(({ txId }) => txId), 'or')}`;
+  const { txId, from, to, currency } = rests[0]!;
+  const fields = written({ from: to, to: from, amount: wanted.amount, ...(currency && { currency }), reverses: txId });
+  return `to refund this payer alone, at the cost of ${to}, call transfer({ ${fields} })`;
+}
+
+function onUnclearPrice(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions): string {
+  if (wanted.account !== undefined || wanted.prefix !== undefined) return ''; // another account would refund another seller's part
+  const works = (refund: RefundOptions) => Array.isArray(planOf(original, refund));
+  const payees = [...new Set(paidBy(payersIn(original, wanted.payer!), original.legs.filter(isCharge)).map(({ to }) => to))];
+  const working = payees.slice(0, ACCOUNTS_TRIED_MAX).map((account): RefundOptions => ({ ...wanted, account })).filter(works);
+  const own = ofOwnLegs(wanted);
+  if (own && (working.length !== 1 || payees.length !== 1) && works(own)) working.unshift(own);
+  const [name, ...others] = working.map(({ account, prefix }) => (account ?? prefix)!);
+  if (name === undefined) return '';
+  const advice = onCall(original, given, working[0]!, `to refund only the legs of ${name}`);
+  return others.length === 0 ? advice : `${advice}; the account may also be ${listed(others, 'or')}`;
+}
+
+/** The one who paid these legs may be a wallet or a clearing account. Only the caller knows which. */
+function onBuyer(original: RecordedTransaction, given: RefundOptions): string {
+  const payer = [...payersOf(partOf(original, original.legs, given).paid.filter(isCharge))];
+  const advice = payer.length === 1 && onMissingAmount(original, given, { ...given, payer });
+  return advice ? `if ${payer[0]} is the buyer, and is to keep the refund, ${advice}` : '';
+}
+
+function onMissingAmount(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions): string {
+  const refund = { ...wanted, amount: AMOUNT_MAX };
+  if (attempt(() => needsProRata(select(original, refund), refund)) === true) refund.proRata = true;
+  const tooMuch = planOf(original, refund);
+  if (tooMuch instanceof BankError) refund.amount = BigInt(tooMuch.metadata['available'] ?? 0);
+  if (refund.amount === 0n) return '';
+  const most = `the largest amount that works is ${refund.amount} minor units`;
+  return refund.payer === undefined ? `${most}, which all payers share` : `${most}: ${onCall(original, given, refund)}`;
+}
+
+function otherPayers(original: RecordedTransaction, refund: RefundOptions, rests: readonly Rest[]): string[] {
+  const payers = payersIn(original, refund.payer!);
+  return paidOnBalance(rests).filter(({ account }) => !payers.has(account)).map(({ account, money }) => `${money} to ${account}`);
+}
+
+/** What each payer gets depends on which of them the caller names. */
+function noteOfPayers({ paid }: Part): string {
+  const all = paidOnBalance(paid.filter(isCharge));
+  const payers = all.filter((one) => all.some((other) => other !== one && other.currency === one.currency));
+  if (payers.length === 0) return '';
+  return `; but ${listed(payers.map(({ account, money }) => `${account} paid ${money}`))}, and the others may get their shares, too, so try it with planRefund first`;
+}
+
+function paidOnBalance(rows: readonly Rest[]): { account: string; currency: string; money: string }[] {
+  const changes = changesOf(rows);
+  const codes = new Map(rows.map(({ from, currency }) => [from, currency]));
+  return [...payersOf(rows)].sort().map((account) => {
+    const currency = codes.get(account)!;
+    return { account, currency, money: `${-changes.get(account)!} minor units${currency && ` of ${currency}`}` };
+  });
+}
+
+/** The refund of only the payer's legs, if its options can say that. */
+function ofOwnLegs(refund: RefundOptions): RefundOptions | undefined {
+  const { payer, account, prefix } = refund;
+  if (payer === undefined || account !== undefined || prefix !== undefined) return undefined;
+  if (typeof payer !== 'string' && 'prefix' in payer) return { ...refund, prefix: payer.prefix };
+  const names = [payer].flat();
+  return names.length === 1 ? { ...refund, account: names[0]! } : undefined;
+}
+
+function planOf(original: RecordedTransaction, refund: RefundOptions): Rest[] | BankError {
+  return attempt(() => toPayBack(select(original, refund), refund, null, null));
+}
+
+function attempt<T>(step: () => T): T | BankError {
+  try {
+    return step();
+  } catch (error) {
+    if (error instanceof BankError) return error;
+    throw error;
+  }
+}
+
+function added(given: RefundOptions, wanted: RefundOptions): string {
+  return `add ${written(Object.fromEntries(Object.entries(wanted).filter(([name]) => !(name in given))))}`;
+}
+
+function written(fields: object): string {
+  return Object.entries(fields).map(([name, value]) => `${name}: ${typeof value === 'bigint' ? `${value}n` : JSON.stringify(value)}`).join(', ');
+}
+
+function listed(items: readonly string[], conjunction = 'and'): string {
+  const shown = items.length > NAMED_MAX ? [...items.slice(0, NAMED_MAX), `${items.length - NAMED_MAX} more`] : items;
+  return shown.length > 1 ? `${shown.slice(0, -1).join(', ')} ${conjunction} ${shown.at(-1)}` : shown.join('');
+}

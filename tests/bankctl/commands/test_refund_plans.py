@@ -1,0 +1,81 @@
+"""`reverse ID --dry-run`, and the advice of a refused refund in flags."""
+
+import json
+
+import pytest
+
+from bankd.client import NO_FLOOR, SyncBankClient, legs
+from tests.bankctl.harness import bankctl
+
+pytestmark = pytest.mark.slow
+
+PICNIC = [("ann", "shop", 10_00), ("ben", "shop", 90_00), ("shop", "vat", 7_00)]
+LUNCH = [("vat", "ben", 50), ("ben", "ann", 20_00), ("ann", "shop", 6_00)]
+NAMES = "ann", "ben", "shop", "vat"
+
+
+@pytest.fixture
+def bank(server):
+    with SyncBankClient(server.address) as bank:
+        bank.submit([legs.open(name, floor=NO_FLOOR) for name in NAMES])
+        for tx_id, moves in {"picnic": PICNIC, "lunch": LUNCH}.items():
+            bank.submit([legs.transfer(*move) for move in moves], tx_id=tx_id)
+        yield bank
+
+
+@pytest.fixture
+def reverse(server, bank):
+    """Return the run of a command, and what it has done to each balance."""
+
+    def reverse(words):
+        before = {name: bank.get_balance(name).balance for name in NAMES}
+        ran = bankctl("reverse", *words.split(), environ={"BANKCTL_ENDPOINTS": server.address})
+        return ran, [bank.get_balance(name).balance - before[name] for name in NAMES]
+
+    return reverse
+
+
+def test_dry_run_has_a_line_for_each_account_and_leaves_the_id_free(reverse):
+    command = "picnic --amount 5 --payer ann --pro-rata --tx-id r"
+    ran, moved = reverse(f"{command} --dry-run")
+    lines = ["ben   would get 45.00", "ann   would get 5.00", "vat   would pay 3.50", "shop  would pay 46.50"]
+    assert (ran.exit, ran.out.splitlines(), any(moved)) == (0, ["dry run: nothing was sent", *lines], False)
+    assert reverse(command)[1] == [5_00, 45_00, -46_50, -3_50]
+    assert "made already" in reverse(f"{command} --dry-run")[0].out
+    assert reverse(f"{command} --memo other --dry-run")[0].exit == 7
+
+
+def test_dry_run_takes_a_leg_and_ends_with_the_refusal_of_the_refund(reverse, bank):
+    ran, moved = reverse("picnic#1 --dry-run -o json")
+    changes = [{"account": "ann", "amount": "1000"}, {"account": "shop", "amount": "-1000"}]
+    assert (json.loads(ran.out)["changes"], any(moved)) == (changes, False)
+    bank.update_account("shop", floor=98_00)
+    for words, cause in {"picnic#1": "1.00 available, 10.00", "lunch": "6.00", "picnic#1 --amount 11": "10.00"}.items():
+        ran, _ = reverse(f"{words} --tx-id r --dry-run")
+        assert (ran.exit, cause in ran.err, bank.get_transaction("r")) == (1, True, None), ran.err
+
+
+@pytest.mark.parametrize(
+    ("words", "advice", "then", "moved"),
+    [
+        (
+            "picnic --amount 5 --payer ann",
+            "name 'picnic#1' in place of picnic, and leave out --payer;",
+            "picnic#1 --amount 5",
+            [5_00, 0, -5_00, 0],
+        ),
+        (
+            "picnic --amount 5 --payer ann",
+            "add --pro-rata, but that also refunds 45.00 to ben",
+            "",
+            [5_00, 45_00, -46_50, -3_50],
+        ),
+        ("lunch --amount 3 --payer ann --pro-rata", "add --account shop", "", [3_00, 0, -3_00, 0]),
+        ("lunch --payer ann --account shop", "add --amount 6.00", "", [6_00, 0, -6_00, 0]),
+        ("lunch --account shop", "add --amount 6.00 --payer ann", "", [6_00, 0, -6_00, 0]),
+    ],
+)
+def test_advice_can_be_typed_as_it_stands(reverse, words, advice, then, moved):
+    ran, _ = reverse(words)
+    assert (ran.exit, advice in ran.err) == (2, True), ran.err
+    assert reverse(then or f"{words} {advice.removeprefix('add').partition(',')[0]}")[1] == moved
