@@ -14,9 +14,9 @@ from bankd.client.payments.row_cache import RowCache
 from bankd.client.payments.undo_results import Reversal, UndoOutcome
 from bankd.client.results import Transfer
 from bankd.client.rules.lines import captures_of
-from bankd.client.rules.rows import transaction_id
+from bankd.client.rules.rows import has_expired, transaction_id
 from bankd.client.rules.totals import figure, is_charge
-from bankd.types import HoldState, LegKind
+from bankd.types import LegKind
 from bankd.values.times import to_datetime
 
 
@@ -61,9 +61,7 @@ async def unselected_captures(node: NodeReads, matches: Sequence[Payment], selec
 
 async def unselected_charges(node: NodeReads, matches: Sequence[Payment], prefix: str) -> list[Payment]:
     """Return the settlements that came after the expiry of a matching hold, paid with transfers, and do not match."""
-    expired = [
-        hold.rows[0] for payment in matches for hold in payment.holds.values() if hold.state is HoldState.EXPIRED
-    ]
+    expired = [hold.rows[0] for payment in matches for hold in payment.holds.values() if has_expired(hold)]
     selected = {payment.transaction.tx_id for payment in matches}
     links = [row for row in await find_late_charges(node, expired, prefix) if transaction_id(row) not in selected]
     reader = PaymentReader(node, with_originals=False)

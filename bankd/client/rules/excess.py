@@ -22,7 +22,7 @@ from bankd.client import legs
 from bankd.client.core.arguments import packed_labels
 from bankd.client.hold_results import Hold
 from bankd.client.results import Account, Transfer
-from bankd.client.rules.rows import LATE_CHARGE_MEMO, charged_hold
+from bankd.client.rules.rows import LATE_CHARGE_MEMO, charged_hold, has_expired
 from bankd.client.rules.settlements import ending_leg
 from bankd.client.sending.explanations import allowance
 from bankd.client.toolkit.argument_types import TextLike
@@ -37,7 +37,6 @@ from bankd.types import (
     LEGS_MAX,
     NO_FLOOR,
     AccountState,
-    HoldState,
     LegKind,
 )
 
@@ -81,7 +80,7 @@ class Charge:
         for row in self.rows:
             hold = holds.get(row.tx_id)
             captured_before = hold.captured if hold else 0
-            if hold is not None and hold.state is HoldState.EXPIRED:
+            if hold is not None and has_expired(hold):
                 hold = None
             # A hold that was captured or released gets a part, too, so that the ledger refuses the charge.
             part = min(missing, hold.held or hold.amount) if hold else 0

@@ -4,12 +4,21 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from bankd.client.hold_results import Hold
 from bankd.client.results import Account, Transfer, new_transfer
 from bankd.client.transaction_results import BalanceSum, Transaction
-from bankd.types import PAYMENT_KINDS, Currency, LegKind
+from bankd.types import PAYMENT_KINDS, Currency, HoldState, LegKind
 
 # Begins the memo of the leg by which a `settle` names an expired hold. Recorded rows have it, so it must never change.
 LATE_CHARGE_MEMO: Final = "charge after the expiry of "
+# The memo of the release by which an outbox's repair repeats an expiry. It must never change, either.
+REPEATED_EXPIRY_MEMO: Final = "expired before a restore"
+
+
+def has_expired(hold: Hold) -> bool:
+    """Whether no person or program has ended a hold, but its time. The hold must have its `rows`."""
+    is_released = hold.state is HoldState.RELEASED and bool(hold.rows)
+    return hold.state is HoldState.EXPIRED or (is_released and hold.rows[-1].memo == REPEATED_EXPIRY_MEMO)
 
 
 def transaction_id(row: Transfer) -> str:

@@ -103,7 +103,7 @@ async def only_in_bank(sender: Sender[S], prefixes: Sequence[str], *, from_start
     entries = sender.entries
     if not is_dry:
         await scan_all(sender, prefixes, from_start=from_start)
-        return await entries.ids_in(State.UNKNOWN)
+    # Another check from the start may drop these rows at any moment. So a real run goes on as a dry one does.
     tx_ids = await entries.ids_in(State.UNKNOWN)
     from_start = from_start or not await _are_checkpoints_valid(sender, prefixes)
     for prefix in prefixes:
@@ -114,7 +114,7 @@ async def only_in_bank(sender: Sender[S], prefixes: Sequence[str], *, from_start
             async with entries.transaction() as session:
                 tx_ids += await entries.not_recorded_as_paid(session, [*map(transaction_id, page.transfers)])
             token = page.next_page_token
-    return list(dict.fromkeys(tx_ids))
+    return list(dict.fromkeys([*tx_ids, *await entries.ids_in(State.UNKNOWN)]))
 
 
 async def _payments_since(sender: Sender[S], prefix: str, since_ns: int, token: str) -> TransfersPage:

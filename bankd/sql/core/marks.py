@@ -14,6 +14,7 @@ from bankd.sql.core.database import BATCH_ROWS, Database, S, with_rows
 
 class Mark(StrEnum):
     DECIDED = "decided"  # The bank has decided the id, and its handler must wait for the earlier ones.
+    LOST = "lost"  # The same, and the database had lost the entry with its keys. A retry may have added it since.
     ADDED = "added"  # A handler has added the entry again, or for the first time.
     ASKED = "asked"  # The bank lacks the entry, and the operator has got that question.
     APPROVED = "approved"  # The operator wants it paid. Any sender may do that.
@@ -25,7 +26,7 @@ IS_IN_QUESTION: Final = f"""EXISTS (
 _PUT: Final = with_rows(
     f"""INSERT INTO bankd_checkpoints (name, value) SELECT '{_PREFIX}' || tx_id, mark FROM {{rows}} WHERE true
     ON CONFLICT (name) DO UPDATE SET value = excluded.value
-    WHERE excluded.value <> '{Mark.DECIDED}' AND bankd_checkpoints.value <> '{Mark.APPROVED}'""",
+    WHERE excluded.value NOT IN ('{Mark.DECIDED}', '{Mark.LOST}') AND bankd_checkpoints.value <> '{Mark.APPROVED}'""",
     tx_id="text",
     mark="text",
 )
@@ -45,7 +46,7 @@ async def read_all(database: Database[S]) -> dict[str, str]:
 
 
 async def put(database: Database[S], session: S, tx_ids: Collection[str], mark: Mark) -> None:
-    """Mark these ids. DECIDED replaces no other mark, and no mark replaces APPROVED."""
+    """Mark these ids. DECIDED and LOST replace no other mark, and no mark replaces APPROVED."""
     rows = [[tx_id, mark.value] for tx_id in sorted(set(tx_ids))]  # The fixed order prevents a deadlock.
     for start in range(0, len(rows), BATCH_ROWS):
         await database.execute(session, _PUT, rows=await database.rows_json(session, rows[start : start + BATCH_ROWS]))
@@ -55,6 +56,13 @@ async def pass_on(database: Database[S], session: S, handled: str, added: Collec
     """Mark what the handler of a marked entry has added. An approved payment is new, and so are its follow-ups."""
     if added and (mark := await read(database, session, handled)):
         await put(database, session, added, Mark.APPROVED if mark == Mark.APPROVED and is_paid else Mark.ADDED)
+
+
+async def take_back(database: Database[S], session: S, tx_ids: Collection[str]) -> None:
+    """Remove the mark DECIDED."""
+    delete = "DELETE FROM bankd_checkpoints WHERE name = :name AND value = :mark"
+    for tx_id in sorted(tx_ids):
+        await database.execute(session, delete, name=_PREFIX + tx_id, mark=Mark.DECIDED.value)
 
 
 async def forget_ended(database: Database[S]) -> None:

@@ -137,5 +137,5 @@ class Repair:
             lines.append("dry run: nothing has changed, and no handler has run")
             lines.append("the real run can have further questions")
         else:
-            lines.append(str(Findings()) if self.ok else "answer each line with 'ask', and repair again")
+            lines.append(str(Findings()) if self.ok else "answer each line with 'ask', in order, and repair again")
         return "\n".join(lines)

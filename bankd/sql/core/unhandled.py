@@ -10,6 +10,7 @@ The entry and the bank say whether that is so. But a check cannot ask about ever
 import attrs
 
 from bankd.client import Transaction, Transfer
+from bankd.client.rules.rows import REPEATED_EXPIRY_MEMO
 from bankd.core.labels import THEN_LABEL
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import S
@@ -53,7 +54,7 @@ async def _is_given_back(bank: Bank, leg: Transfer) -> bool:
     if leg.kind is not LegKind.HOLD:
         return leg.reversed > 0
     for row in (await bank.hold(leg.tx_id)).rows:
-        if row.kind is LegKind.RELEASE:
+        if row.kind is LegKind.RELEASE and row.memo != REPEATED_EXPIRY_MEMO:
             return True
         if row.kind is LegKind.CAPTURE:  # The rows of a hold do not show their refunds.
             capturing = await bank.transaction(row.tx_id)

@@ -75,7 +75,7 @@ def test_cancellation_stays_and_refund_of_a_dismissed_payment_is_asked_about(app
     assert repaired(app, bank := restore()) == ["ask a"]
     follow(app, "dismiss('a')")
     assert (repaired(app, bank), app.outbox.flush()) == (["ask refund"], False)
-    follow(app, "cancel('refund')")
+    follow(app, "dismiss('refund')")
     assert (repaired(app, bank), bank.get_transaction("no").ok) == ([], False)
 
 
@@ -138,6 +138,17 @@ def test_settlement_of_holds_that_have_expired_keeps_its_id_for_the_refund(app, 
         assert repaired(app, bank) == ["resend longer", "resend paid", "leave refund"]
     assert (app.outbox.flush(), balances_of(bank)["bob"]) == (True, 25)
     assert app.pay("paid", calls.settle("h", 30)).repeated
+
+
+def test_repeated_expiry_allows_a_late_charge_and_hides_no_missing_handler(app, ledger, restore):
+    dump = app.dump()
+    app.pay("h", HOLD)
+    app.restore(dump)
+    app.pay("h", HOLD, then=None)
+    bank = restore(2)
+    assert lines(app.outbox.repair()) == ["resend h", "release h", "ask h"]
+    app.pay("late", calls.settle("h", 30, beyond_hold=True))
+    assert balances_of(bank)["bob"] == 30
 
 
 def test_extension_that_should_still_reserve_money_is_asked_about(app, ledger, restore):

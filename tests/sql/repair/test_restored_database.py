@@ -7,6 +7,8 @@ import pytest
 
 from bankd import TransactionRequest, errors
 from bankd.sql import Pending
+from bankd.sql.core import checking
+from bankd.sql.core.bank import Bank
 from bankd.sql.core.sender import Sender
 from tests.sql.apps import balances_of, move, on, once, open_accounts, reason_of
 from tests.sql.repair.support import follow, lines, lost_by_database, repaired, tenant_of_cluster
@@ -69,14 +71,15 @@ def test_dry_run_calls_no_function_and_says_that_more_can_be_asked(app, ledger):
 
 
 @once
-def test_what_an_adopted_handler_adds_is_in_question_and_can_be_cancelled(app, ledger):
+def test_what_an_adopted_handler_adds_is_in_question_and_can_be_dismissed(app, ledger):
     lose_two_sales(app)
     app.outbox.repair()
     for tx_id in "ab":
         app.outbox.adopt(tx_id, then="sale", data=tx_id)
     assert (app.outbox.flush(), in_order(app)) == (False, ["a", "a:on_done", "b"])
-    follow(app, "cancel('b:on_done')")
-    assert (repaired(app, ledger), balances_of(ledger)["cy"]) == ([], 1)
+    follow(app, "dismiss('b:on_done')")
+    assert (repaired(app, ledger), balances_of(ledger)["cy"], in_order(app)) == ([], 1, ["a", "a:on_done", "b"])
+    assert not ledger.get_transaction("b:on_done").ok
 
 
 @once
@@ -95,7 +98,8 @@ def test_attempt_that_follows_a_cancellation_is_not_paid_unseen(app, ledger):
         app.on("refused", "again", lambda session, error, data: app.add(session, move("bob", "cy", 1)))
         app.pay("a", then="sale")
     recall(app)
-    follow(app, "cancel('a:on_done')")
+    app.outbox.repair()
+    app.outbox.cancel("a:on_done")
     assert (repaired(app, ledger, send_new=True), balances_of(ledger)["cy"]) == (["ask a:on_done:on_refused"], 0)
 
 
@@ -236,6 +240,57 @@ def test_second_repair_may_overtake_the_first(app, ledger, after):
     with overtaken(app, Sender, "record", app.outbox.repair, after=after):
         assert [step.tx_id for step in app.outbox.repair().questions] == ["b:on_done"]
     assert (app.notes(), balances_of(ledger)["cy"]) == (["a", "a:on_done", "b"], 1)
+
+
+@once
+def test_overtaken_sales_are_asked_about_together_and_a_retry_answers_nothing(app, ledger):
+    with lost_by_database(app):
+        app.pay("a"), app.pay("b")
+    app.pay("c")
+    recall(app, "note")
+    assert "wait until the real run asks" in str(app.outbox.repair(dry_run=True))
+    assert repaired(app, ledger) == ["ask a", "ask b"]
+    assert reason_of(Pending, app.pay, "a") == "IN_QUESTION"
+    assert (repaired(app, ledger), app.notes()) == (["ask a", "ask b"], ["c"])
+    assert "call dismiss('a')" in str(app.outbox.repair())
+
+
+@pytest.mark.slow
+@once
+def test_later_payment_without_an_on_done_handler_overtakes_nothing(app, ledger):
+    app.on("refused", "warn", print)
+    with lost_by_database(app):
+        app.pay("a")
+    app.pay("b", then="warn")
+    recall(app, "note")
+    assert repaired(app, ledger) == ["adopt a"]
+
+
+@pytest.mark.slow
+@once
+def test_neither_an_early_worker_nor_a_second_send_new_pays_a_fee_with_a_random_id_again(app, ledger):
+    numbers = count()
+    app.on("done", "sale", lambda session, tx, _: app.add(session, move("bob", "cy", 1), tx_id=f"a{next(numbers)}"))
+    app.promise("a", then="sale")
+    with lost_by_database(app):
+        app.outbox.flush()
+    with (
+        overtaken(app, Bank, "get_transaction", app.outbox.flush),
+        overtaken(app, checking, "scan_all", lambda: app.outbox.repair(send_new=True)),
+    ):
+        assert lines(app.outbox.repair(send_new=True)) == ["ask a1"]
+    assert balances_of(ledger)["cy"] == 1
+
+
+@pytest.mark.slow
+@once
+def test_check_from_the_start_hides_no_payment_from_a_repair(app, ledger):
+    with lost_by_database(app):
+        app.pay("a")
+    recall(app, "note")
+    dump = app.dump()
+    with overtaken(app, checking, "scan_all", lambda: app.restore(dump), after=True):
+        assert (lines(app.outbox.repair()), app.notes()) == (["adopt a"], ["a"])
 
 
 async def recall_later(tx):

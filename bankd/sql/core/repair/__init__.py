@@ -12,7 +12,8 @@ itself, and the next run finds in the two stores what is left. A dry run takes t
 from collections.abc import Sequence
 from typing import Any
 
-from bankd.sql.core.repair.finishing import finish
+from bankd.sql.core.marks import Mark
+from bankd.sql.core.repair.finishing import approved_ids, finish
 from bankd.sql.core.repair.recording import Recorder
 from bankd.sql.core.repair.replaying import replay
 from bankd.sql.core.repair.run import Run
@@ -21,13 +22,16 @@ from bankd.sql.core.sender import Sender
 
 
 async def repair(run: Run, senders: Sequence[Sender[Any]]) -> Repair:
+    approved, asked = {sender: await approved_ids(run, sender) for sender in senders}, {}
     recorders = [Recorder(run, sender) for sender in senders]
     for recorder in recorders:
         await recorder.find()
     is_bank_whole = await replay(run, senders)
     for sender, recorder in zip(senders, recorders, strict=True):
         if is_bank_whole and await recorder.record_all():
-            await finish(run, sender)
+            asked[sender] = await finish(run, sender, approved[sender])
         else:
             recorder.note_waiting()
+    for sender, tx_ids in asked.items():  # This comes last, because the operator sees no question of a run that fails.
+        await run.mark(sender, tx_ids, Mark.ASKED)
     return Repair(tuple(run.steps), run.is_dry)

@@ -20,6 +20,7 @@ from typing import Any, Final
 import attrs
 
 from bankd.client import Hold, Leg, Transaction, legs
+from bankd.client.rules.rows import REPEATED_EXPIRY_MEMO
 from bankd.sql.core import requests
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import FORMAT, to_json
@@ -33,12 +34,19 @@ _PREFIX: Final = "expired:"  # begins the name of a release's row, and the id of
 _EXPIRED: Final = (HoldState.DUE, HoldState.EXPIRED)
 
 
+@attrs.frozen
+class Release(Entry):
+    """Ends a hold that had expired. It is sent among the entries, but has no row of its own."""
+
+    hold: str
+
+
 @attrs.define
 class _Life:
     """What the lost payments have done with a hold, by their first times."""
 
     leg: Leg  # the first that names the hold
-    place: int  # of that leg's payment, among the lost ones
+    position: int  # of that leg's payment, among the lost ones
     survivor: Hold | None  # the hold as the bank has it
     due_ns: float  # infinite if it never expires
     is_ended: bool = False  # by a capture or a release
@@ -55,15 +63,15 @@ class Expiries:
     _now_ns: int = 0  # by the bank's clock
 
     async def read(self) -> None:
-        for place, entry in enumerate(self._lost):
+        for position, entry in enumerate(self._lost):
             for _, hold, leg in _legs_of_holds(entry):
                 if hold not in self._lives:
                     survivor = await self._bank.get_hold(hold)
                     due_ns = 0 if survivor is None else survivor.expires_ns or math.inf
-                    self._lives[hold] = _Life(leg, place, survivor, due_ns)
+                    self._lives[hold] = _Life(leg, position, survivor, due_ns)
                 _apply(self._lives[hold], leg, entry.bank_ns)
                 self._now_ns = self._now_ns or await _time_of(self._bank, entry)
-            self._run.report("reading the lost payments", place + 1, len(self._lost))
+            self._run.report("reading the lost payments", position + 1, len(self._lost))
 
     async def releases(self, senders: Sequence[Sender[Any]]) -> dict[str, list[Entry]]:
         """Return the releases that follow each lost payment, by its id. Those under "" come before all payments."""
@@ -87,8 +95,8 @@ class Expiries:
             is_placed_again = life.survivor is None and life.leg.kind is LegKind.HOLD
             has_expired = not life.is_ended and life.due_ns <= max(self._now_ns, times[-1])
             is_stored = hold in stored and stored[hold]["after"] in lost_ids
-            if is_placed_again and has_expired and not is_stored and self._lost[lost[life.place]] is sender:
-                last_before = lost[bisect_left(times, life.due_ns, life.place + 1) - 1]
+            if is_placed_again and has_expired and not is_stored and self._lost[lost[life.position]] is sender:
+                last_before = lost[bisect_left(times, life.due_ns, life.position + 1) - 1]
                 accounts = {"source": life.leg.source, "target": life.leg.target}
                 new[hold] = {"after": last_before.tx_id, "currency": life.leg.values.get("currency", ""), **accounts}
         if new and not self._run.is_dry:
@@ -172,9 +180,11 @@ async def _time_of(bank: Bank, entry: Entry) -> int:
     return result.time_ns
 
 
-def _release(hold: str, row: dict[str, Any]) -> Entry:
-    """Return a release as an entry that is done, and whose `data` is the id of the hold. It gets no row."""
+def _release(hold: str, row: dict[str, Any]) -> Release:
     tx_id = spare_id(hold, f"expired:{hashlib.sha256(hold.encode()).hexdigest()[:16]}")
     release = legs.release(hold, source=row["source"], target=row["target"], currency=row["currency"])
-    request = requests.encode([release], tx_id, "expired before a restore")
-    return Entry(tx_id, request, "", hold, "[]", "", 0, FORMAT, State.DONE, "", 0, 0, 0, 0)
+    request = requests.encode([release], tx_id, REPEATED_EXPIRY_MEMO)
+    return Release(
+        tx_id, request, handler="", data="", keys="[]", digest="", id=0, format=FORMAT, state=State.DONE, outcome="",
+        added_ns=0, ended_ns=0, bank_index=0, bank_ns=0, hold=hold,
+    )  # fmt: skip

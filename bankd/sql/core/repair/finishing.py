@@ -8,6 +8,8 @@ Such an entry can lack its keys, so a new order could overtake it. That is why t
 
 from typing import Any
 
+import attrs
+
 from bankd.errors import BankError
 from bankd.sql.core import marks, requests, unhandled, worker
 from bankd.sql.core.entries import Entry, State
@@ -17,13 +19,17 @@ from bankd.sql.core.results import Pending
 from bankd.sql.core.sender import Sender
 
 
-async def finish(run: Run, sender: Sender[Any]) -> None:
+async def approved_ids(run: Run, sender: Sender[Any]) -> set[str]:
+    """Return what `send_new` is about. Read that first, because the operator has seen no later question."""
+    return set(await _marked(run, sender, Mark.ASKED)) if run.sends_new else set()
+
+
+async def finish(run: Run, sender: Sender[Any], approved: set[str]) -> list[str]:
+    """Return the ids of the new entries that it has asked about."""
     questions = await _questions_of_ended(run, sender)
     orphans = {entry.tx_id: gone for entry in await _pending(run, sender) if (gone := await _gone(sender, entry))}
-    if run.sends_new:
-        asked = await _marked(run, sender, Mark.ASKED)
-        await _mark(run, sender, [tx_id for tx_id in asked if tx_id not in orphans], Mark.APPROVED)
-    await _mark(run, sender, list(orphans), Mark.ASKED)
+    await run.mark(sender, approved - orphans.keys(), Mark.APPROVED)
+    await run.mark(sender, list(orphans), Mark.ASKED)
     failures = {} if run.is_dry else await _send_approved(run, sender)
     pending = await _pending(run, sender)
     marked, new = await marks.read_all(sender.entries.database), []
@@ -31,23 +37,23 @@ async def finish(run: Run, sender: Sender[Any]) -> None:
         tx_id, mark = entry.tx_id, marked.get(entry.tx_id)
         if tx_id in orphans:
             cause = f"it names {orphans[tx_id]}, which you have dismissed"
-            questions.append(Question(tx_id, cause, f"call cancel({tx_id!r}), and make it yourself with your new id"))
-        elif mark is None:
+            questions.append(Question(tx_id, cause, f"call dismiss({tx_id!r}), and make it yourself with your new id"))
+        elif mark is None or (run.is_dry and mark == Mark.DECIDED):
             run.note("leave", tx_id, "it is pending, and the background process will send it")
-        elif run.is_dry and (mark == Mark.APPROVED or (mark == Mark.ASKED and run.sends_new)):
+        elif run.is_dry and (mark == Mark.APPROVED or tx_id in approved):
             run.note("send", tx_id)
         elif mark == Mark.APPROVED:
             cause = f"it is still pending: {failures.get(tx_id, 'the handlers keep adding entries')}"
             questions.append(Question(tx_id, cause, "fix the cause, and call repair again"))
         else:
             new.append(tx_id)
-            answer = f"if it was paid in another way, call cancel({tx_id!r}); to pay it, call repair(send_new=True)"
+            answer = f"if it was paid in another way, call dismiss({tx_id!r}); to pay it, call repair(send_new=True)"
             questions.append(Question(tx_id, "a handler has added it, and the bank lacks it", answer))
-    await _mark(run, sender, new, Mark.ASKED)
     for question in questions:
         run.ask(question)
     if not questions and not run.is_dry:
         await marks.forget_ended(sender.entries.database)
+    return new
 
 
 async def _questions_of_ended(run: Run, sender: Sender[Any]) -> list[Question]:
@@ -59,7 +65,7 @@ async def _questions_of_ended(run: Run, sender: Sender[Any]) -> list[Question]:
     for tx_id in without_handler:
         answer = f"if it is delivered, call dismiss({tx_id!r}); if not, refund it, or call adopt with then and data"
         questions.append(Question(tx_id, "it is paid, and the handler that it names has not run", answer))
-    await _mark(run, sender, without_handler, Mark.DECIDED)  # `adopt` may run that handler, which may add entries.
+    await run.mark(sender, without_handler, Mark.DECIDED)  # `adopt` may run that handler, which may add entries.
     return questions
 
 
@@ -97,12 +103,6 @@ async def _marked(run: Run, sender: Sender[Any], mark: Mark) -> list[str]:
     return [entry.tx_id for entry in await _pending(run, sender) if marked.get(entry.tx_id) == mark]
 
 
-async def _mark(run: Run, sender: Sender[Any], tx_ids: list[str], mark: Mark) -> None:
-    if tx_ids and not run.is_dry:
-        async with sender.entries.transaction() as session:
-            await marks.put(sender.entries.database, session, tx_ids, mark)
-
-
 async def _gone(sender: Sender[Any], entry: Entry) -> str | None:
     """Return the dismissed payment that an entry names, if the bank lacks it. The entry would be refused."""
     for tx_id in sorted(requests.named_ids(entry)):
@@ -110,3 +110,21 @@ async def _gone(sender: Sender[Any], entry: Entry) -> str | None:
         if named is not None and named.state == State.DISMISSED and await sender.bank.get_transaction(tx_id) is None:
             return tx_id
     return None
+
+
+async def dismiss(sender: Sender[Any], tx_id: str) -> bool:
+    """Cancel an entry that a repair has asked about. Return False if the id is no such entry. Raises Pending.
+
+    It was paid in another way, so its `on_refused` handler must neither undo the order nor try again.
+    """
+    entries = sender.entries
+    with sender.as_pending(tx_id):
+        async with entries.transaction() as session:
+            mark = await marks.read(entries.database, session, tx_id)
+        entry = await entries.find(tx_id) if mark == Mark.ASKED else None
+        if entry is None or entry.state != State.PENDING:
+            return False
+        async with entries.limited_transaction() as session:
+            await entries.set_outcome(session, entry, State.PENDING, "")  # It waits for no handler any more.
+            await entries.set_content(session, entry, attrs.evolve(entry, handler=""))
+    return await sender.cancel(tx_id)

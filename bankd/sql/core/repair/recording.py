@@ -8,6 +8,7 @@ pending with other legs, or in conflict         a payment of this outbox      as
 none, or unknown                                a payment of this outbox      adopt, with the data from `on_lost`
 """
 
+import json
 from collections.abc import Iterable
 from inspect import isawaitable
 from typing import Any, Generic
@@ -27,13 +28,17 @@ from bankd.sql.core.repair.run import Question, Run
 from bankd.sql.core.sender import Outcome, Sender, id_conflict
 
 
+class _Overtaken(Question):
+    """The database has served before the repair."""
+
+
 class Recorder(Generic[S]):
     """Records for one outbox. Call `find` first."""
 
     def __init__(self, run: Run, sender: Sender[S]) -> None:
         self._run, self._sender, self._entries = run, sender, sender.entries
         self._order = BankOrder(run, sender.bank)
-        self._found: set[str] = set()
+        self._decided_ids: set[str] = set()
         self._last_pending = 0
         self._names = [name for name, present in sender.handlers.by_name.items() if State.DONE in present]
         self._handled: set[str] = set()  # the ids whose handlers this run has called, or would call
@@ -42,14 +47,18 @@ class Recorder(Generic[S]):
     async def find(self) -> None:
         run, prefixes = self._run, self._run.prefixes or ("",)
         run.report("comparing the stores", 0, 1)
+        pending = await self._entries.ids_in(State.PENDING)
+        await run.mark(self._sender, pending, Mark.DECIDED)  # No worker may be faster than the look-ups.
+        await self._look_up(pending)
+        if not run.is_dry and (undecided := set(pending) - self._decided_ids):
+            async with self._entries.transaction() as session:
+                await marks.take_back(self._entries.database, session, undecided)
         unknown = await checking.only_in_bank(self._sender, prefixes, from_start=run.from_start, is_dry=run.is_dry)
-        tx_ids = [*await self._entries.ids_in(State.PENDING), *await self._entries.ids_in(State.CONFLICT), *unknown]
+        tx_ids = [*await self._entries.ids_in(State.CONFLICT), *unknown]
+        await run.mark(self._sender, tx_ids, Mark.LOST)
         for done, tx_id in enumerate(tx_ids, 1):
             await self._look_up([tx_id])
             run.report("comparing the stores", done, len(tx_ids))
-        if self._found and not run.is_dry:
-            async with self._entries.transaction() as session:
-                await marks.put(self._entries.database, session, self._found, Mark.DECIDED)
 
     async def record_all(self) -> bool:
         """Record up to the first question. Return whether nothing is left."""
@@ -60,11 +69,31 @@ class Recorder(Generic[S]):
                 await self._record(*decided)
             except Question as question:
                 self._run.ask(question)
+                if isinstance(question, _Overtaken):
+                    await self._ask_about_overtaken()
                 return False
             await self._look_up(self._sender.follow_ups)
             self._sender.follow_ups.clear()
-            self._run.report("recording", done := done + 1, len(self._found))
+            self._run.report("recording", done := done + 1, len(self._decided_ids))
         return True
+
+    async def _ask_about_overtaken(self) -> None:
+        """Ask about the next lost payments, too, as far as they were overtaken. So one round answers them all."""
+        while (decided := await self._order.pop()) is not None:
+            tx_id, payment = decided
+            try:
+                entry = await self._entries.find(tx_id)
+                if entry is not None and entry.state != State.UNKNOWN:
+                    break
+                if (await self._rebuild(entry, payment))[0]:
+                    break
+                self._run.note("wait", tx_id)
+            except _Overtaken as question:
+                self._run.ask(question)
+            except Question:
+                break
+        if decided is not None:
+            self._run.note("wait", decided[0])
 
     def note_waiting(self) -> None:
         for tx_id in self._order.ids():
@@ -72,8 +101,11 @@ class Recorder(Generic[S]):
 
     async def _look_up(self, tx_ids: Iterable[str]) -> None:
         for tx_id in tx_ids:
-            if tx_id not in self._found and (decided := await self._sender.bank.get_transaction(tx_id)) is not None:
-                self._found.add(tx_id)
+            if (
+                tx_id not in self._decided_ids
+                and (decided := await self._sender.bank.get_transaction(tx_id)) is not None
+            ):
+                self._decided_ids.add(tx_id)
                 self._order.add(tx_id, decided)
 
     async def _look_up_pending(self) -> None:
@@ -107,13 +139,15 @@ class Recorder(Generic[S]):
             self._require_handlers(entry)
             if refusal := tombstones.error_in(decided):
                 return await self._finish(entry, entry, refusal)
+            async with self._entries.transaction() as session:
+                mark = await marks.read(self._entries.database, session, tx_id)
             if (same := await self._as_decided(entry, decided)) is not None:
+                if mark == Mark.LOST and decided.ok:
+                    await self._require_order(decided, entry.handler, repr(json.loads(entry.data)), entry)
                 return await self._finish(entry, same, decided.error or decided)
             if not is_own:
                 conflict = id_conflict(f"the bank has another transaction with the id {tx_id}", tx_id)
                 return await self._finish(entry, entry, conflict)
-            async with self._entries.transaction() as session:
-                mark = await marks.read(self._entries.database, session, tx_id)
             if mark == Mark.ADDED:
                 return await self._adopt(entry, decided)
         if is_own and entry.state in (State.PENDING, State.CONFLICT, State.REFUSED):
@@ -156,12 +190,7 @@ class Recorder(Generic[S]):
             self._handled.add(tx_id)
             self._run.note("record", tx_id, f"if the handler of {parent} adds it again")
             return True
-        handler = await self._handler_of(entry, payment)
-        data = await self._recall(handler, payment) if handler else None
-        if handler and (later := await self._entries.first_handled_after(payment.index)) is not None:
-            cause = f"the later payment {later.tx_id} is delivered already, and the handler might undo that"
-            call = _adopt_call(tx_id, handler, "..." if self._run.is_dry else repr(data))
-            raise Question(tx_id, cause, f"if it cannot, call {call}; otherwise {_refund(tx_id)}")
+        handler, data = await self._rebuild(entry, payment)
         if not self._run.is_dry:
             if entry is None:  # A check from the start has dropped the row.
                 await adopting.note_paid(self._sender, tx_id)
@@ -170,6 +199,21 @@ class Recorder(Generic[S]):
                 return False
         self._run.note("adopt", tx_id, self._note_handled(handler, payment))
         return True
+
+    async def _rebuild(self, entry: Entry | None, payment: Transaction) -> tuple[str, Any]:
+        """Return the handler of a lost payment and its data, if that handler may run now. Raises Question."""
+        handler = await self._handler_of(entry, payment)
+        data = await self._recall(handler, payment) if handler else None
+        await self._require_order(payment, handler, "..." if self._run.is_dry else repr(data), entry)
+        return handler, data
+
+    async def _require_order(self, payment: Transaction, handler: str, data: str, entry: Entry | None) -> None:
+        """Refuse to run a handler after that of a later payment. The keys are lost, so both may be about one item."""
+        idle_names = [name for name in self._sender.handlers.by_name if name not in self._names]
+        if handler in self._names and (later := await self._entries.first_handled_after(payment.index, idle_names)):
+            deliver, refund = _adopt_call(payment.tx_id, handler, data), _refund(payment.tx_id, entry)
+            answer = f"to deliver it, call {deliver}; if that would undo a later order, {refund}"
+            raise _Overtaken(payment.tx_id, f"the later payment {later.tx_id} is delivered already", answer)
 
     def _note_handled(self, handler: str, payment: Transaction) -> str:
         """Return what a step says about the handler of a payment."""
@@ -225,8 +269,10 @@ def _adopt_call(tx_id: str, handler: str, data: str) -> str:
     return f"adopt({tx_id!r}, then={handler!r}, data={data})" if handler else f"adopt({tx_id!r})"
 
 
-def _refund(tx_id: str) -> str:
-    return f"call adopt({tx_id!r}), which runs no handler, and refund it"
+def _refund(tx_id: str, entry: Entry | None) -> str:
+    """`adopt` would run the handler of a pending entry."""
+    is_pending = entry is not None and entry.state == State.PENDING
+    return f"call {'dismiss' if is_pending else 'adopt'}({tx_id!r}), which runs no handler, and refund it"
 
 
 def _lacks(tx_id: str, decorators: str) -> Question:
@@ -238,7 +284,5 @@ def _handler_failed(tx_id: str, entry: Entry | None, decided: Transaction, error
     cause = f"its handler {error.metadata['handler']!r} has failed with {error.__cause__!r}"
     answer = "fix it, and call repair again"
     if decided.ok:
-        is_pending = entry is not None and entry.state == State.PENDING
-        give_up = f"call dismiss({tx_id!r}), and refund it" if is_pending else _refund(tx_id)
-        answer += f"; if you will not deliver the order, {give_up}"
+        answer += f"; if you will not deliver the order, {_refund(tx_id, entry)}"
     return Question(tx_id, cause, answer)

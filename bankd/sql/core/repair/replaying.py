@@ -18,10 +18,10 @@ from bankd.errors import Code
 from bankd.sql.core import requests, resending
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.entries import Entry, State
-from bankd.sql.core.repair.expiries import Expiries
+from bankd.sql.core.repair.expiries import Expiries, Release
 from bankd.sql.core.repair.run import Question, Run, spare_id
 from bankd.sql.core.sender import Sender
-from bankd.types import BALANCE_MAX, LegKind
+from bankd.types import BALANCE_MAX, LEGS_MAX, LegKind
 
 # Each try of a plan repeats all payments before it. These limit the repeats, so that its time stays linear.
 REPEATS_EACH_MAX: Final = 10
@@ -93,7 +93,8 @@ class _Replayer:
                 self._run.report("resending", len(self._lost) - len(self.left), len(self._lost))
         except _SearchTooLong:
             cause = "the plan ends here, because the search for an order of the payments takes long"
-            raise Question(self._next_id, cause, "call repair without dry_run, which searches faster") from None
+            answer = "call repair without dry_run, which searches faster"
+            raise Question(self._next_id, cause, answer, is_about_plan=True) from None
         except errors.NotAllowed as denial:
             if denial.code is not Code.PERMISSION_DENIED:
                 raise
@@ -116,7 +117,7 @@ class _Replayer:
             window.append(group)
             size += len(group)
             # A release ends its log entry, so that it keeps its place if the bank loses that entry, too.
-            if not self._run.is_dry and (size >= resending.BATCH_LEGS or _is_release(group[0])):
+            if not self._run.is_dry and (size >= resending.BATCH_LEGS or isinstance(group[0], Release)):
                 break
         return window
 
@@ -156,12 +157,12 @@ class _Replayer:
                 paid = dict(zip(batch, results, strict=True))
                 await self._record({entry: tx for entry, tx in paid.items() if not resending.difference(entry, tx)})
                 for entry, result in paid.items():
-                    if resending.difference(entry, requests.decided(result)) and not _is_release(entry):
+                    if resending.difference(entry, requests.decided(result)) and not isinstance(entry, Release):
                         raise _question(entry, result, is_recorded=True)  # Another client has written meanwhile.
 
     def _meets_hidden_limits(self, entry: Entry) -> bool:
         """Whether a tenant's payment names an account whose limits its dry run ignores (K49)."""
-        if not self._run.prefixes or _is_release(entry):
+        if not self._run.prefixes or isinstance(entry, Release):
             return False
         accounts = [name for leg in requests.decode(entry).legs for name in (leg.source, leg.target) if name]
         return {name.startswith(self._run.prefixes) for name in accounts} == {True, False}
@@ -170,6 +171,9 @@ class _Replayer:
         """Send a payment under a spare id, with a last leg that always fails. Raise Question if another leg fails."""
         request, tx_id = requests.decode(entry), spare_id(entry.tx_id, f"try:{secrets.token_hex(8)}")
         steps = [_renamed(leg, entry.tx_id, tx_id) for leg in request.legs]
+        if len(steps) == LEGS_MAX:
+            cause = "it has too many legs to be tried under a spare id"
+            raise Question(entry.tx_id, cause, "call repair with an admin's client, and without prefixes")
         steps.append(legs.check(self._run.own_account(steps) or "", balance_min=BALANCE_MAX))
         trial = TransactionRequest(steps, tx_id, "tried for a repair", value_date=request.value_date)
         result = await requests.submit(self._bank, trial)
@@ -185,17 +189,13 @@ class _Replayer:
 
     def _note(self, sent: list[Entry]) -> None:
         for entry in sent:
-            if _is_release(entry):
-                self._run.note("release", entry.data, "it had expired")
+            if isinstance(entry, Release):
+                self._run.note("release", entry.hold, "it had expired")
             elif entry.state == State.PENDING:
                 self._run.note("send", entry.tx_id, "it is pending, and a lost payment needs its money")
             else:
                 is_adapted = entry != self.left.pop(entry.tx_id)
                 self._run.note("resend", entry.tx_id, "its hold has expired" if is_adapted else "")
-
-
-def _is_release(entry: Entry) -> bool:
-    return entry.state == State.DONE
 
 
 def _renamed(leg: Leg, old_id: str, new_id: str) -> Leg:
@@ -209,8 +209,15 @@ def _renamed(leg: Leg, old_id: str, new_id: str) -> Leg:
 
 def _question(entry: Entry, result: Transaction, *, is_recorded: bool = False) -> Question:
     cause, dismiss = resending.difference(entry, result), f"dismiss({entry.tx_id!r})"
+    fix = next((fix for kind, fix in _FIXES.items() if isinstance(result.error, kind)), "fix the cause")
+    if entry.state == State.PENDING:
+        cause = f"a lost payment needs the money of this pending entry, but the bank refuses it: {cause}"
+        return Question(entry.tx_id, cause, f"{fix}, and call repair again")
     if is_recorded or result.repeated or isinstance(result.error, errors.IdConflict):
-        answer = f"look at it with get_transaction, pay only what is missing under a new id, and call {dismiss}"
+        answer = (
+            f"compare get_transaction with the first amounts {entry.outcome}, "
+            f"pay only what is missing with the bank's client and a new id, and call {dismiss}"
+        )
         return Question(entry.tx_id, f"the bank has decided this id in another way: {cause}", answer)
     is_extension = result.legs[max(result.leg - 1, 0)].kind is LegKind.EXTEND
     if is_extension and isinstance(result.error, errors.HoldNotOpen):
@@ -218,10 +225,11 @@ def _question(entry: Entry, result: Transaction, *, is_recorded: bool = False) -
             f"place a new hold, or capture later with beyond_hold; make any other legs yourself, and call {dismiss}"
         )
         return Question(entry.tx_id, "its extension meets a hold that has expired or ended", answer)
-    fix = next((fix for kind, fix in _FIXES.items() if isinstance(result.error, kind)), "fix the cause")
     answer = f"{fix}, and call repair again; only if that is impossible, {_by_hand(entry)}"
     return Question(entry.tx_id, f"it would end differently now: {cause}", answer)
 
 
 def _by_hand(entry: Entry) -> str:
-    return f"make it yourself under a new id, with the first amounts {entry.outcome}, and call dismiss({entry.tx_id!r})"
+    """The outbox sends nothing while a payment is lost, so a correction through it would wait, and be made twice."""
+    how = f"with the bank's client and a new id, with the first amounts {entry.outcome}"
+    return f"make it yourself {how}, and call dismiss({entry.tx_id!r})"

@@ -1,20 +1,24 @@
 """Hold the arguments of one repair, and the steps that it has taken."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from typing import Any
 
 import attrs
 
 from bankd.client import Leg, Transfer
+from bankd.sql.core import marks
+from bankd.sql.core.marks import Mark
 from bankd.sql.core.results import Action, RepairStep
+from bankd.sql.core.sender import Sender
 from bankd.types import ID_PREFIX_BYTES_MAX, Report
 
 
 class Question(Exception):
     """Only a person can decide what becomes of a payment."""
 
-    def __init__(self, tx_id: str, cause: str, answer: str) -> None:
-        super().__init__(f"{cause} ({answer})")
-        self.tx_id = tx_id
+    def __init__(self, tx_id: str, cause: str, answer: str, *, is_about_plan: bool = False) -> None:
+        super().__init__(cause)
+        self.tx_id, self.answer, self.is_about_plan = tx_id, answer, is_about_plan
 
 
 @attrs.frozen(eq=False)
@@ -30,7 +34,14 @@ class Run:
         self.steps.append(RepairStep(action, tx_id, detail))
 
     def ask(self, question: Question) -> None:
-        self.note("ask", question.tx_id, str(question))
+        # A dry run marks nothing, so nothing would hold back what the handler of an answer adds.
+        when = "wait until the real run asks, too; then: " if self.is_dry and not question.is_about_plan else ""
+        self.note("ask", question.tx_id, f"{question} ({when}{question.answer})")
+
+    async def mark(self, sender: Sender[Any], tx_ids: Collection[str], mark: Mark) -> None:
+        if tx_ids and not self.is_dry:
+            async with sender.entries.transaction() as session:
+                await marks.put(sender.entries.database, session, tx_ids, mark)
 
     def own_account(self, legs: Iterable[Leg | Transfer]) -> str | None:
         """Return the first account of these legs that is the tenant's. It is None if the caller is no tenant."""
