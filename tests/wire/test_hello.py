@@ -238,3 +238,13 @@ def test_any_other_first_frame_is_a_protocol_error(kind):
 def test_invalid_hello_is_a_protocol_error(body):
     with pytest.raises(ProtocolError):
         received(encode_frame(FrameKind.HELLO, Method.NONE, 0, body))
+
+
+@pytest.mark.parametrize(
+    ("boots", "leader", "cluster_id", "expected"),
+    [(2, "", 7, "NO_LEADER"), (1, "", 7, "NO_ACCOUNTS"), (2, "n2", 7, "NO_ACCOUNTS"), (2, "", 8, "NO_ACCOUNTS")],
+)
+def test_restarted_node_does_not_know_without_a_leader_whether_it_has_accounts(boots, leader, cluster_id, expected):
+    node = attrs.evolve(N1, cluster_id=cluster_id, bank=NO_BANK, boots=boots, leader_id=leader)
+    refusal = check_hello(node, attrs.evolve(CLIENT, cluster_id=7, bank=5))
+    assert (refusal.reason, refusal.retryable) == (expected, True)

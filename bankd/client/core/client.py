@@ -55,6 +55,7 @@ from bankd.client.core.pending import AnyPending, ClientCall, Pending, Request
 from bankd.client.retry import Backoff
 from bankd.client.toolkit.options import ClientOptions
 from bankd.errors import BankError, Code, HandshakeRefused, ProtocolError, Refusal, TlsFailed
+from bankd.types import ClusterId
 from bankd.wire.frames import FLAG_HOPPED, Frame, FrameKind
 from bankd.wire.hello import decode_hello
 from bankd.wire.refusal_codec import decode_refusal, to_error
@@ -83,6 +84,7 @@ class ClientCore:
         self._spans = _make_spans()
         self._connector = Connector(options, self._backoff, traced=self._spans is not None)
         self._outages = options.outages
+        self._known = options.known
         self._local_node = options.local_node
         self._shared_folder = options.shared_folder
         self._coalescer = Coalescer()
@@ -163,6 +165,7 @@ class ClientCore:
         """End every call and connection."""
         self.closed = True
         for request in self._requests():
+            self._known.end_claim(request, binds=request.outcome_unknown)
             self._fail(request, closed_error)
         for pending in self._callers_without_request():
             self._finish(pending, closed_error(None, pending.idempotency_key))
@@ -195,6 +198,7 @@ class ClientCore:
             or self._connector.search.is_running
             or not connection.is_quiet
             or connection.has_no_accounts
+            or connection.unbound_id
         ):
             return None
         return connection
@@ -371,6 +375,11 @@ class ClientCore:
             if request.call.features & ~connection.features:
                 self._pass_over(connection, request, now)
                 return
+        if connection.unbound_id and not self._known.claim(request, connection.unbound_id):
+            self._connector.leave_other_cluster(connection)
+            self._enqueue(request, now, delay_s=0.0)
+            self._ensure_connection(now)
+            return
         if not connection.calls:  # its silence counts from now on
             self.wake_at = min(self.wake_at, now + PING_AFTER_S)
         connection.send(request, self.next_call_id(), now)
@@ -420,6 +429,9 @@ class ClientCore:
 
     def _answered(self, connection: Connection, call_id: int, body: bytes) -> None:
         request = connection.calls[call_id]
+        if connection.unbound_id:
+            self._known.end_claim(request, binds=True)
+            connection.unbound_id = ClusterId(0)
         if self._local_node is not None:
             self._local_node.note_answer(request.call.method, body)
         try:
@@ -444,6 +456,7 @@ class ClientCore:
             return
         self._outages.refused(connection.address, request.call, refusal)
         can_succeed = request.refuse_try(refusal)
+        self._known.end_claim(request, binds=request.in_doubt or refusal.code in (Code.NOT_FOUND, Code.ALREADY_EXISTS))
         if self._connector.dialer.may_renew_token(refusal) and not request.has_renewed_token:
             self._renew_token(connection, call_id, now)
         elif (rows_max := rows_after(refusal, request)) is not None:
@@ -505,6 +518,7 @@ class ClientCore:
         if self._has_cancelled:
             self._drop_abandoned(now)
         for request in self._connector.connection_lost(connection, failure):
+            self._known.end_claim(request, binds=request.outcome_unknown)
             if not request.is_sent:  # nothing of it was sent, so this does not count as a try
                 self._enqueue(request, now, delay_s=0.0)
                 continue
@@ -556,6 +570,7 @@ class ClientCore:
         for connection in list(self._connector.connections):
             for call_id, request in list(connection.calls.items()):
                 if request.abandoned:
+                    self._known.end_claim(request, binds=request.outcome_unknown)
                     connection.cancel(call_id, now)
                     self._request_ended(request)
             self._connector.close_if_drained(connection)

@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from bankd.client.core.pending import ClientCall, Request
 from bankd.errors import HandshakeRefused
+from bankd.types import ClusterId
 from bankd.wire.frames import FRAME_BYTES_MAX, REQUEST, Frame, FrameDecoder, FrameKind, encode_frame
 from bankd.wire.hello import Hello, check_hello, decode_hello, encode_hello
 from bankd.wire.methods import NO_FEATURES, Feature, Method
@@ -81,6 +82,7 @@ class Connection:
         self.software = ""  # of the node, such as "bankd 0.1.0"
         self.features = NO_FEATURES  # that the node announces
         self.has_no_accounts = False  # as the node's last Hello says
+        self.unbound_id = ClusterId(0)  # the node's cluster, while calls must claim it (known_cluster.py)
         self.calls: dict[int, Request] = {}
         self.is_resolving = False  # set by the driver while it looks up the host's name
         self.has_more_addresses = False  # set by the driver while it tries one of several addresses of the host

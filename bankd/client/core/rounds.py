@@ -8,17 +8,22 @@ A *round* tries each known node once (endpoints.py). When all have failed, the f
     a node refused the client, or no try is left       fail with `failure`
     otherwise                                          wait for a new round at `retry_at`, without the late nodes
 
-A node *refuses* the client if a retry cannot help, as with a wrong token or another cluster.
+A node *refuses* the client if a retry cannot help, as with a wrong token or another cluster. But another bank may
+only have taken an old address. It counts as a node that is down if that address is stray (known_cluster.py), or if more
+nodes of the client's own bank answer. So the client outlasts an election.
 """
 
 from collections.abc import Set
 from math import inf
+from typing import Final
 
 from bankd.client.core.endpoints import Endpoints
 from bankd.client.retry import Backoff
 from bankd.client.toolkit.options import ClientOptions
 from bankd.client.toolkit.tokens import TOKEN_UNUSABLE
-from bankd.errors import Refusal
+from bankd.errors import Code, Refusal
+
+_OF_OTHER_BANKS: Final = ("WRONG_CLUSTER", "TLS_FAILED", "TLS_REQUIRED", "TLS_NOT_SET_UP")
 
 
 class Rounds:
@@ -30,6 +35,9 @@ class Rounds:
         self.has_renewed_token = False  # after a refusal, in this round
         self.partly_tried: set[str] = set()  # names of which some addresses have failed since the last Hello
         self._failed_rounds = 0  # in a row
+        self._own_nodes: dict[str, str] = {}  # by each address whose last connection was greeted, and has not failed
+        self._other_banks: dict[str, Refusal] = {}  # by each address whose last connection has met one
+        self._known = options.known
         self._endpoints = endpoints
         self._backoff = backoff
         self._outages = options.outages
@@ -43,19 +51,34 @@ class Rounds:
     def _is_refused(self) -> bool:
         return self.failure is not None and not self.failure.retryable
 
-    def greeted(self) -> None:
+    def greeted(self, address: str, node_id: str) -> None:
         """Start the count again, because a node has sent its Hello."""
         self._failed_rounds = 0
         self.has_renewed_token = False
         self.partly_tried.clear()
+        self._own_nodes[address] = node_id
+        self._other_banks.pop(address, None)
+        if self.failure is not None and self._is_outnumbered(self.failure):
+            self.failure = _as_down(self.failure.message)
 
-    def note_failure(self, failure: Refusal) -> None:
+    def note_failure(self, address: str, failure: Refusal) -> None:
         """Record why a connection has failed.
 
         An earlier refusal is kept, because it explains more, unless a former host of a shared folder may have sent it.
         """
+        self._own_nodes.pop(address, None)
+        self._other_banks.pop(address, None)
+        if failure.reason in _OF_OTHER_BANKS:
+            self._other_banks[address] = failure
+            if self._known.is_stray(address) or self._is_outnumbered(failure):
+                failure = _as_down(failure.message)
+        elif failure.reason == "NO_ENDPOINT" and self._other_banks:  # The bank may have been replaced after all.
+            failure = _as_down(f"{failure.message}; {next(iter(self._other_banks.values())).message}")
         if not self._is_refused or self._is_shared_folder:
             self.failure = failure
+
+    def _is_outnumbered(self, failure: Refusal) -> bool:
+        return failure.reason in _OF_OTHER_BANKS and len({*self._own_nodes.values()}) > len(self._other_banks)
 
     def note_token(self, failure: Refusal | None) -> None:
         """Record why the program's function gave no token. None means that it has given one."""
@@ -82,3 +105,7 @@ class Rounds:
     def _is_new_round_useful(self, late: Set[str]) -> bool:
         has_other_node = any(address not in late for address in self._endpoints.known)
         return has_other_node and not self._is_refused and self._backoff.allows(self._failed_rounds + 1)
+
+
+def _as_down(message: str) -> Refusal:
+    return Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", message, retryable=True)

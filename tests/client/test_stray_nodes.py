@@ -1,0 +1,125 @@
+"""One stray node stops no client of a sound cluster, and no client pays in another bank."""
+
+import pytest
+
+from bankd.client.core.client import ClientCore
+from bankd.client.toolkit.options import ClientOptions
+from bankd.errors import Code, OutcomeUnknown, Refusal
+from tests.client.table import NO_LEADER, Table
+
+MEMBERS = ("n1:1", "n2:1", "n3:1")
+ELECTING = {"cluster_id": 7, "bank": 5, "members": MEMBERS}
+LEADING = ELECTING | {"leader": ("n9", "")}
+RESTORED = LEADING | {"cluster_id": 8}
+STAGING = LEADING | {"bank": 6}
+OLD_STAGING = RESTORED | {"bank": 0}
+
+
+def serve(table, row, seconds=3.0, **nodes):
+    """Let the named nodes answer until the call ends. All others are down. Return the nodes that have paid."""
+    paid = []
+    for _ in range(int(seconds * 20)):
+        table.carry_out()
+        for connection in table.core.connections:
+            hello = nodes.get(name := connection.address.partition(":")[0])
+            if hello is None:
+                table.break_off(connection)
+            elif not connection.node_id:
+                table.greet(**hello)
+            for frame in table.sent(connection):
+                if "leader" in hello:
+                    paid.append(name)
+                    table.answer(connection, frame)
+                else:
+                    table.refuse(connection, frame, NO_LEADER)
+        if row.done:
+            break
+        table.advance(0.05)
+    return paid
+
+
+def used(*endpoints, by="n1", hello=LEADING):
+    """Return a client that has paid through one node, and then lost its connection."""
+    return paid_by(Table.of(*endpoints), by, hello)
+
+
+def paid_by(table, name, hello=LEADING):
+    assert serve(table, table.transfer(), **{name: hello}) == [name]
+    table.break_off(table.core.connections[0])
+    return table
+
+
+@pytest.mark.parametrize("own", [{}, {"n2": ELECTING, "n3": ELECTING}], ids=["restart", "election"])
+@pytest.mark.parametrize("was_member", [False, True])
+def test_client_waits_beside_another_bank_at_an_old_address(own, was_member):
+    table = Table.of("old:1", "n1:1")
+    if was_member:
+        paid_by(table, "old", LEADING | {"members": ("old:1",)})
+    row = paid_by(table, "n1").transfer(timeout_s=9)
+    assert (serve(table, row, old=STAGING, **own), row.done) == ([], False)
+    assert (len(serve(table, row, old=STAGING, n2=LEADING, n3=LEADING)), row.error) == (1, None)
+
+
+def test_client_waits_for_an_election_beside_another_bank_at_the_address_of_a_member():
+    row = (table := used(*MEMBERS)).transfer(timeout_s=6)
+    assert (serve(table, row, 7, n1=STAGING, n2=ELECTING, n3=ELECTING), row.error.reason) == ([], "NO_LEADER")
+
+
+def test_error_at_the_deadline_names_the_other_bank():
+    row = (table := used("old:1", "n1:1")).transfer(timeout_s=2)
+    serve(table, row, old=RESTORED)
+    assert (row.error.retryable, "if the bank was restored" in str(row.error)) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("make_table", "nodes"),
+    [
+        (lambda: used(*MEMBERS), {"n1": STAGING, "n2": STAGING, "n3": STAGING}),
+        (lambda: used(*MEMBERS), {"n3": RESTORED}),
+        (lambda: used(*MEMBERS), {"n1": ELECTING, "n3": RESTORED}),
+        (lambda: used("a:1", "b:1", by="a"), {"b": RESTORED}),
+        (lambda: paid_by(used("balancer:1", by="balancer"), "n1"), {"balancer": RESTORED}),
+    ],
+    ids=["all nodes", "a survivor", "beside an old node", "forwarded ports", "a balancer"],
+)
+def test_client_says_that_its_bank_was_replaced(make_table, nodes):
+    row = (table := make_table()).transfer()
+    assert (serve(table, row, **nodes), row.error.reason) == ([], "WRONG_CLUSTER")
+
+
+@pytest.mark.parametrize(("second", "paid"), [(RESTORED, ["n3"]), (STAGING, []), (OLD_STAGING, [])])
+def test_new_client_leaves_a_node_without_a_leader_only_for_the_same_bank(second, paid):
+    table = Table.of(*MEMBERS)
+    assert serve(table, table.transfer(), n1=ELECTING, n3=second) == paid
+
+
+@pytest.mark.parametrize("ending", ["answer", "lost", "unknown", "deadline"])
+def test_node_without_a_leader_binds_once_it_may_have_taken_a_write(ending):
+    row = (table := Table.of(*MEMBERS)).transfer(timeout_s=0.4)
+    [frame] = table.sent(connection := table.greet(**ELECTING))
+    if ending == "answer":
+        table.answer(connection, frame)
+    elif ending == "unknown":
+        table.refuse(connection, frame, Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", "lost"))
+    elif ending == "deadline":
+        table.advance(0.41)
+    table.break_off(connection)
+    assert (serve(table, later := table.transfer(), n3=RESTORED), later.error.reason) == ([], "WRONG_CLUSTER")
+    assert ending == "answer" or isinstance(row.error, OutcomeUnknown)
+
+
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_second_thread_waits_for_the_write_that_the_first_has_sent_to_an_old_node(is_accepted):
+    options = ClientOptions(MEMBERS)
+    first, second = (Table(ClientCore(options, random_bytes=lambda size: b"\xff" * size)) for _ in range(2))
+    row, other = first.transfer(), second.transfer()
+    [frame] = first.sent(connection := first.greet(**ELECTING))
+    assert (serve(second, other, 1, n3=RESTORED), other.done) == ([], False)
+    if is_accepted:
+        first.answer(connection, frame)
+        assert (serve(second, other, n3=RESTORED), other.error.reason) == ([], "WRONG_CLUSTER")
+    else:
+        first.refuse(connection, frame, NO_LEADER)
+        first.advance(0.3)
+        assert first.sent(connection) == []
+        assert serve(second, other, n3=RESTORED) == serve(first, row, n1=ELECTING, n3=RESTORED) == ["n3"]
