@@ -66,7 +66,7 @@ class ArchiveComparison:
     now: Point  # the bank's newest state, after the archive was read
     archive: str
     folder: str  # of the bank; empty for a server
-    restored_from: Timeline | None  # the source of `restore`, if it was read; only `can_restore` uses this
+    restored_from: Timeline | None  # the source of `restore`, if it was read; only `is_archived` uses this
 
     # The verdict, and its facts
 
@@ -353,13 +353,17 @@ class ArchiveComparison:
         return any(timeline.end.last_write == self.now.last_write for timeline in sound)
 
     @property
-    def can_restore(self) -> bool:
-        """Whether a new restore may take the place of this refused folder (`BankReplaced.can_restore`)."""
+    def may_give_way(self) -> bool:
+        """Whether a new restore may take the place of this refused folder, if the archive still has its writes."""
         is_kept_out = self.verdict is Verdict.REPLACED or (self.has_keep_since_restore and self.left_at is None)
         is_new_from_file = self.restore is None and self.left_at is None  # A person has chosen that file.
-        is_archived = not self._has_unshipped_write and (self._is_restorable or self._is_still_in_its_source)
         # If the folder may open, the archive is older than its refusal.
-        return is_archived and not (is_kept_out or is_new_from_file or self.may_open)
+        return not (self._has_unshipped_write or is_kept_out or is_new_from_file or self.may_open)
+
+    @property
+    def is_archived(self) -> bool:
+        """Whether the timelines that were read show that the archive has the bank's writes. See descent.py, too."""
+        return self._is_restorable or self._is_still_in_its_source
 
     @property
     def _is_still_in_its_source(self) -> bool:

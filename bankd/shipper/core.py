@@ -174,10 +174,10 @@ class Shipper:
         must_renew, must_put = self._is_renewal_due(shipment, ticket), self._is_put_due(shipment)
         if not (ticket or must_renew or must_put):
             if shipment.has_ended:
-                self.shipment = None
+                self._drop_shipment()
             return shipment.has_ended
         if not (yield from self._verify_timeline(shipment, ticket, must_renew=must_renew, must_put=must_put)):
-            self.shipment = None
+            self._drop_shipment()
             return True
         if must_renew:
             yield from self._renew(shipment)
@@ -186,6 +186,10 @@ class Shipper:
         if must_put:
             yield from self._put(shipment)
         return True
+
+    def _drop_shipment(self) -> None:
+        """Only the shipment knows how recently an idle bank was covered. Without that, the store would seem slow."""
+        self.restorable, self.shipment = self.covered, None
 
     def _accept_archive(self) -> Work[ArchiveComparison | None]:
         ticket, asked_ns = self._last_ticket, self._clocks.wall_ns()
@@ -289,7 +293,7 @@ class Shipper:
             summary = other
         else:
             if not shipment.is_behind(self._notes.position()):  # Otherwise the next round skips the object.
-                self.shipment = None
+                self._drop_shipment()
             return
         shipment.buffer.drop_through(summary.end)
         shipment.last_object, shipment.serial = first, summary.serial

@@ -16,6 +16,7 @@ import attrs
 from bankd.core.ledger.queries import FirstAccount
 from bankd.errors import ArchiveDamaged, ArchiveForeign, ArchiveUnusable, BankReplaced, NodeError
 from bankd.shipper.comparison import ArchiveComparison, Relation
+from bankd.shipper.descent import can_restore
 from bankd.shipper.evidence import compare, newest_since
 from bankd.shipper.notes import Notes, Position
 from bankd.shipper.refusal import conflict_of, error_of, is_lifted, loss_of, refusal_at_opening, refusal_while_running
@@ -92,7 +93,7 @@ class Joiner:
         comparison = yield from self._compare()
         if (replacement := (yield from self._judge(comparison))) is not None:
             self.conflict, error = error_of(replacement, comparison), error_of(replacement, comparison)
-            error.can_restore = comparison.can_restore
+            error.can_restore = yield from can_restore(self._catalog, comparison)
             raise error
         self.conflict, self.is_opening = conflict_of(comparison), False
         if not isinstance(self.conflict, BankReplaced):

@@ -123,6 +123,12 @@ def test_a_restore_from_a_file_gives_up_only_what_the_archive_had_before(story):
     a_keep="run a; restore b; open b; close b; can_restore a -> yes; keep b; can_restore a -> no",
     a_keep_before_its_first_start="run a; restore b; run a; keep a; can_restore b -> no",
     a_rewind="run a; run a; restore b a; restore c; run c; can_restore b -> no",
+    a_prune="run a; restore b; run b; lose 1/(base|log|CURRENT); can_restore a -> yes",
+    a_prune_of_several=f"run a; restore b; run b; {TWO_DEPLOYS}; lose [123]/(base|log|CURRENT); can_restore a -> yes",
+    a_prune_and_an_unshipped_write="run a; pay a; restore b; run b; lose 1/(base|log|CURRENT); can_restore a -> no",
+    a_prune_after_a_rewind="""
+        run a; run a; restore b; run b; restore c a; run c; lose [12]/(base|log|CURRENT); can_restore a -> no""",
+    a_prune_and_a_lost_base="run a; restore b; run b; lose 1/(base|log|CURRENT); lose 2/base; can_restore a -> no",
     an_older_archive="""
         run a; save_archive; restore b; run b; can_restore a -> yes; put_archive_back; can_restore a -> no""",
 )
@@ -151,3 +157,12 @@ def test_a_cluster_that_a_restore_has_given_up_stores_no_first_base():
 )
 def test_a_forgotten_restore_does_not_take_over(story):
     tell(story)
+
+
+def test_an_idle_bank_stays_covered_while_it_learns_of_a_copy():
+    told = tell("open a; pay a; wait a; restore b; open b; close b")
+    shipper, seen = told.folders["a"].shipper, []
+    for _ in range(40):
+        told.idle(1)
+        seen.append(shipper.covered.seen_ns)
+    assert seen == sorted(seen)

@@ -1,0 +1,57 @@
+"""No restore gives up payments in silence, and no kill brings back those that a person has given up."""
+
+import pytest
+
+from bankd.backup import Archive
+from bankd.embedded import backup
+from bankd.errors import ArchiveDamaged
+from bankd.shipper.core import Shipper
+from tests.shipper.harness import opened, pay, run
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("patience")]
+
+
+@pytest.mark.parametrize("has_paid", [True, False])
+def test_earlier_timeline_says_what_it_gives_up(folder, in_folder, tmp_path, has_paid):
+    run(folder, in_folder)
+    Archive(in_folder).restore(tmp_path / "second")
+    with opened(tmp_path / "second", in_folder) as bank:
+        bank.backup.wait()
+        if has_paid:
+            pay(bank)
+    [base] = tmp_path.glob("archive/timelines/000002/base/*")
+    data = bytearray(base.read_bytes())
+    data[len(data) // 2] ^= 1
+    base.write_bytes(data)
+    with pytest.raises(ArchiveDamaged, match="gives up the writes" if has_paid else "ends with the same writes"):
+        Archive(in_folder).restore(tmp_path / "third")
+    warnings = Archive(in_folder).restore(tmp_path / "third", timeline=1).warnings
+    assert any("writes that only timeline 2 has" in warning for warning in warnings) == has_paid
+
+
+@pytest.fixture
+def rewound(folder, in_folder, tmp_path):
+    with opened(folder, in_folder) as bank:
+        bank.backup.wait()
+        wrong = bank.transfer("ann", "bob", 1)
+    Archive(in_folder).restore(tmp_path / "second", index=wrong.index - 1)
+    return tmp_path / "second"
+
+
+def test_rewound_folder_opens_with_its_base_in_the_archive(rewound, in_folder, tmp_path, caplog):
+    for _ in range(2):
+        with opened(rewound, in_folder):
+            assert any(tmp_path.glob("archive/timelines/000002/base/*"))
+    assert "earlier moment" not in caplog.text
+
+
+def test_rewound_folder_opens_with_a_warning_if_its_base_is_late(rewound, in_folder, monkeypatch, caplog):
+    def late(shipper):
+        return is_open and (yield from save_base(shipper))
+
+    is_open, save_base = False, Shipper.save_base
+    monkeypatch.setattr(Shipper, "save_base", late)
+    monkeypatch.setattr(backup, "OPEN_REWOUND_S", 0.05)
+    with opened(rewound, in_folder):
+        is_open = True
+    assert "the next restore would undo that" in caplog.text
