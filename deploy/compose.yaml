@@ -3,7 +3,7 @@ name: bank
 
 x-bank: &bank
   image: bank-cluster
-  build: ..
+  pull_policy: never # `setup` builds it
   restart: unless-stopped
   stop_grace_period: 60s
   read_only: true
@@ -23,6 +23,7 @@ x-node: &node
 services:
   setup: # writes configurations, certificates and callers once. The file `complete` says that all are there
     <<: *bank
+    build: .. # Services that build one tag at the same time can fail.
     restart: "no"
     healthcheck: {disable: true}
     entrypoint: ["sh", "-euc"]

@@ -83,7 +83,7 @@ spec:
   replicas: 3
   serviceName: nodes
   # All at once: a node is ready when there is a leader, and `bankd begin` needs all three before that.
-  # Updates still restart one after the other.
+  # An update then restarts a sound pod even beside one that is not ready, so follow "Update on Kubernetes".
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: bank-cluster}

@@ -146,6 +146,12 @@ def test_compose_starts_nodes_and_a_gateway_with_what_its_setup_has_written(tmp_
     assert certificate is not None, "it takes only TLS"
 
 
+def test_compose_builds_its_image_once_and_never_pulls_it():
+    ours = {name: service for name, service in COMPOSE["services"].items() if service["image"] == "bank-cluster"}
+    assert [name for name, service in ours.items() if "build" in service] == ["setup"]
+    assert {service["pull_policy"] for service in ours.values()} == {"never"}
+
+
 def test_files_that_compose_mounts_are_there():
     mounts = [mount.split(":")[0] for service in COMPOSE["services"].values() for mount in service["volumes"]]
     assert [name for name in mounts if not (DEPLOY / name).exists() and name not in COMPOSE["volumes"]] == []
