@@ -147,12 +147,12 @@ class ClusterView:
 def view_of(answers: Sequence[Answer], not_asked: Refusal = NOT_ASKED) -> ClusterView:
     """Combine the nodes' answers into one view. Members without an answer get `not_asked` as their error.
 
-    If no node returned a status, raise the first NotAllowed, or else the first BankError.
+    If no node returned a status, raise the first NotAllowed, or that of a waiting node, or else the first BankError.
     """
     statuses = [status for _, status in answers if isinstance(status, NodeStatus)]
     if not statuses:
         errors = [error for _, error in answers if isinstance(error, BankError)]
-        raise next((error for error in errors if isinstance(error, NotAllowed)), errors[0])
+        raise min(errors, key=lambda error: (not isinstance(error, NotAllowed), error.reason not in WAITING_REASONS))
     latest_status = max(statuses, key=lambda status: (status.role == "leader", status.term, status.applied_index))
     members = {member.node_id: member for member in latest_status.members}
     ids = {member.address: member.node_id for member in latest_status.members}
@@ -186,6 +186,8 @@ def checks_of(view: ClusterView) -> list[Check]:
     checks = [*map(check_reached, view.nodes), check_leader(view)]
     if view.shows_bank:
         checks += [check_sum(view), check_digests(view.reached)]
+    if view.voters == 2:
+        checks.append(Check("voters", True, "are two, so writes stop while either is down (add a third)", warns=True))
     if ahead := log_time_warning(view.latest_status.clock):
         checks.append(Check("time", True, ahead, warns=True))
     if view.latest_status.holds is not None:

@@ -214,6 +214,11 @@ def require_lost_node(config: Config, leader: NodeStatus, begun: Identity | None
             path, f"it belongs to cluster {begun.cluster_id:016x}, and {leader.node_id} to {leader.cluster_id:016x}"
         )
     if member is None:
+        if begun is not None and not _is_blank(OsDisk(), Path(path)):
+            raise DataDirUnusable(
+                f"{name} was removed with the data directory {path}, which cannot rejoin. Nothing was changed: "
+                f"move it away with {shell_command('mv', path, f'{path}.removed')}, and run this command again"
+            )
         return
     if member.connected and not member.outside:
         where = f"{leader.node_id} reaches it at {member.address}"

@@ -6,7 +6,7 @@ from typing import Final
 import attrs
 
 from bankctl.commands.cluster.security_checks import security_checks
-from bankctl.errors import CommandFailed, Failure
+from bankctl.errors import CommandFailed, Failure, OutOfTime
 from bankctl.printing.columns import BYTES, INT, LABELS, MICROS, MILLIS, MONEY, TEXT, YES_NO, Column, Row
 from bankctl.printing.output import Listing, Record
 from bankctl.session.command_context import QUORUM_S, CommandContext, Stopwatch
@@ -318,9 +318,11 @@ def diagnose_until_healthy(context: CommandContext) -> Diagnosis:
     Raises BankError: as `diagnose`, until the end.
     """
     told: list[str] = []
+    found: Diagnosis | None = None
     while True:
+        is_hurried = not context.has_time(2 * NODE_S_MAX)  # Such a try may take slow nodes for silent ones.
         try:
-            found = diagnose(context)
+            earlier, found = found, diagnose(context)
         except NotAllowed as error:  # The nodes may not have read a new file of callers yet.
             if not context.has_time(NODE_S_MAX):  # With less time, a try could time out and hide this error.
                 raise
@@ -328,10 +330,15 @@ def diagnose_until_healthy(context: CommandContext) -> Diagnosis:
                 context.stop_explaining()
                 context.printer.note(f"waiting until this caller is accepted: {error}")
                 told = [error.reason]
-        except BankError:
+        except (BankError, OutOfTime):
+            found = found if is_hurried else None
             if not context.has_time(2 * PAUSE_S):
-                raise
+                if found is None:
+                    raise
+                return found
         else:
+            if is_hurried and earlier is not None and len(found[0].reached) < len(earlier[0].reached):
+                found = found if all(check.good for check in found[1]) else earlier
             failed = [check.name for check in found[1] if not check.good]
             if not failed or not context.has_time(2 * PAUSE_S):
                 return found

@@ -441,6 +441,32 @@ def test_the_leader_of_the_highest_term_speaks():
     assert leader.node_id == "n2"
 
 
+def test_waiting_node_is_named_behind_a_dead_endpoint():
+    waiting = Unavailable(attrs.evolve(GONE.refusal, reason="WAITS_TO_JOIN", message="n2 has no data"))
+    with pytest.raises(Unavailable, match="n2 has no data"):
+        view_of([("h1:1", GONE), ("h2:1", waiting)])
+
+
+@pytest.mark.parametrize("voters", [1, 2, 3])
+def test_health_warns_at_two_voters(voters):
+    members = node(1)[1].members[:voters]
+    checks = checks_of(view_of([node(number + 1, members=members) for number in range(voters)]))
+    assert [(check.good, check.warns) for check in checks if check.name == "voters"] == [(True, True)] * (voters == 2)
+
+
+@pytest.mark.parametrize(("left_s", "code"), [(1.0, Exit.UNHEALTHY), (9.0, Exit.UNAVAILABLE)])
+def test_health_ends_with_its_last_diagnosis_unless_the_nodes_have_really_gone(cluster, monkeypatch, left_s, code):
+    def pause(seconds):
+        times_left.pop(0)
+        monkeypatch.setattr(commands, "ask_nodes", lambda context: view_of([("h1:1", GONE)]))
+
+    times_left, cluster[2].refilling = [10.0, left_s, 0.1], "a lost disk"
+    monkeypatch.setattr(commands, "sleep", pause)
+    monkeypatch.setattr(commands.CommandContext, "has_time", lambda context, seconds: seconds < times_left[0])
+    ran = ask(cluster, "cluster health --wait")
+    assert (ran.exit, "FAIL  n3" in ran.out) == (code, code is Exit.UNHEALTHY)
+
+
 def test_a_view_without_any_answer_is_the_first_error():
     with pytest.raises(Unavailable):
         view_of([("h1:1", GONE)])

@@ -8,6 +8,7 @@ from pathlib import Path
 import attrs
 import pytest
 
+from bankd import open_bank
 from bankd.errors import BankError, Code, DataDirLocked, DataDirUnusable, Refusal
 from bankd.recovery.recover import (
     NotRecovered,
@@ -96,6 +97,14 @@ LEFT_ALONE = [
 def test_node_that_is_not_lost_is_left_alone(tmp_path, leader, begun, kind, words):
     with pytest.raises(kind, match=words):
         require_lost_node(config_of(tmp_path, "n3"), leader, begun)
+
+
+def test_directory_of_a_removed_node_must_be_moved_away(tmp_path):
+    config = config_of(tmp_path, "n3")
+    with open_bank(config.node.data_dir) as bank:
+        bank.create_account("ann")
+    with pytest.raises(DataDirUnusable, match=r"n3 was removed with .* move it away with"):
+        require_lost_node(config, attrs.evolve(LEADER, members=LEADER.members[:2]), OURS)
 
 
 def test_node_that_was_started_on_its_new_disk_is_lost_all_the_same(tmp_path):
