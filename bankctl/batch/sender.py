@@ -22,7 +22,7 @@ from bankctl.printing.columns import Row
 from bankctl.session.command_context import CommandContext
 from bankd.client import Transfer
 from bankd.core.columns import OPTIONAL
-from bankd.errors import BankError, OutcomeUnknown, Unavailable
+from bankd.errors import BankError, IdConflict, OutcomeUnknown, Unavailable
 from bankd.types import TransferStatus
 
 CHUNK_S: Final = 30.0  # to get one chunk answered, when --timeout does not say: some failovers long
@@ -57,6 +57,7 @@ class Sending:
         self.repeated = 0  # payments that were made before, and moved nothing now
         self.first_paid_ns = 0  # when the first of them was made
         self.has_other_labels = False  # a step differs from its record in nothing but its labels
+        self.has_other_fields = False  # a step has any other conflict
         self.needs_upgrade = False  # the cluster does not know transactions
         self.sums = Sums()  # only if the file uses currencies or transactions
         self._context = context
@@ -113,6 +114,7 @@ class Sending:
     def _count(self, result: Result, *, is_repeated: bool) -> None:
         if not result.ok:
             self.has_other_labels |= differs_in_labels(result)
+            self.has_other_fields |= isinstance(result.error, IdConflict) and not differs_in_labels(result)
             self.refused += result.status is not _UNKNOWN
         elif is_repeated:
             self.repeated += 1

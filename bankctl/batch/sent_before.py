@@ -294,7 +294,9 @@ def plurals(columns: Sequence[str]) -> str:
 
 
 def refuse_as_forgotten(payments: Sequence[Payment], columns: Sequence[str]) -> NoReturn:
-    go_on = f"add --ignore {shell_word(','.join(columns))}" + (", and give no --label" if "labels" in columns else "")
+    go_on = f"add --ignore {shell_word(','.join(columns))}"
+    if "labels" in columns:
+        go_on = f"leave out a new --label, or for a new column {go_on}"
     refuse(payments, columns, f"without its {plurals(columns)}", go_on)
 
 

@@ -103,7 +103,7 @@ def facts_in(line):
     line = re.sub("py/|js/", "", line)
     if not re.match("[A-Z_]* ", line):
         return line
-    facts = r"^\w+|also refunds [^;)]+|works is \d+|(?:legs of|cost of|may also be|leg to reverse:) [^,;)]+"
+    facts = r"^\w+|also refunds [^;)]+|works is \d+|(?:legs of|cost of|may also be|single legs:|that takes) [^,;)]+"
     return tuple(re.findall(facts, line))
 
 

@@ -241,7 +241,7 @@ def send(context: CommandContext, file: str, prepared: Prepared, options: BatchO
         context.printer.note(note)
     if sending.has_other_labels:
         context.printer.note(f"note: a row was sent before with other labels, and was not paid again ({SAME_LABELS})")
-    elif code is Exit.ID_CONFLICT:
+    if code is Exit.ID_CONFLICT and sending.has_other_fields:
         how = "see bankctl status ID; if that payment was refused or is another one, send the row alone with a new id"
         how += ", under a new --batch-id" if options.batch_id else ""
         context.printer.note(f"note: a row was not paid now, because its id was used with other fields ({how})")

@@ -236,6 +236,8 @@ def line_of(row: Row) -> str:
 
 def words_of(result: Result, transfer: Transfer, row: Row) -> str:
     """Return the outcome of one row of a step, with its cause."""
+    if differs_in_labels(result):
+        return f"{kind_of(result)} (recorded with other labels, or another --label)"
     if isinstance(result.error, IdConflict):
         return f"{kind_of(result)} (recorded with another {', '.join(result.error.differs)})"
     if result.repeated:

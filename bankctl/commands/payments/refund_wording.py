@@ -1,6 +1,6 @@
 """Say the plan of a refund, and the advice for a refused one, in flags and major units."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Final
 
@@ -12,12 +12,12 @@ from bankctl.printing.columns import CURRENCY, EXACT_TEXT, MONEY, YES_NO, Column
 from bankctl.printing.output import Listing, Record
 from bankd.base.text.shell import shell_word
 from bankd.base.text.units import format_money
-from bankd.client import BalanceChange, Prefix, RefundPlan, Transaction, Transfer
+from bankd.client import BalanceChange, Prefix, RefundPlan, Transfer
 from bankd.client.rules.refund_advice import Adviser, select_or_advise
 from bankd.client.rules.refunds import Refund
 from bankd.client.rules.rows import hidden_waterfall_note
 from bankd.client.rules.totals import Sum, has_moved
-from bankd.errors import InsufficientFunds, InvalidArgument, InvalidReversal, NotAllowed, TransferRefused
+from bankd.errors import InvalidArgument, InvalidReversal, NotAllowed
 
 HEAD: Final = (Column("dry_run", YES_NO), Column("repeated", YES_NO), Column("denied", YES_NO))
 CHANGES: Final = (Column("account", EXACT_TEXT), Column("amount", MONEY), *CURRENCY)
@@ -32,17 +32,21 @@ class FlagAdviser(Adviser):
         needs_payer = refund.amount is not None and refund.payer is None
         return f"add {added}{', and --payer with the account that gets the amount' if needs_payer else ''}"
 
-    def call_for_leg(self, leg: Transfer, amount: int) -> str:
+    def call_for_leg(self, leg: Transfer, amount: int, labels: Mapping[str, str]) -> str:
         unwanted = [flag.replace("=", " ").split()[0] for flag in self._flags(attrs.evolve(self.given, amount=None))]
         steps = [f"name {shell_word(leg.tx_id)} in place of {shell_word(self.original.tx_id)}"]
         if self.given.amount is None:
             steps.append(f"add --amount {format_money(amount, leg.exponent)}")
+        steps += [f"add --label {key}={value}" for key, value in labels.items()]
         if unwanted:
             steps.append(f"leave out {' '.join(dict.fromkeys(unwanted))}")
         return ", and ".join(steps)
 
     def money(self, amount: int, unit: Sum | Transfer) -> str:
         return format_money(amount, unit.exponent, unit.currency)
+
+    def reminder(self) -> str:
+        return ""
 
     def preview(self) -> str:
         return "--dry-run"
@@ -61,7 +65,7 @@ class FlagAdviser(Adviser):
 
     def missing_amount(self) -> CommandFailed:
         payer = "--payer-prefix" if isinstance(self.given.payer, Prefix) else "--payer"
-        advice = self.on_missing_amount(self.given) or "give neither to return all that is left of every leg"
+        advice = self.on_missing_amount(self.given)
         return usage(f"{payer if self.given.payer else '--pro-rata'} needs --amount", advice)
 
     @contextmanager
@@ -85,23 +89,6 @@ class FlagAdviser(Adviser):
             if error.reason != "NOT_A_TRANSACTION":
                 select_or_advise(self)  # If the error came from there, this raises it with advice in flags.
             raise
-
-
-def refused_plan(error: TransferRefused, original: Transfer | Transaction | None) -> CommandFailed:
-    """Return the failure of a dry run. No row is recorded, so the original shows the decimals of the amounts."""
-    failure, facts = failure_of(error), error.metadata
-    if not was_sent(error):
-        return CommandFailed(failure)
-    legs = original.legs if isinstance(original, Transaction) else [original]
-    message = failure.message
-    unit = next((leg for leg in legs if leg is not None and leg.currency == facts.get("currency", "")), None)
-    if unit is not None and "available" in facts and "needed" in facts:
-        has, needs = (format_money(int(facts[key]), unit.exponent, unit.currency) for key in ("available", "needed"))
-        if isinstance(error, InsufficientFunds):
-            message = f"{facts['from']} has {has} available, {needs} needed"
-        elif isinstance(error, InvalidReversal) and error.left:
-            message = f"only {has} is left to reverse, {needs} needed"
-    return CommandFailed(attrs.evolve(failure, message=message, hint="dry run: nothing was sent"))
 
 
 def plan_listing(plan: RefundPlan) -> Listing:

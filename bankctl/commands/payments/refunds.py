@@ -8,10 +8,10 @@ from typing import Any, Final, TypeVar
 import attrs
 
 from bankctl.commands.payments import transactions
-from bankctl.commands.payments.refund_wording import FlagAdviser, plan_listing, refused_plan
+from bankctl.commands.payments.refund_wording import FlagAdviser, plan_listing
 from bankctl.commands.payments.sending import before_sending, id_conflict, was_sent
 from bankctl.commands.payments.transfers import find, not_recorded, send_once
-from bankctl.errors import usage
+from bankctl.errors import CommandFailed, failure_of, usage
 from bankctl.ledger.currencies import Currencies, read_amount
 from bankctl.ledger.rows import money_of
 from bankctl.parsing.slips import warn_of_value_dates
@@ -75,7 +75,7 @@ def reverse(
     if not isinstance(recorded, Transaction):
         if dry_run:
             plan = partial(blocking(plan_reverse), context.bank, original, refund.amount, **fields)
-            return _show_plan(context, recorded, lambda: plan(tx_id=tx_id, timeout_s=context.left_s()))
+            return _show_plan(context, lambda: plan(tx_id=tx_id, timeout_s=context.left_s()))
         return send_once(context, tx_id, partial(_send_transfer, context, original, refund.amount, fields))
 
     def call(method: Callable[..., T], sent_id: str | None) -> T:
@@ -83,19 +83,17 @@ def reverse(
             return method(original, tx_id=sent_id, timeout_s=context.left_s(), **fields, **refund.given())
 
     if dry_run:
-        return _show_plan(context, recorded, partial(call, context.bank.plan_refund, tx_id))
+        return _show_plan(context, partial(call, context.bank.plan_refund, tx_id))
     return transactions.send_transaction(context, tx_id, partial(call, context.bank.reverse_transaction))
 
 
-def _show_plan(
-    context: CommandContext, recorded: Transfer | Transaction | None, make_plan: Callable[[], RefundPlan]
-) -> Exit:
+def _show_plan(context: CommandContext, make_plan: Callable[[], RefundPlan]) -> Exit:
     try:
         plan = make_plan()
     except IdConflict as error:
         raise id_conflict(error, "transaction") from None
     except TransferRefused as error:
-        raise refused_plan(error, recorded) from None
+        raise CommandFailed(attrs.evolve(failure_of(error), hint="this was a dry run")) from None
     context.printer.listing(plan_listing(plan))
     if plan.denied:
         context.printer.warn("this caller may not send this refund")

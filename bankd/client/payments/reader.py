@@ -22,6 +22,7 @@ the captures and refunds that inherit its text. `read_with_followers` finds thos
 The methods that make lines read nothing. Call `read` first, or a line silently lacks legs and texts.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import chain
 
@@ -34,7 +35,7 @@ from bankd.client.payments.row_cache import Ids, RowCache, one_per_transaction, 
 from bankd.client.results import Transfer
 from bankd.client.rules.lines import ShownTexts, captures_of, fast_line, is_unrefunded_charge, make_lines
 from bankd.client.rules.party import WHOLE_BANK, Party
-from bankd.client.rules.refund_label import buyers_in, legs_in_doubt
+from bankd.client.rules.refund_label import legs_in_doubt, paid_to_payers
 from bankd.client.rules.rows import transaction_id
 from bankd.client.rules.totals import has_moved
 from bankd.types import HOLD_PARTS_MAX, HoldState, LegKind
@@ -152,13 +153,15 @@ class PaymentReader(RowCache):
         """Return the reference of a leg, or else that of the hold which it settles."""
         return leg.reference or self.linked(leg).reference_of(leg)
 
-    def _buyers(self, row: Transfer) -> set[str]:
-        """Return the accounts that kept money of a row's transaction, and were refunded as its payers."""
+    def _buyers(self, row: Transfer) -> dict[str, int]:
+        """Return what each account that kept money of a row's transaction has got back as its payer."""
         legs = self.linked(row).transaction.legs
         in_doubt = legs_in_doubt(legs) if any(leg.reversed for leg in legs) else []
         refunds = one_per_transaction(refund for leg in in_doubt for refund in self.refunds_of(leg))
-        named = {buyer for refund in refunds for buyer in buyers_in(self._rows_of_all([refund]))}
-        return named.intersection(leg.source for leg in in_doubt)
+        amounts = Counter[str]()
+        for refund in refunds:
+            amounts.update(paid_to_payers(self._rows_of_all([refund])))
+        return {leg.source: amounts[leg.source] for leg in in_doubt}
 
     def _later_captures(self, row: Transfer) -> list[Transfer]:
         legs = self._rows_of_all([row])

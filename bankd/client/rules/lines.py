@@ -1,6 +1,6 @@
 """Make the lines of a transaction: decide their amounts, states and other parties. This module reads nothing."""
 
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import attrs
@@ -59,7 +59,7 @@ def make_lines(
     party: Party,
     balance: int | None,
     texts_of: TextsOf,
-    buyers: Set[str],
+    buyers: Mapping[str, int],
 ) -> list[Payment]:
     """Return a party's line of a transaction, which placed `holds`. If it both paid and reserved, return two lines.
 
@@ -110,7 +110,7 @@ def _make_line(
     party: Party,
     balance: int | None,
     texts_of: TextsOf,
-    buyers: Set[str],
+    buyers: Mapping[str, int],
 ) -> Payment:
     own_holds = holds_of(legs, holds)
     amount_of = _amount_function(own_holds)
@@ -151,13 +151,13 @@ def _make_line(
     )
 
 
-def refunded_of(charges: Sequence[Transfer], currency: str, buyers: Set[str] = frozenset()) -> int:
+def refunded_of(charges: Sequence[Transfer], currency: str, buyers: Mapping[str, int] = NO_FIELDS) -> int:
     """Return how much of these charges has gone back in one currency, to accounts that kept none of the money.
 
     These are the payers, and accounts that passed everything on, such as a wallet that a card filled for the purchase.
     What returns to an account that kept money is no refund of the payment: a shop's waived fee has not reached the
     buyer. A price that returns to a wallet with a larger top-up has the same rows, so it counts only if a refund has
-    named that wallet as its payer. `buyers` are those accounts (refund_label.py).
+    named that wallet as its payer. `buyers` has what such refunds gave to each wallet (refund_label.py).
     """
     if not (sums := _paid_and_returned(charges, currency)):
         return 0
@@ -166,7 +166,8 @@ def refunded_of(charges: Sequence[Transfer], currency: str, buyers: Set[str] = f
     if not payees:  # All money went in a circle, so its way back may change no balance.
         return min(returned.total, paid.total)
     # `returned` has the direction of the charges, so an account that got money back has a negative change in it.
-    got_back = sum(max(-returned.change(account), 0) for account in returned.paid.keys() - (payees - buyers))
+    got_back = sum(max(-returned.change(account), 0) for account in returned.paid.keys() - payees)
+    got_back += sum(min(max(-returned.change(account), 0), buyers[account]) for account in payees & buyers.keys())
     return min(got_back, paid.total)  # A price can go back in full, although a cashback has lowered the total.
 
 
@@ -269,7 +270,7 @@ def charges_of(legs: Sequence[Transfer], holds: Mapping[str, Hold]) -> list[Tran
 
 
 def state_of(
-    legs: Sequence[Transfer], holds: Mapping[str, Hold], currency: str, buyers: Set[str] = frozenset()
+    legs: Sequence[Transfer], holds: Mapping[str, Hold], currency: str, buyers: Mapping[str, int] = NO_FIELDS
 ) -> PaymentState:
     """Return the state of legs that took effect, and placed these holds. `currency` is that of their line."""
     hold_states, charges = {hold.state for hold in holds.values()}, charges_of(legs, holds)

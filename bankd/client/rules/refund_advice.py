@@ -5,13 +5,14 @@ The exception is an amount without a payer. Only the caller knows the payer, so 
 the total that is left.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
 import attrs
 
 from bankd.client.results import Transfer
+from bankd.client.rules import refund_label
 from bankd.client.rules.party import WHOLE_BANK, Party, payers_of
 from bankd.client.rules.price import paid_by
 from bankd.client.rules.refunds import SEE_GUIDE, Part, Refund, needs_pro_rata, select
@@ -25,6 +26,7 @@ from bankd.errors import BankError, InvalidArgument, InvalidReversal, NotATransf
 from bankd.types import BALANCE_MAX
 
 NAMED_MAX: Final = 10  # accounts or legs in one sentence
+PAYERS_SHOWN_MAX: Final = 3  # each with a sentence of its own
 ACCOUNTS_TRIED_MAX: Final = 50  # Each try reads all legs, of which there may be a thousand.
 
 
@@ -43,8 +45,11 @@ class Adviser:
         needs_payer = refund.amount is not None and refund.payer is None
         return f"{call}, payer=...) with the account that gets the amount" if needs_payer else f"{call})"
 
-    def call_for_leg(self, leg: Transfer, amount: int) -> str:
-        return f"call reverse({leg.tx_id!r}, {amount})"
+    def call_for_leg(self, leg: Transfer, amount: int, labels: Mapping[str, str]) -> str:
+        return f"call reverse({leg.tx_id!r}, {amount}{f', labels={labels}' if labels else ''})"
+
+    def reminder(self) -> str:
+        return "; keep your tx_id and other arguments"
 
     def money(self, amount: int, unit: Sum | Transfer) -> str:
         return f"{amount} minor units{f' of {unit.currency}' if unit.currency else ''}"
@@ -64,17 +69,20 @@ class Adviser:
             why = f"only {self._amount(error.left, wanted)} of it are left to refund" if error.left else str(error)
             return f"{why}; {SEE_GUIDE}", {}
         except BankError as error:
-            is_unclear = error.reason == "PRICE_UNCLEAR"
-            return (is_unclear and self._on_unclear_price(attrs.evolve(wanted, pro_rata=True))) or SEE_GUIDE, {}
+            if error.reason != "PRICE_UNCLEAR":
+                return SEE_GUIDE, {}
+            return self._on_unclear_price(attrs.evolve(wanted, pro_rata=True)) or SEE_GUIDE, {}
         without_payer = attrs.evolve(refund, payer=None).given()
         metadata = {name: "true" if value is True else str(value) for name, value in without_payer.items()}
         purpose = purpose or ("to let each leg return its share" if refund.pro_rata else "to refund this part")
         advice = f"{purpose}, {self.call(refund)}"
         if refund.pro_rata and refund.payer is None:
-            return advice + self._note_of_payers(refund), metadata
-        if refund.pro_rata and (others := self._other_payers(refund)):
-            return f"{self._on_payer_alone(refund)}; or {advice}, but that also refunds {_listed(others)}", metadata
-        return advice, metadata
+            advice += self._note_of_payers(refund)
+        elif refund.pro_rata:
+            if others := self._other_payers(refund):
+                advice = f"{self._on_payer_alone(refund)}; or {advice}, but that also refunds {_listed(others)}"
+            advice += self._note_of_inner_top_up(refund)
+        return advice + self.reminder(), metadata
 
     def with_advice(self, error: BankError) -> BankError:
         """Return an error of `select`, with the call that works if there is one."""
@@ -89,35 +97,58 @@ class Adviser:
         return type(error)(attrs.evolve(error.refusal, message=message))
 
     def on_missing_amount(self, wanted: Refund) -> str:
-        """Return the largest amount that works with these arguments, or "" if none does."""
-        if (largest := self._largest(wanted)) is None:
-            return ""
+        """Return the largest amount that works with these arguments, or why none does."""
+        try:
+            return self._on_largest(wanted)
+        except BankError as error:
+            smallest = attrs.evolve(wanted, amount=1, pro_rata=True)
+            if error.reason == "PRICE_UNCLEAR" and (clear := self._with_clear_price(smallest)):
+                return f"for the legs of {clear[0].party.name}, {self._on_largest(clear[0])}"
+            return f"but no amount would work: {error}"
+
+    def _on_largest(self, wanted: Refund) -> str:
+        """Raises the error that every amount would get."""
+        largest = BALANCE_MAX
+        try:
+            self._plan(self._with_pro_rata(attrs.evolve(wanted, amount=largest)))
+        except InvalidReversal as error:
+            if not error.left:
+                raise
+            largest = error.left
         most = f"the largest amount that works is {self._amount(largest, wanted)}"
         if wanted.payer is None:
             return f"{most}, which all payers share"
         return f"{most}: {self.on_call(attrs.evolve(wanted, amount=largest))[0]}"
 
     def _on_buyer(self) -> str:
-        """The one who paid these legs may be a wallet or a clearing account. Only the caller knows which."""
+        """The one who paid these legs may be a wallet, a shop or a clearing account. Only the caller knows which."""
         payers = payers_of([*filter(is_charge, Part(self.original, self.given.party).paid)])
-        advice = len(payers) == 1 and self.on_missing_amount(attrs.evolve(self.given, payer=tuple(payers)))
-        return f"if {min(payers)} is the buyer, and is to keep the refund, {advice}" if advice else ""
+        if len(payers) == 1:
+            with suppress(BankError):
+                advice = self._on_largest(attrs.evolve(self.given, payer=tuple(payers)))
+                buyer = f"if {min(payers)} is the buyer, and is to keep the refund"
+                return f"to waive a fee, reverse its leg; {buyer}, {advice}"
+        return ""
 
     def _on_unclear_price(self, wanted: Refund) -> str:
-        if wanted.party != WHOLE_BANK:  # Another account would refund another seller's part.
+        if not (clear := self._with_clear_price(wanted)):
             return ""
+        advice, _ = self.on_call(clear[0], f"to refund only the legs of {clear[0].party.name}")
+        others = [refund.party.name for refund in clear[1:]]
+        return f"{advice}; the account may also be {_listed(others, 'or')}" if others else advice
+
+    def _with_clear_price(self, wanted: Refund) -> list[Refund]:
+        """Return the refund with each account that makes it work. One that covers the whole price comes first."""
+        if wanted.party != WHOLE_BANK:  # Another account would refund another seller's part.
+            return []
         paid = paid_by(wanted.payers_in(self.original), [*filter(is_charge, self.original.legs)])
         payees = [*dict.fromkeys(leg.target for leg in paid)]
         tried = [attrs.evolve(wanted, account=payee) for payee in payees[:ACCOUNTS_TRIED_MAX]]
         working = [refund for refund in tried if self._works(refund)]
+        if working and len(payees) == 1:
+            return working
         own = _of_own_legs(wanted)
-        if own is not None and not len(working) == len(payees) == 1 and self._works(own):
-            working.insert(0, own)
-        if not working:
-            return ""
-        advice, _ = self.on_call(working[0], f"to refund only the legs of {working[0].party.name}")
-        others = [refund.party.name for refund in working[1:]]
-        return f"{advice}; the account may also be {_listed(others, 'or')}" if others else advice
+        return [own, *working] if own is not None and self._works(own) else working
 
     def _on_payer_alone(self, refund: Refund) -> str:
         assert refund.amount is not None, "a refund with a payer has an amount"
@@ -127,28 +158,43 @@ class Adviser:
         legs = [leg for leg in paid_by(part.payers, part.paid[::-1]) if leg.currency == unit.currency]
         legs = [leg for leg in legs if leg.reversed < leg.amount]
         if len(legs) == 1:
-            call = self.call_for_leg(legs[0], refund.amount)
+            needs_label = refund_label.is_wanted(part, [(legs[0], refund.amount)], None)
+            labels = {refund_label.LABEL: refund_label.TO_PAYER} if needs_label else {}
+            call = self.call_for_leg(legs[0], refund.amount, labels)
             return f"to refund this payer alone, at the cost of {legs[0].target}, {call}"
-        return f"to refund this payer alone, choose which leg to reverse: {_listed([leg.tx_id for leg in legs], 'or')}"
+        rests = [f"up to {self.money(leg.amount - leg.reversed, leg)} of {leg.tx_id}" for leg in legs]
+        return f"to refund this payer alone, reverse an amount of single legs: {_listed(rests)}"
+
+    def _gains(self, refund: Refund) -> list[tuple[str, int, str]]:
+        """Return each account of a refund, what it would get less what it would pay, and that without its sign."""
+        return [
+            (account, sums.change(account), self.money(abs(sums.change(account)), sums))
+            for sums in sums_of_plan(self._plan(refund))
+            for account in sorted({*sums.paid, *sums.got})
+        ]
 
     def _other_payers(self, refund: Refund) -> list[str]:
         """Return each account besides the payer's that would get money, with its amount."""
         payers = refund.payers_in(self.original)
-        return [
-            f"{self.money(-sums.change(account), sums)} to {account}"
-            for sums in sums_of_plan(self._plan(refund))
-            for account in sorted(sums.paid.keys() - payers)
-            if sums.change(account) < 0
-        ]
+        return [f"{money} to {name}" for name, gain, money in self._gains(refund) if gain > 0 and name not in payers]
+
+    def _note_of_inner_top_up(self, refund: Refund) -> str:
+        payers = refund.payers_in(self.original)
+        taken = [f"{money} from {name}" for name, gain, money in self._gains(refund) if gain < 0 and name in payers]
+        return (
+            f"; that takes {_listed(taken)}, unless the payer is only the account that paid the price" if taken else ""
+        )
 
     def _note_of_payers(self, refund: Refund) -> str:
-        """Warn if there are several payers. What each gets depends on which of them the caller names."""
-        for sums in add_up([*filter(is_charge, select(self.original, refund).paid)]):
-            payers = [account for account in sorted(sums.paid) if sums.change(account) < 0]
-            if len(payers) > 1:
-                paid = _listed([f"{account} paid {self.money(-sums.change(account), sums)}" for account in payers])
-                return f"; but {paid}, and the others may get their shares, too, so try it with {self.preview()} first"
-        return ""
+        """Say who else would get money, for the first accounts that the caller may name as the payer."""
+        sources = [*dict.fromkeys(leg.source for leg in self.original.legs if is_charge(leg))]
+        notes: list[str] = []
+        for source in sources[:ACCOUNTS_TRIED_MAX]:
+            named = attrs.evolve(refund, payer=(source,))
+            if len(notes) < PAYERS_SHOWN_MAX and self._works(named) and (others := self._other_payers(named)):
+                notes.append(f"; with the payer {source}, that also refunds {_listed(others)}")
+        is_unsure = len(sources) > ACCOUNTS_TRIED_MAX
+        return f"{''.join(notes)}; try it with {self.preview()} first" if notes or is_unsure else ""
 
     # What would work
 
@@ -159,13 +205,6 @@ class Adviser:
         with suppress(BankError):
             return bool(self._plan(refund))
         return False
-
-    def _largest(self, wanted: Refund) -> int | None:
-        try:
-            self._plan(self._with_pro_rata(attrs.evolve(wanted, amount=BALANCE_MAX)))
-        except BankError as error:
-            return (error.left or None) if isinstance(error, InvalidReversal) else None
-        return BALANCE_MAX
 
     def _unit(self, refund: Refund) -> Transfer:
         """Return a leg in the currency of the refund's amount."""

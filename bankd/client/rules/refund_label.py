@@ -35,24 +35,22 @@ def is_wanted(part: Part, plan: Plan, recorded: Transaction | None) -> bool:
         return False
     if not has_all_legs(part.original):  # A tenant cannot see whether a hidden leg is a top-up.
         return True
-    kept_money = _with_change(add_up([*filter(is_charge, part.original.legs)]), 1)
-    return bool(part.named_payers & kept_money & _with_change(sums_of_plan(plan), -1))
+    kept = _gains(add_up([*filter(is_charge, part.original.legs)]))
+    return any(account in kept and account in part.named_payers for account in _gains(sums_of_plan(plan)))
 
 
 def legs_in_doubt(legs: Sequence[Transfer]) -> list[Transfer]:
     """Return the legs of a transaction that count as refunded only if their refunds have the label."""
     charges = [*filter(is_charge, legs)]
-    got_back = _with_change(add_up(charges, lambda leg: leg.reversed), -1)
-    in_doubt = got_back & _with_change(add_up(charges), 1)
-    return [leg for leg in charges if leg.reversed and leg.source in in_doubt]
+    got_back, kept = _gains(sums_of_plan([(leg, leg.reversed) for leg in charges])), _gains(add_up(charges))
+    return [leg for leg in charges if leg.reversed and leg.source in got_back and leg.source in kept]
 
 
-def buyers_in(refund: Sequence[Transfer]) -> set[str]:
-    """Return the accounts that the rows of one refund have paid back as payers."""
-    if refund[0].labels.get(LABEL) != TO_PAYER:
-        return set()
-    return _with_change(add_up([row for row in refund if row.reverses]), 1)
+def paid_to_payers(refund: Sequence[Transfer]) -> dict[str, int]:
+    """Return what the rows of one refund have given to each payer, if they have the label."""
+    has_label = refund[0].labels.get(LABEL) == TO_PAYER
+    return _gains(add_up([row for row in refund if row.reverses])) if has_label else {}
 
 
-def _with_change(sums: Iterable[Sum], sign: int) -> set[str]:
-    return {name for one in sums for name in (*one.paid, *one.got) if one.change(name) * sign > 0}
+def _gains(of_currencies: Iterable[Sum]) -> dict[str, int]:
+    return {name: sums.change(name) for sums in of_currencies for name in sums.got if sums.change(name) > 0}

@@ -60,7 +60,7 @@ class Refund:
         return self.amount is None and (self.pro_rata or self.payer is not None)
 
     def missing_amount(self, advice: str = "") -> ValueError:
-        advice = advice or "give neither to refund all that is left of every leg"
+        advice = advice or "give the minor units that the payer gets back"
         return ValueError(f"{'pro_rata' if self.pro_rata else 'payer'} needs an amount ({advice})")
 
     @property

@@ -129,9 +129,10 @@ def _gain(payers: Collection[str], plan: Plan) -> int:
 
 
 def sums_of_plan(plan: Plan) -> list[Sum]:
-    """Add a plan up in the direction of the payment. So an account that gets money back has a negative change."""
+    """Add up what each account pays and gets in a refund."""
     amounts = {leg.tx_id: amount for leg, amount in plan}
-    return add_up([leg for leg, _ in plan], lambda leg: amounts[leg.tx_id])
+    forward = add_up([leg for leg, _ in plan], lambda leg: amounts[leg.tx_id])
+    return [sums._replace(paid=sums.got, got=sums.paid) for sums in forward]
 
 
 def too_much(part: Part, left: int, amount: int) -> InvalidReversal:

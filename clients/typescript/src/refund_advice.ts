@@ -2,11 +2,12 @@
 
 import { BankError, invalid, toError } from './errors.js';
 import { paidBy } from './price.js';
-import { changesOf, isCharge, needsProRata, partOf, payersIn, payersOf, restsOf, SEE_GUIDE, select, toPayBack } from './refunds.js';
+import { changesOf, isCharge, LABEL, needsLabel, needsProRata, partOf, payersIn, payersOf, restsOf, SEE_GUIDE, select, TO_PAYER, toPayBack } from './refunds.js';
 import type { Part, RefundOptions, Rest } from './refunds.js';
 import type { RecordedTransaction } from './transactions.js';
 
 const NAMED_MAX = 10;
+const PAYERS_SHOWN_MAX = 3;
 const ACCOUNTS_TRIED_MAX = 50;
 const AMOUNT_MAX = 2n ** 63n - 1n;
 
@@ -23,7 +24,7 @@ export function selectOrAdvise(original: RecordedTransaction, refund: RefundOpti
 
 /** The error for `payer` or `proRata` without an amount. `original` is null if it could not be read. */
 export function missingAmount(original: RecordedTransaction | null, refund: RefundOptions): TypeError {
-  const advice = (original && onMissingAmount(original, refund, refund)) || 'give neither to refund all that is left of every leg';
+  const advice = original ? onMissingAmount(original, refund) : 'give the minor units that the payer gets back';
   return new TypeError(`${refund.proRata ? 'proRata' : 'payer'} needs an amount (${advice})`);
 }
 
@@ -41,12 +42,13 @@ function onCall(original: RecordedTransaction, given: RefundOptions, wanted: Ref
   if (wanted.payer === undefined) {
     const part = attempt(() => select(original, wanted));
     if (part instanceof BankError || restsOf(part).every(({ reverses }) => reverses)) return SEE_GUIDE;
-    return `${advice}, and payer with the account that gets the amount${noteOfPayers(part)}`;
+    return `${advice}, and payer with the account that gets the amount${noteOfPayers(original, wanted)}`;
   }
   const rests = planOf(original, wanted);
   if (rests instanceof BankError) return (rests.reason === 'PRICE_UNCLEAR' && onUnclearPrice(original, given, wanted)) || SEE_GUIDE;
   const others = otherPayers(original, wanted, rests);
-  return others.length === 0 ? advice : `${onPayerAlone(original, given, wanted)}; or ${advice}, but that also refunds ${listed(others)}`;
+  const choices = others.length === 0 ? advice : `${onPayerAlone(original, given, wanted)}; or ${advice}, but that also refunds ${listed(others)}`;
+  return choices + noteOfInnerTopUp(original, wanted, rests);
 }
 
 function onPayerAlone(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions): string {
@@ -55,62 +57,100 @@ function onPayerAlone(original: RecordedTransaction, given: RefundOptions, wante
   if (own && Array.isArray(ownRests) && otherPayers(original, own, ownRests).length === 0) return `to refund this payer alone, ${added(given, own)}`;
   const part = select(original, wanted);
   const rests = paidBy(part.namedPayers!, restsOf(part).reverse()).filter(({ currency }) => currency === (wanted.currency ?? currency));
-  if (rests.length !== 1) return `to refund this payer alone, choose which leg to reverse: ${listed(rests.map(({ txId }) => txId), 'or')}`;
+  if (rests.length !== 1) {
+    const choices = rests.map(({ txId, amount, currency }) => `up to ${money(amount, currency)} of ${txId}`);
+    return `to refund this payer alone, reverse an amount of single legs: ${listed(choices)}`;
+  }
   const { txId, from, to, currency } = rests[0]!;
-  const fields = written({ from: to, to: from, amount: wanted.amount, ...(currency && { currency }), reverses: txId });
-  return `to refund this payer alone, at the cost of ${to}, call transfer({ ${fields} })`;
+  const leg = written({ from: to, to: from, amount: wanted.amount, ...(currency && { currency }), reverses: txId });
+  const labels = needsLabel(part, rests) ? `, ${written({ labels: { [LABEL]: TO_PAYER } })}` : '';
+  return `to refund this payer alone, at the cost of ${to}, call submit({ txId, legs: [legs.transfer({ ${leg} })]${labels} })`;
 }
 
 function onUnclearPrice(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions): string {
-  if (wanted.account !== undefined || wanted.prefix !== undefined) return ''; // another account would refund another seller's part
+  const [first, ...others] = withClearPrice(original, wanted);
+  if (first === undefined) return '';
+  const advice = onCall(original, given, first, `to refund only the legs of ${nameOf(first)}`);
+  return others.length === 0 ? advice : `${advice}; the account may also be ${listed(others.map(nameOf), 'or')}`;
+}
+
+/** The refund with each account that makes it work. One that covers the whole price comes first. */
+function withClearPrice(original: RecordedTransaction, wanted: RefundOptions): RefundOptions[] {
+  if (nameOf(wanted)) return []; // another account would refund another seller's part
   const works = (refund: RefundOptions) => Array.isArray(planOf(original, refund));
   const payees = [...new Set(paidBy(payersIn(original, wanted.payer!), original.legs.filter(isCharge)).map(({ to }) => to))];
-  const working = payees.slice(0, ACCOUNTS_TRIED_MAX).map((account): RefundOptions => ({ ...wanted, account })).filter(works);
+  const working = payees.slice(0, ACCOUNTS_TRIED_MAX).map((account) => ({ ...wanted, account })).filter(works);
+  if (working.length > 0 && payees.length === 1) return working;
   const own = ofOwnLegs(wanted);
-  if (own && (working.length !== 1 || payees.length !== 1) && works(own)) working.unshift(own);
-  const [name, ...others] = working.map(({ account, prefix }) => (account ?? prefix)!);
-  if (name === undefined) return '';
-  const advice = onCall(original, given, working[0]!, `to refund only the legs of ${name}`);
-  return others.length === 0 ? advice : `${advice}; the account may also be ${listed(others, 'or')}`;
+  return own && works(own) ? [own, ...working] : working;
 }
 
-/** The one who paid these legs may be a wallet or a clearing account. Only the caller knows which. */
+/** The one who paid these legs may be a wallet, a shop or a clearing account. Only the caller knows which. */
 function onBuyer(original: RecordedTransaction, given: RefundOptions): string {
   const payer = [...payersOf(partOf(original, original.legs, given).paid.filter(isCharge))];
-  const advice = payer.length === 1 && onMissingAmount(original, given, { ...given, payer });
-  return advice ? `if ${payer[0]} is the buyer, and is to keep the refund, ${advice}` : '';
+  if (payer.length !== 1) return '';
+  const advice = onLargest(original, given, { ...given, payer });
+  return advice instanceof BankError ? '' : `to waive a fee, reverse its leg; if ${payer[0]} is the buyer, and is to keep the refund, ${advice}`;
 }
 
-function onMissingAmount(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions): string {
+function onMissingAmount(original: RecordedTransaction, given: RefundOptions): string {
+  const advice = onLargest(original, given, given);
+  if (!(advice instanceof BankError)) return advice;
+  const [clear] = advice.reason === 'PRICE_UNCLEAR' ? withClearPrice(original, { ...given, amount: 1n, proRata: true }) : [];
+  return clear ? `for the legs of ${nameOf(clear)}, ${onLargest(original, given, clear)}` : `but no amount would work: ${advice.message}`;
+}
+
+/** The advice, or the error that every amount would get. */
+function onLargest(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions): string | BankError {
   const refund = { ...wanted, amount: AMOUNT_MAX };
   if (attempt(() => needsProRata(select(original, refund), refund)) === true) refund.proRata = true;
   const tooMuch = planOf(original, refund);
-  if (tooMuch instanceof BankError) refund.amount = BigInt(tooMuch.metadata['available'] ?? 0);
-  if (refund.amount === 0n) return '';
+  if (tooMuch instanceof BankError) {
+    refund.amount = BigInt(tooMuch.metadata['available'] ?? 0);
+    if (refund.amount === 0n) return tooMuch;
+  }
   const most = `the largest amount that works is ${refund.amount} minor units`;
   return refund.payer === undefined ? `${most}, which all payers share` : `${most}: ${onCall(original, given, refund)}`;
 }
 
 function otherPayers(original: RecordedTransaction, refund: RefundOptions, rests: readonly Rest[]): string[] {
   const payers = payersIn(original, refund.payer!);
-  return paidOnBalance(rests).filter(({ account }) => !payers.has(account)).map(({ account, money }) => `${money} to ${account}`);
+  return gainsOf(rests).filter(({ account, gain }) => gain > 0n && !payers.has(account)).map(({ account, shown }) => `${shown} to ${account}`);
 }
 
-/** What each payer gets depends on which of them the caller names. */
-function noteOfPayers({ paid }: Part): string {
-  const all = paidOnBalance(paid.filter(isCharge));
-  const payers = all.filter((one) => all.some((other) => other !== one && other.currency === one.currency));
-  if (payers.length === 0) return '';
-  return `; but ${listed(payers.map(({ account, money }) => `${account} paid ${money}`))}, and the others may get their shares, too, so try it with planRefund first`;
+function noteOfInnerTopUp(original: RecordedTransaction, refund: RefundOptions, rests: readonly Rest[]): string {
+  const payers = payersIn(original, refund.payer!);
+  const taken = gainsOf(rests).filter(({ account, gain }) => gain < 0n && payers.has(account)).map(({ account, shown }) => `${shown} from ${account}`);
+  return taken.length === 0 ? '' : `; that takes ${listed(taken)}, unless the payer is only the account that paid the price`;
 }
 
-function paidOnBalance(rows: readonly Rest[]): { account: string; currency: string; money: string }[] {
-  const changes = changesOf(rows);
-  const codes = new Map(rows.map(({ from, currency }) => [from, currency]));
-  return [...payersOf(rows)].sort().map((account) => {
-    const currency = codes.get(account)!;
-    return { account, currency, money: `${-changes.get(account)!} minor units${currency && ` of ${currency}`}` };
-  });
+/** Who else would get money, for the first accounts that the caller may name as the payer. */
+function noteOfPayers(original: RecordedTransaction, refund: RefundOptions): string {
+  const sources = [...new Set(original.legs.filter(isCharge).map(({ from }) => from))];
+  const notes: string[] = [];
+  for (const payer of sources.slice(0, ACCOUNTS_TRIED_MAX)) {
+    const rests = notes.length < PAYERS_SHOWN_MAX && planOf(original, { ...refund, payer });
+    const others = Array.isArray(rests) ? otherPayers(original, { ...refund, payer }, rests) : [];
+    if (others.length > 0) notes.push(`; with the payer ${payer}, that also refunds ${listed(others)}`);
+  }
+  return notes.length > 0 || sources.length > ACCOUNTS_TRIED_MAX ? `${notes.join('')}; try it with planRefund first` : '';
+}
+
+/** Each account of a refund, with what it would get less what it would pay. `shown` has no sign. */
+function gainsOf(rests: readonly Rest[]): { account: string; gain: bigint; shown: string }[] {
+  return [...new Set(rests.map(({ currency }) => currency))].flatMap((code) =>
+    [...changesOf(rests.filter(({ currency }) => currency === code))]
+      .sort(([a], [b]) => (a < b ? -1 : 1))
+      .map(([account, change]) => ({ account, gain: -change, shown: money(change < 0n ? -change : change, code) })),
+  );
+}
+
+function money(amount: bigint, currency: string): string {
+  return `${amount} minor units${currency && ` of ${currency}`}`;
+}
+
+function nameOf({ account, prefix }: RefundOptions): string {
+  return account ?? prefix ?? '';
 }
 
 /** The refund of only the payer's legs, if its options can say that. */

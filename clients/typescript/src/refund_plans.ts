@@ -5,7 +5,7 @@ import type { Labels } from './arguments.js';
 import type { WriteOptions } from './conditions.js';
 import { legs } from './legs.js';
 import { selectOrAdvise } from './refund_advice.js';
-import { changesOf, hasAllLegs, isCharge, payersOf, toPayBack, type Part, type RefundOptions, type Rest } from './refunds.js';
+import { changesOf, LABEL, needsLabel, TO_PAYER, toPayBack, type RefundOptions } from './refunds.js';
 import type { Transfer } from './results.js';
 import type { RecordedTransaction, SentTransaction, Transaction, TransactionRequest } from './transactions.js';
 
@@ -28,9 +28,6 @@ export interface RefundPlan {
   readonly denied: boolean;
 }
 
-// A price that returns to a wallet with a larger top-up has the same rows as a waived fee. This label tells them apart.
-const LABEL = 'bankd.refund';
-const TO_PAYER = 'payer';
 const LABELS_MAX = 16;
 const LABELS_BYTES_MAX = 512;
 
@@ -52,13 +49,6 @@ export function refundRequest(
     legs: rests.map(({ txId, from, to, amount, currency }) => legs.transfer({ from: to, to: from, amount, currency, reverses: txId })),
     labels: isWanted && hasRoom ? labelled : labels,
   };
-}
-
-function needsLabel({ original, namedPayers }: Part, rests: readonly Rest[]): boolean {
-  if (namedPayers === undefined) return false;
-  if (!hasAllLegs(original)) return true; // a tenant cannot see whether a hidden leg is a top-up
-  const kept = changesOf(original.legs.filter(isCharge));
-  return [...payersOf(rests)].some((account) => namedPayers.has(account) && kept.get(account)! > 0n);
 }
 
 export function toPlan({ legs: rows, repeated }: SentTransaction, denied: boolean): RefundPlan {

@@ -30,6 +30,9 @@ export interface RefundOptions {
 
 export const REFUND_FIELDS: check.Fields<RefundOptions> = { amount: false, payer: false, proRata: true, currency: false, account: false, prefix: false };
 
+// A price that returns to a wallet with a larger top-up has the same rows as a waived fee. This label tells them apart.
+export const LABEL = 'bankd.refund';
+export const TO_PAYER = 'payer';
 const ID_BYTES_MAX = 128;
 const PAYERS_MAX = 1000;
 export const SEE_GUIDE = 'see "Refund a payment" in docs/guide/transactions.md';
@@ -209,6 +212,13 @@ function currencyOf({ name, paid, namedPayers }: Part, given: string | undefined
   return given ?? codes[0]!;
 }
 
+export function needsLabel({ original, namedPayers }: Part, rests: readonly Rest[]): boolean {
+  if (namedPayers === undefined) return false;
+  if (!hasAllLegs(original)) return true; // a tenant cannot see whether a hidden leg is a top-up
+  const kept = changesOf(original.legs.filter(isCharge));
+  return [...payersOf(rests)].some((account) => namedPayers.has(account) && kept.get(account)! > 0n);
+}
+
 function tooLittle({ original }: Part, message: string, left: bigint, needed = 0n): BankError {
   const metadata = { reverses: original.txId, available: String(left), needed: String(needed) };
   return toError({ code: 'FAILED_PRECONDITION', reason: 'INVALID_REVERSAL', message, retryable: false, metadata });
@@ -308,7 +318,7 @@ export function isCharge(leg: Row): boolean {
   return hasMoved(leg) && !leg.reverses;
 }
 
-export function hasAllLegs({ legs: rows }: RecordedTransaction): boolean {
+function hasAllLegs({ legs: rows }: RecordedTransaction): boolean {
   return rows.length >= rows[0]!.legs;
 }
 

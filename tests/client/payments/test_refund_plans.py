@@ -104,10 +104,15 @@ STORIES = {  # the legs, the refused arguments, a part of the error, and the res
     "a shared bill, of which either seller could refund": (
         [*SHARES, ("ann", "s:2", 10_00), ("s:1", "fees", 4_00)],
         ANN,
-        "choose which leg to reverse: order#1 or order#3",
+        "up to 1000 minor units of order#1 and up to 1000 minor units of order#3",
         [{"ann": 5_00, "gift": 22_50, "s:1": -24_00, "s:2": -2_50, "fees": -1_00}],
     ),
-    "a top-up is no other payer": (TOP_UP, ANN, "pro_rata=True, payer=('ann',)))", [{"ann": 5_00, "s:1": -5_00}]),
+    "a top-up is no other payer": (
+        TOP_UP,
+        ANN,
+        "pro_rata=True, payer=('ann',)); keep your tx_id",
+        [{"ann": 5_00, "s:1": -5_00}],
+    ),
     "the fee of a card": (CARD_FEE, ANN | {"pro_rata": True}, "account='s:1'", [{"ann": 5_00, "s:1": -5_00}]),
     "the same without pro_rata": (CARD_FEE, ANN, "account='s:1'", [{"ann": 5_00, "s:1": -5_00}]),
     "the fee of a card, and two sellers": (
@@ -118,6 +123,14 @@ STORIES = {  # the legs, the refused arguments, a part of the error, and the res
     ),
     "no account helps an exchange": ([*TOP_UP, ("PTS:ann", "PTS:pool", 7)], ANN | {"pro_rata": True}, "docs/guide", []),
     "a payer without an amount": (TOP_UP, {"payer": Prefix("an")}, "works is 600 minor", [{"ann": 6_00, "s:1": -6_00}]),
+    "the same beside the fee of a card": (CARD_FEE, {"payer": "ann"}, "is 600 minor", [{"ann": 6_00, "s:1": -6_00}]),
+    "a mistyped payer without an amount": (SHARES, {"payer": "anne"}, "no amount would work: anne paid nothing", []),
+    "a top-up within a family": (
+        TOP_UP,
+        {"payer": ["ann", "gift"], "amount": 3_00},
+        "that takes 700 minor units from ann",
+        [{"gift": 10_00, "ann": -7_00, "s:1": -3_00}],
+    ),
     "pro_rata without an amount": (SHARES, {"pro_rata": True}, "10000 minor units, which all payers share", []),
     "one seller beside a top-up": (
         [*TOP_UP, SECOND_SELLER, ("s:2", "fees", 40)],
@@ -138,11 +151,18 @@ def test_each_advised_call_pays_what_the_error_says(bank, moves, arguments, word
         assert followed(bank, call.replace("order", f"copy{number}")) == result
 
 
-def test_advice_without_a_payer_names_all_payers_and_the_preview(bank):
-    pay(bank, [*SHARES, ("s:1", "fees", 7_00)])
+def test_refund_of_one_payer_with_a_larger_top_up_shows_in_her_line(bank):
+    pay(bank, [("s:2", "ann", 20_00), *SHARES, ("s:1", "fees", 7_00)])
+    followed(bank, advised_calls(changes(bank, bank.reverse_transaction, "order", **ANN))[0])
+    assert bank.get_payment("order", "ann").refunded == 5_00
+
+
+@pytest.mark.parametrize("top_up", [[], TOP_UP[:1]])
+def test_advice_without_a_payer_names_the_other_payers_and_the_preview(bank, top_up):
+    pay(bank, [*top_up, *SHARES, ("s:1", "fees", 7_00)])
     for refund in bank.reverse, bank.reverse_transaction:
         with pytest.raises(
-            errors.BankError, match=r"ann paid 1000 minor units and gift paid 9000 .* plan_refund first"
+            errors.BankError, match=r"payer ann, that also refunds 9000 minor units to gift.* plan_refund first"
         ):
             refund("order", amount=10_00)
 

@@ -101,6 +101,9 @@ STORIES = {
         [("w:ann", 1_00), ("w:ann", 1_00), (3, 5_80)],
         partly(2_00, "", "w:ann", "w:", "shop") | paid("card") | wholly(6_00, "fees"),
     ),
+    "a deposit that returns by its leg stays no refund beside one to the payer": Story(
+        [*LARGER_TOP_UP, ("ann", "deposits", 30_00)], [(3, 30_00), ("ann", 1)], partly(1, "", "ann", "shop")
+    ),
     "the payer gets the price, and then the card its top-up": Story(
         LARGER_TOP_UP, [("ann", 60_00), (1, 100_00)], wholly(100_00, "", "ann", "card") | wholly(60_00, "shop")
     ),
