@@ -7,7 +7,7 @@ memory: 40 KB for 262,144 transfers.
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Collection, Iterator, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
@@ -156,6 +156,10 @@ class HistoryReader:
     def transfer_blocks(self, row: int, count: int) -> list[HistoryBlock]:
         """Like `blocks_from`, for a file of transfers."""
         return self._blocks(row, count, decode_block)
+
+    def bare_blocks(self, row: int, count: int) -> list[HistoryBlock]:
+        """Like `transfer_blocks`, but without the optional columns, which take most of the time."""
+        return self._blocks(row, count, partial(decode_block, with_optional=False))
 
     def blocks_from(self, row: int, count: int) -> Sequence[HistoryBlock | RequestsBlock]:
         """Return up to `count` blocks of either kind with a single read, starting with the block that has this row."""

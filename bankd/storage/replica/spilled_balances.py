@@ -41,7 +41,7 @@ def _move(reader: HistoryReader, rows: range, balances: array[int], sign: int) -
     A balance may overflow 64 bits on the way. It wraps around, and is correct in the end.
     """
     first = reader.block_rows(rows.start).start
-    blocks = reader.transfer_blocks(first, -(-(rows.stop - first) // ROWS_MAX))
+    blocks = reader.bare_blocks(first, -(-(rows.stop - first) // ROWS_MAX))
     part = slice(rows.start - first, rows.stop - first)
     has_moved = np.frombuffer(b"".join([block.statuses for block in blocks]), np.uint8) == _OK
     amounts = (joined([block.amounts for block in blocks]) * has_moved * sign)[part]

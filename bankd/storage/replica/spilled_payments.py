@@ -40,7 +40,8 @@ def read_payments(reader: HistoryReader, wanted: PaymentsWanted, period: range, 
     firsts = list(islice(filter(may_count, range(reader.block_rows(wanted.row).start, stop, ROWS_MAX)), BLOCKS_STEP))
     if len(firsts) == BLOCKS_STEP:
         stop = min(firsts[-1] + ROWS_MAX, stop)
-    blocks = list(map(reader.block, firsts))
+    dated = reader.with_value_dates(firsts, "", "") if wanted.by_value_date else ()
+    blocks = [reader.block(first) if first in dated else reader.bare_blocks(first, 1)[0] for first in firsts]
     return PaymentsRead(wanted, _payments(blocks, wanted, stop) if blocks else None, stop)
 
 

@@ -10,6 +10,7 @@ from typing import Any, Final
 from bankd.core.columns import SEARCHED
 from bankd.core.labels import PAIR_END, has_labels
 from bankd.core.ledger.queries import ListTransfers, selected_prefixes
+from bankd.core.ledger.state.account_arrays import places_between
 from bankd.types import BALANCE_MAX, PAYMENT_KINDS, AccountId, LegKind, Reason
 
 KEY_COLUMNS: Final = ("reference", "labels")  # These have an index.
@@ -48,6 +49,18 @@ def matching_payments(query: ListTransfers, ids: Sequence[AccountId], payments: 
         if least <= amount <= most
         and ((source and ids[source].startswith(prefixes)) or (target and ids[target].startswith(prefixes)))
     )
+
+
+def tests_moved(query: ListTransfers) -> bool:
+    """Whether `places_by_moved` is likely to leave out most rows."""
+    return query.has_amounts or bool(query.statuses and Reason.OK not in reasons_of(query.statuses))
+
+
+def places_by_moved(query: ListTransfers, amounts: Any, statuses: bytes) -> list[int]:
+    """Return the places in these two whole columns that meet the conditions on the amount and the status."""
+    least, most = query.amount_min or 0, BALANCE_MAX if query.amount_max is None else query.amount_max
+    is_wanted = bytes(map(reasons_of(query.statuses).__contains__, range(256))) if query.statuses else b"\1" * 256
+    return places_between(amounts, least, most, statuses.translate(is_wanted))
 
 
 def row_matches(query: ListTransfers, reason: int, value_of: ValueOf) -> bool:

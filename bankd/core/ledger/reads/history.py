@@ -35,7 +35,9 @@ from bankd.core.ledger.reads.conditions import (
     deciding_kinds,
     has_text,
     matching_payments,
+    places_by_moved,
     reasons_of,
+    tests_moved,
     tests_payments,
     tests_values,
     values_match,
@@ -53,6 +55,7 @@ from bankd.values.copies import evolve
 ROWS_READ_MAX: Final = 100_000  # for one part of a page, if one column is searched
 VALUES_READ_MAX: Final = 5_000  # the same if each row is tested, which takes twenty times as long
 PAYMENTS_READ_MAX: Final = 20_000  # the same if texts, or amounts and the ids of accounts are compared
+COLUMN_ROWS_MIN: Final = 5_000  # A small bank does not import numpy for a search.
 MERGED_ACCOUNTS_MAX: Final = 1_000  # For each, a read of a history file keeps 10 KB of its table by account in memory.
 
 
@@ -239,6 +242,10 @@ class History:
         if query.text and not query.within:
             of_each = [rows_with(name, query.text.casefold(), has_text, rows) for name in SEARCHED]
             return _merge_rows(of_each, newest_first=query.newest_first)
+        if tests_moved(query) and len(rows) >= COLUMN_ROWS_MIN:
+            first = min(rows[0], rows[-1])
+            places = places_by_moved(query, *self._transfers.amounts_and_statuses(first, first + len(rows)))
+            return self._matching_payments(query, map(first.__add__, places[:: rows.step]))
         if tests_payments(query):
             return self._matching_payments(query, rows)
         return self._transfers.with_status(rows, reasons_of(query.statuses)) if query.statuses else None

@@ -157,6 +157,12 @@ class AccountArrays:
         _move(_view(balances), np.asarray(sources, np.intp), np.asarray(targets, np.intp), moved)
 
 
+def places_between(amounts: npt.ArrayLike, least: int, most: int, is_wanted: bytes) -> list[int]:
+    """Return the places of the wanted amounts within these bounds."""
+    column = np.asarray(amounts)
+    return [*np.flatnonzero((column >= least) & (column <= most) & np.frombuffer(is_wanted, bool)).tolist()]
+
+
 def sum_by_group(column: array[int], groups: array[int]) -> dict[int, int]:
     """Return the sum of the values in each group, and perhaps leave out a 0. Halves are added, as in `total`."""
     values, places = _view(column), np.asarray(groups, np.intp)

@@ -538,6 +538,10 @@ class Transfers:
         base, sources, targets, amounts = self.index.base, self._sources, self._targets, self._amounts
         return ((row, sources[row - base], targets[row - base], amounts[row - base]) for row in rows)
 
+    def amounts_and_statuses(self, begin: int, end: int) -> "tuple[array[int], bytes]":
+        rows = slice(begin - self.index.base, end - self.index.base)
+        return self._amounts[rows], bytes(self._statuses[rows])
+
     def rows_with(self, name: str, value: Any, test: Callable[[Any, Any], bool], rows: range) -> Iterator[int]:
         """Yield those of these rows whose value in an optional column passes a test (`SparseColumn.rows_with`)."""
         return self._optional[name].rows_with(value, rows, test) if name in self._optional else iter(())
