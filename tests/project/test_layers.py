@@ -153,7 +153,7 @@ EXCUSED = {"core.ledger.state.transfer_index": {"hash"}}
 WITH_NUMPY = "core.ledger.state.account_arrays core.ledger.reads.turnover_columns"
 NUMPY_NAMES = frozenset({
     "add", "array", "asarray", "bytes_", "diff", "flatnonzero", "frombuffer", "int64", "intp", "subtract", "uint8",
-    "uint32", "uint64", "zeros",
+    "uint32", "uint64", "unique", "zeros",
 })  # fmt: skip
 NUMPY_IMPORTS = "import late_numpy as np|import numpy.typing as npt"
 FORBIDDEN_MODULES = {

@@ -11,13 +11,15 @@ A tally is the work for one question, as of one log index. It goes in steps, and
 Rows and accounts never change up to a log index, so a tally needs no copy of the ledger. The last tallies are kept for
 further pages, and for a call that is repeated after a timeout.
 
-Limits: a tally takes 41 bytes for each account, or up to 74 with value dates and large amounts. So at most TALLIES_MAX
+Limits: a tally takes 43 bytes for each account, or up to 76 with value dates and large amounts. So at most TALLIES_MAX
 are kept, and fewer in a large bank. If that many are unfinished, a new query first helps to finish one of them.
 """
 
 from array import array
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator, Sequence
+from itertools import compress
+from operator import attrgetter
 from typing import Final
 
 import attrs
@@ -37,7 +39,7 @@ from bankd.core.ledger.queries import (
 )
 from bankd.core.ledger.reads.past_balances import Past, PastBalances
 from bankd.core.ledger.reads.patterns import Patterns
-from bankd.core.ledger.reads.turnover_columns import TurnoverColumns
+from bankd.core.ledger.reads.turnover_columns import TurnoverColumns, map_pairs
 from bankd.core.ledger.spilled import BalancesWanted, Payments, PaymentsRead, PaymentsWanted
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.periods import Periods
@@ -54,6 +56,8 @@ UNMATCHED_MAX: Final = 10
 _BEGINNING: Final = Boundary(0, "")
 _NO_END: Final = Boundary(2**64 - 1, "9999-99-99")
 _NOT_SELECTED: Final = 0  # the line of the accounts that the prefixes leave out
+_NO_GROUP: Final = -1  # their group
+_selection_of: Final = attrgetter("groups", "prefix", "within")
 
 _Wanted = BalancesWanted | PaymentsWanted
 _Steps = Iterator[_Wanted | None]
@@ -97,6 +101,7 @@ class Tally:
         self._since, self._until = question.since or _BEGINNING, question.until or _NO_END
         self._count = accounts.first_opened_at(self._index + 1)
         self._line_of, self._is_listed = array("i"), bytearray()  # by account number
+        self.group_of = array("h")  # the same. It only grows, so tallies with the same selection share it.
         self._lines = [_Line(_NOT_SELECTED, "", 0)]  # by number
         self._shown: list[_Line] = []  # those with an account, in the order of the answer
         self._totals: dict[int, _Line] = {}  # by currency
@@ -144,25 +149,32 @@ class Tally:
         groups, ids, currencies = self.question.groups, self._accounts.ids, self._accounts.settings.currencies
         patterns, prefixes = Patterns(groups), selected_prefixes(self.question.prefix, self.question.within)
         names, lines = [*[group.name for group in groups], ""], dict[tuple[int, int], _Line]()
-        for numbers in _cut(self._count, STEP_ACCOUNTS // (1 + patterns.lookups // 8) or 1):
-            for number in numbers:
-                if not ids[number].startswith(prefixes):
-                    self._line_of.append(_NOT_SELECTED)
-                    continue
-                key = (patterns.group_of(ids[number]), currencies[number])
-                if key not in lines:
-                    lines[key] = _Line(len(self._lines), names[key[0]], key[1])
-                    self._lines.append(lines[key])
-                self._line_of.append(lines[key].number)
+
+        def line_for(group: int, currency: int) -> int:
+            if group == _NO_GROUP:
+                return _NOT_SELECTED
+            if (group, currency) not in lines:
+                lines[group, currency] = _Line(len(self._lines), names[group], currency)
+                self._lines.append(lines[group, currency])
+            return lines[group, currency].number
+
+        while (done := len(self.group_of)) < self._count:
+            some = ids[done : done + (STEP_ACCOUNTS // (1 + patterns.lookups // 8) or 1)]
+            self.group_of.extend([patterns.group_of(id_) if id_.startswith(prefixes) else _NO_GROUP for id_ in some])
+            yield None
+        for numbers in _cut(self._count, STEP_ROWS):
+            part = slice(numbers.start, numbers.stop)
+            self._line_of += map_pairs(line_for, self.group_of[part], currencies[part])
             yield None
         return [lines[key] for key in sorted(lines)]
 
     def _add_openings(self) -> _Steps:
         for numbers in _cut(self._count, STEP_ROWS):
             amounts = self._accounts.initial_balances(numbers.start, numbers.stop)
-            times = self._accounts.created_times(numbers.start, numbers.stop)
-            sources, statuses = [OPENING_NUMBER] * len(numbers), bytes([Reason.OK]) * len(numbers)
-            self._columns.add(Payments(sources, numbers, amounts, statuses, range(len(numbers)), times))
+            if any(amounts):
+                times = self._accounts.created_times(numbers.start, numbers.stop)
+                sources, statuses = [OPENING_NUMBER] * len(numbers), bytes([Reason.OK]) * len(numbers)
+                self._columns.add(Payments(sources, numbers, amounts, statuses, range(len(numbers)), times))
             yield None
 
     def _add_rows(self) -> _Steps:
@@ -193,23 +205,27 @@ class Tally:
     def _add_up_accounts(self) -> _Steps:
         """An account that was opened after the period is left out, unless value dates give it a part in the period."""
         ids, opened = self._accounts.ids, self._accounts.count_opened_before(self._until.time_ns)
-        for numbers in _cut(self._count, STEP_ACCOUNTS):
-            all_figures = self._columns.figures(slice(numbers.start, numbers.stop))
-            initial_balances = self._accounts.initial_balances(numbers.start, numbers.stop)
-            for number, figures, initial_balance in zip(numbers, all_figures, initial_balances, strict=True):
-                line = self._lines[self._line_of[number]]
-                is_listed = line.number != _NOT_SELECTED and (number < opened or any(figures))
-                self._is_listed.append(is_listed)
-                if is_listed:
-                    line.add(figures, 1)
-                    if self.question.groups and not line.name:
-                        self._unmatched.append(ids[number])
-                    if initial_balance and number < opened and line.name and not line.funded_account:
-                        opening, debits, credits, _ = figures
-                        line.funded_account = ids[number] if opening - debits + credits > 0 else ""
+        for numbers in _cut(self._count, STEP_ROWS):
+            is_listed, sums = self._columns.add_up(numbers, opened)
+            self._is_listed += is_listed
+            for line_number, figures, accounts in sums:
+                self._lines[line_number].add(figures, accounts)
+            lines = [self._lines[line_number] for line_number, _, _ in sums]
+            if self.question.groups and (unmatched := {line.number for line in lines if not line.name}):
+                self._unmatched += [ids[one] for one in compress(numbers, is_listed) if self._line_of[one] in unmatched]
+            if any(line.name and not line.funded_account for line in lines):
+                self._find_funded(range(numbers.start, min(numbers.stop, opened)))
             self._unmatched = sorted(self._unmatched)[:UNMATCHED_MAX]
             self._find_late_openings(range(max(numbers.start, opened), numbers.stop))
             yield None
+
+    def _find_funded(self, numbers: range) -> None:
+        """Give each line its first account that has an opening balance, and ends above 0."""
+        funded = [*compress(numbers, self._accounts.initial_balances(numbers.start, numbers.stop))]
+        for number, (opening, debits, credits, _) in zip(funded, self._columns.figures(funded), strict=True):
+            line = self._lines[self._line_of[number]]
+            if line.name and not line.funded_account and opening - debits + credits > 0:
+                line.funded_account = self._accounts.ids[number]
 
     def _find_late_openings(self, opened_later: range) -> None:
         """An opening balance has no value date, so payments that are dated back may count without it."""
@@ -339,5 +355,10 @@ class Turnovers:
             if unused is None:
                 return None
             self._tallies.remove(unused)
-        self._tallies.append(tally or Tally(self._accounts, self._transfers, self._past, question))
-        return self._tallies[-1]
+        if tally is None:
+            tally, selection = Tally(self._accounts, self._transfers, self._past, question), _selection_of(question)
+            tally.group_of = next(
+                (one for one in self._tallies if _selection_of(one.question) == selection), tally
+            ).group_of
+        self._tallies.append(tally)
+        return tally

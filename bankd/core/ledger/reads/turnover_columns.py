@@ -9,7 +9,7 @@ Only plain numbers leave this module, and all of them are exact.
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from bankd.core.days import day_number
@@ -26,6 +26,14 @@ CARRY_AFTER: Final = 2**30  # the sum of this many lower halves fits into 63 bit
 _LOW_BITS: Final = 32
 _LOW_MASK: Final = 2**_LOW_BITS - 1
 _Column: TypeAlias = "npt.NDArray[np.int64]"
+Figures: TypeAlias = tuple[int, int, int, int]
+
+
+def map_pairs(function: Callable[[int, int], int], firsts: array[int], seconds: array[int]) -> array[int]:
+    """Map two columns of small numbers, with one call for each distinct pair. No second number is negative."""
+    pairs, places = np.unique(np.asarray(firsts, np.int64) << _LOW_BITS | np.asarray(seconds), return_inverse=True)
+    results = np.array([function(pair >> _LOW_BITS, pair & _LOW_MASK) for pair in pairs.tolist()], "i")
+    return array("i", results[places].tobytes())
 
 
 class WideSums:
@@ -48,6 +56,10 @@ class WideSums:
             self._high += self._low >> _LOW_BITS
             self._low &= _LOW_MASK
             self._added = 0
+
+    def halves(self, places: slice) -> tuple[_Column, _Column]:
+        """Return the upper and the lower halves, carried so that thousands of them can be added."""
+        return self._high[places] + (self._low[places] >> _LOW_BITS), self._low[places] & _LOW_MASK
 
     def values(self, places: slice | list[int]) -> list[int]:
         halves = zip(self._high[places].tolist(), self._low[places].tolist(), strict=True)
@@ -106,6 +118,30 @@ class TurnoverColumns:
         openings = zip(self._recorded[numbers].tolist(), self._corrections.values(numbers), strict=True)
         others = (self._debits.values(numbers), self._credits.values(numbers), self._counts[numbers].tolist())
         return zip([recorded + correction for recorded, correction in openings], *others, strict=True)
+
+    def add_up(self, numbers: range, opened: int) -> tuple[bytes, list[tuple[int, Figures, int]]]:
+        """Return which of these accounts are listed, and for each of their lines the figures and the accounts.
+
+        Line 0 is not listed, nor is an account from the number `opened` on whose figures are all 0.
+        """
+        part, later = slice(numbers.start, numbers.stop), slice(max(numbers.start, opened), numbers.stop)
+        is_listed = self._line_of[part] != 0
+        is_listed[later.start - part.start :] &= np.array([*map(any, self.figures(later))], bool)
+        places = np.flatnonzero(is_listed)
+        places = places[self._line_of[part][places].argsort(kind="stable")]
+        lines, firsts, accounts = np.unique(self._line_of[part][places], return_index=True, return_counts=True)
+
+        def sums(high: _Column, low: _Column) -> list[int]:
+            halves = (np.add.reduceat(half[places], firsts).tolist() for half in (high, low))
+            return [(upper << _LOW_BITS) + lower for upper, lower in zip(*halves, strict=True)]
+
+        (high, low), recorded = self._corrections.halves(part), self._recorded[part]
+        openings = sums(high + (recorded >> _LOW_BITS), low + (recorded & _LOW_MASK))
+        counts = np.add.reduceat(self._counts[part][places], firsts).tolist()
+        figures = zip(
+            openings, sums(*self._debits.halves(part)), sums(*self._credits.halves(part)), counts, strict=True
+        )
+        return is_listed.tobytes(), [*zip(lines.tolist(), figures, accounts.tolist(), strict=True)]
 
     def with_dated_payments(self, numbers: range) -> list[int]:
         """Of accounts that were opened after the period, return those with a payment that counts in it or before it."""
