@@ -10,7 +10,7 @@ Limits: for a million accounts the copy takes 24 MB. So only one sum is computed
 from array import array
 from collections import Counter
 from collections.abc import Sequence
-from typing import Final, cast
+from typing import Final
 
 import attrs
 
@@ -19,7 +19,7 @@ from bankd.core.ledger.commands import has_ended, shown_available
 from bankd.core.ledger.queries import BalanceSum, Moment, SumBalances, SumsFound, selected_prefixes
 from bankd.core.ledger.reads.past_balances import Past, PastBalances
 from bankd.core.ledger.spilled import BalancesWanted
-from bankd.core.ledger.state.account_arrays import count_by_group, sum_by_group
+from bankd.core.ledger.state.account_arrays import at_least_0, count_by_group, picker, sum_by_group
 from bankd.core.ledger.state.accounts import FEW_ACCOUNTS, OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.settings import DEFAULT_BOUNDS, ends_by
 from bankd.types import LogIndex
@@ -81,27 +81,29 @@ class Summation:
             end = len(self._balances)
             numbers = self._matching([number for number in self._few if begin <= number < end])
         # A small bank does not import numpy for a sum.
-        if isinstance(numbers, range) and len(numbers) >= FEW_ACCOUNTS and not self._is_past:
-            self._add_columns(slice(begin, end))
+        if len(numbers) >= FEW_ACCOUNTS:
+            self._add_columns(numbers)
         else:
             self._add_each(numbers, slice(begin, end))
-        if self._time_ns is not None:
+        if self._time_ns is not None and not self._without_floor.issuperset(self._counts):
             self._add_unavailable(numbers, self._time_ns)
         self._next = end
         if end < len(self._balances):
             return None
         return SumsFound(tuple(map(self._sum_of, sorted(self._counts))), self._index, self._provisional)
 
-    def _add_columns(self, numbers: slice) -> None:
-        """Add a range of present accounts. Every node does that again and again, for its metrics."""
-        currencies = self._currency_numbers[numbers]
+    def _add_columns(self, numbers: Sequence[int]) -> None:
+        """Add many accounts. Every node does that again and again, for its metrics."""
+        pick = picker(numbers)
+        currencies, balances = pick(self._currency_numbers), pick(self._balances)
         self._counts.update(count_by_group(currencies))
-        for column, totals in (
-            (self._balances, self._sums),
-            (self._held, self._held_sums),
-            (self._incoming, self._incoming_sums),
-        ):
-            for currency, total in sum_by_group(cast("array[int]", column[numbers]), currencies).items():
+        columns: list[tuple[array[int], list[int] | Counter[int]]] = [(balances, self._sums)]
+        if self._is_past:
+            columns += [(at_least_0(balances), self._positive_sums)]
+        else:
+            columns += [(pick(self._held), self._held_sums), (pick(self._incoming), self._incoming_sums)]
+        for column, totals in columns:
+            for currency, total in sum_by_group(column, currencies).items():
                 totals[currency] += total
 
     def _add_each(self, numbers: Sequence[int], within: slice) -> None:

@@ -13,7 +13,7 @@ Limits: numpy's integers have 64 bits, and wrap around without an error. Each fu
 from __future__ import annotations
 
 from array import array
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import repeat
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -177,6 +177,16 @@ def sum_by_group(column: array[int], groups: array[int]) -> dict[int, int]:
 def count_by_group(groups: array[int]) -> dict[int, int]:
     """Return how often each group occurs."""
     return sum_by_group(array("q", [1]) * len(groups), groups)
+
+
+def picker(numbers: Sequence[int]) -> Callable[[Sequence[int]], array[int]]:
+    """Return a function that copies the values of these accounts out of a column, which is an array."""
+    places = slice(numbers.start, numbers.stop) if isinstance(numbers, range) else np.array(numbers, np.intp)
+    return lambda column: array("q", np.asarray(column)[places].astype(np.int64, copy=False).tobytes())
+
+
+def at_least_0(column: array[int]) -> array[int]:
+    return array("q", _view(column).clip(0).tobytes())
 
 
 def _view(column: array[int]) -> _Column:
