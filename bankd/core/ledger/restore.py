@@ -210,13 +210,14 @@ class LedgerBuilder:
     def _add_holds(self, rows: HoldRows, head: StateHead) -> None:
         accounts = self._accounts
         verify_holds(rows, head, self._last_hold_id, accounts)
-        for hold in rows.holds:
-            held, incoming = accounts.held[hold.source] + hold.held, accounts.incoming[hold.target] + hold.held
-            require(
-                held <= min(accounts.balances[hold.source] - BALANCE_MIN, BALANCE_MAX)
-                and incoming <= min(BALANCE_MAX - accounts.balances[hold.target], BALANCE_MAX),
-                "holds that pass 64 bits",
-            )
-            require(self._holds.can_add(hold), "two holds with the same number")
-            self._holds.add(hold)
+        try:
+            require(self._holds.extend(rows.holds), "two holds with the same number")
+        except OverflowError:
+            raise StateInvalid("holds that pass 64 bits") from None
+        balances, held, incoming = accounts.balances, accounts.held, accounts.incoming
+        require(
+            min([balances[hold.source] - held[hold.source] for hold in rows.holds]) >= BALANCE_MIN
+            and max([balances[hold.target] + incoming[hold.target] for hold in rows.holds]) <= BALANCE_MAX,
+            "holds that pass 64 bits",
+        )
         self._last_hold_id = rows.holds[-1].hold_id

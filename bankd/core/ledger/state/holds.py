@@ -9,7 +9,7 @@ The first list of one account's holds builds an index by account, in steps (`ind
 up to date, and a hold takes 16 bytes more.
 
 Invariants
-- `Accounts.held` and `Accounts.incoming` are the sums of these holds (M8), because only `add` and `remove` change them.
+- `Accounts.held` and `Accounts.incoming` are the sums of these holds (M8), because only `Holds` changes them.
 - A hold's number is below `placed`, and no other hold has it. So the order by expiry is the same on every node.
 """
 
@@ -125,13 +125,9 @@ class Holds:
         return self._by_expiry.find(_EXPIRY_KEY.pack(hold.expires_ns, hold.number)) is None
 
     def add(self, hold: OpenHold) -> None:
-        """Add a hold that was placed before: after a change, or from a frozen state."""
+        """Add a hold that was placed before: after a change, or from an excerpt."""
         key = hold.hold_id.encode() + b"\0"
-        numbers = _NUMBERS.pack(
-            hold.expires_ns, hold.number, hold.source, hold.target, hold.amount, hold.held, hold.captured,
-            hold.created_ns, 2 * hold.parts + hold.counts_out, 2 * hold.extensions + hold.counts_in,
-        )  # fmt: skip
-        record = key + hold.caller.encode() + numbers
+        record = _pack(hold)
         self._by_id.add(key, record)
         if key < self._indexed_before:
             self._by_source.add(hold.source, key, record)
@@ -142,6 +138,20 @@ class Holds:
         if hold.caller:
             self.of_caller[hold.caller] += 1
         self._accounts.reserve(hold.source, hold.target, hold.held)
+
+    def extend(self, holds: Sequence[OpenHold]) -> bool:
+        """Add holds of a frozen state. Return whether each has its own id, and its own place in the order of expiry.
+
+        Raises OverflowError if what an account has reserved passes 64 bits.
+        """
+        assert not self._indexed_before, "the index by account would lack them"
+        for hold in holds:
+            self._accounts.reserve(hold.source, hold.target, hold.held)
+        self.count += len(holds)
+        self.of_caller.update([hold.caller for hold in holds if hold.caller])
+        records = list(map(_pack, holds))
+        expiring = [record for record, hold in zip(records, holds, strict=True) if hold.expires_ns]
+        return self._by_id.extend(records) and self._by_expiry.extend(expiring)
 
     def remove(self, hold: OpenHold) -> None:
         """Remove a hold, which must be exactly as it was added."""
@@ -216,6 +226,14 @@ def _source_of(record: bytes) -> int:
 
 def _target_of(record: bytes) -> int:
     return int.from_bytes(record[_TARGET_AT : _TARGET_AT + _ACCOUNT.size])
+
+
+def _pack(hold: OpenHold) -> bytes:
+    numbers = _NUMBERS.pack(
+        hold.expires_ns, hold.number, hold.source, hold.target, hold.amount, hold.held, hold.captured,
+        hold.created_ns, 2 * hold.parts + hold.counts_out, 2 * hold.extensions + hold.counts_in,
+    )  # fmt: skip
+    return f"{hold.hold_id}\0{hold.caller}".encode() + numbers
 
 
 def _unpack(record: bytes) -> OpenHold:

@@ -38,6 +38,23 @@ class SortedRecords:
             self._firsts.insert(at + 1, self._key_of(chunk[half]))
             self._is_shared.insert(at + 1, False)
 
+    def extend(self, records: Sequence[bytes]) -> bool:
+        """Add records, and return whether all their keys were new. Those behind the last key need no search."""
+        by_key = dict(zip(map(self._key_of, records), records, strict=True))
+        keys, last_chunk = sorted(by_key), self._chunks[-1]
+        behind = bisect_right(keys, self._key_of(last_chunk[-1])) if last_chunk else 0
+        if len(keys) - behind < CHUNK_RECORDS_MAX // 8:  # too few for a chunk of their own
+            behind = len(keys)
+        for key in keys[:behind]:
+            if self.find(key) is not None:
+                return False
+            self.add(key, by_key[key])
+        for first in range(behind, len(keys), CHUNK_RECORDS_MAX):
+            self._chunks.append([by_key[key] for key in keys[first : first + CHUNK_RECORDS_MAX]])
+            self._firsts.append(keys[first])
+            self._is_shared.append(False)
+        return len(keys) == len(records)
+
     def remove(self, key: bytes) -> None:
         """Remove the record with this key, which must exist."""
         at = bisect_right(self._firsts, key) - 1
