@@ -10,12 +10,12 @@ digest is right.
 """
 
 from collections.abc import Mapping, Sequence, Sized
-from functools import lru_cache
-from itertools import compress, islice
-from operator import eq, le, lt
+from functools import lru_cache, partial
+from itertools import compress, islice, repeat
+from operator import eq, lt
 from typing import Final
 
-from bankd.core.columns import STORED
+from bankd.core.columns import STORED, Kind
 from bankd.core.days import FIRST_DAY, ended_everywhere_ns, is_day
 from bankd.core.ledger.commands import WITH_TWO_ACCOUNTS
 from bankd.core.ledger.digest import DIGEST_BYTES
@@ -163,7 +163,7 @@ def _verify_settings(settings: SettingsRows, rows: AccountRows, head: StateHead)
     require(all(states) and values_well_formed(STORED["state"], states), "an unknown state")
     require(many_labels_well_formed(labels), "malformed labels")
     require(not any(compress(rows.initial_balances, currencies)), "an opening balance in another currency")  # K27
-    closed = [state == AccountState.CLOSED for state in states]
+    closed = map(eq, states, repeat(AccountState.CLOSED))
     require(not any(compress(rows.balances, closed)), "a closed account that has money")  # M7
 
 
@@ -202,7 +202,7 @@ def verify_transfers(rows: TransferRows, accounts: Accounts) -> None:
     """Validate a block of transfers against all `accounts` of the state."""
     _require_equal_lengths(rows.ids, rows.sources, rows.targets, rows.amounts, rows.statuses)
     kinds = rows.optional.get("kind", {})
-    expiries = {row for row, kind in kinds.items() if kind == LegKind.EXPIRE}
+    expiries = _rows_of(kinds, LegKind.EXPIRE)
     _require_ids([id_ for row, id_ in enumerate(rows.ids) if id_ or row not in expiries] if expiries else rows.ids)
     _require_bytes(rows.statuses, _STATUSES, "status")
     for numbers in (rows.sources, rows.targets):
@@ -210,22 +210,28 @@ def verify_transfers(rows: TransferRows, accounts: Accounts) -> None:
     for name, by_row in rows.optional.items():
         column, values = STORED[name], list(by_row.values())
         require(_ascends(list(by_row), 0, len(rows.ids) - 1), f"{column.noun}s out of order")
-        require("" not in values and values_well_formed(column, values), f"a malformed {column.noun}")
+        are_valid = many_labels_well_formed if column.kind is Kind.LABELS else partial(values_well_formed, column)
+        require("" not in values and are_valid(values), f"a malformed {column.noun}")
     require(not any(rows.ids[row] for row in expiries), "an expiry with an id")
     _verify_amounts(rows, kinds)
     _verify_rows_of_holds(rows, kinds)
     _verify_captures_beyond(rows, kinds)
-    for row in [row for row, kind in kinds.items() if kind == LegKind.CURRENCY]:
+    for row in _rows_of(kinds, LegKind.CURRENCY):
         require(all(row in rows.optional.get(name, ()) for name in ("currency", "exponent")), "half a currency")
-    closings = {row for row, kind in kinds.items() if kind == LegKind.CLOSE_PERIOD}
+    closings = _rows_of(kinds, LegKind.CLOSE_PERIOD)
     require(closings == set(rows.optional.get("last_day", ())), "a malformed row of a closed period")
     _verify_available(rows)
     _verify_unknown_accounts(rows, accounts.ids, kinds)
 
 
+def _rows_of(kinds: Mapping[int, str], *wanted: str) -> set[int]:
+    """Return the rows of these kinds. Most blocks have few kinds, so the usual answer needs no loop."""
+    return set() if set(wanted).isdisjoint(kinds.values()) else {row for row, kind in kinds.items() if kind in wanted}
+
+
 def _verify_amounts(rows: TransferRows, kinds: Mapping[int, str]) -> None:
     """Transfers and captures have an amount, except a refused capture of the rest. No other row has one."""
-    without = {row for row, kind in kinds.items() if kind not in PAYMENT_KINDS}
+    without = kinds.keys() - _rows_of(kinds, *PAYMENT_KINDS)
     without.update([row for row in rows.optional.get("rest", ()) if rows.statuses[row] != _OK])
     amounts = [amount for row, amount in enumerate(rows.amounts) if row not in without] if without else rows.amounts
     _require_within(amounts or [1], 1, BALANCE_MAX, "an amount")
@@ -234,12 +240,10 @@ def _verify_amounts(rows: TransferRows, kinds: Mapping[int, str]) -> None:
 
 def _verify_rows_of_holds(rows: TransferRows, kinds: Mapping[int, str]) -> None:
     """Check that exactly the rows that change a hold name it, and exactly the successful ones say what is held."""
-    changes = {row for row, kind in kinds.items() if kind in _CHANGE_A_HOLD}.difference(
-        rows.optional.get("named_hold", ())
-    )
-    placed = {row for row, kind in kinds.items() if kind == LegKind.HOLD}
+    changes = _rows_of(kinds, *_CHANGE_A_HOLD).difference(rows.optional.get("named_hold", ()))
+    placed = _rows_of(kinds, LegKind.HOLD)
     done = {row for row in changes | placed if rows.statuses[row] == _OK}
-    released = {row for row in done if kinds[row] in (LegKind.RELEASE, LegKind.EXPIRE)}
+    released = done & _rows_of(kinds, LegKind.RELEASE, LegKind.EXPIRE)
     hold, held, freed = [set(rows.optional.get(name, ())) for name in ("hold", "held", "released")]
     require(hold == changes and held == done and released <= freed <= done - placed, "a malformed row of a hold")
 
@@ -277,7 +281,7 @@ def verify_holds(rows: HoldRows, head: StateHead, last_id: str, accounts: Accoun
     )
     bounds, currencies = accounts.settings.bounds, accounts.settings.currencies
     require(
-        all(bounds[account].state != AccountState.CLOSED for account in {*sources, *targets}), "a closed account's hold"
+        AccountState.CLOSED not in {bounds[account].state for account in sources + targets}, "a closed account's hold"
     )
     require(
         all(
@@ -318,7 +322,7 @@ def _verify_unknown_accounts(rows: TransferRows, account_ids: Sequence[AccountId
         not is_regular or True not in map(eq, rows.sources, rows.targets),
         "account numbers that do not fit the statuses",
     )
-    for row in () if is_regular else range(len(rows.ids)):
+    for row in () if is_regular else _rows_that_differ(rows, kinds, names):
         numbers, count = (rows.sources[row], rows.targets[row]), _ACCOUNTS_NAMED[kinds.get(row, LegKind.TRANSFER)]
         may_lack = row in names and (
             rows.statuses[row] == Reason.INVALID_ACCOUNT or row in rows.optional.get("leg", ()) or row in kinds
@@ -331,6 +335,14 @@ def _verify_unknown_accounts(rows: TransferRows, account_ids: Sequence[AccountId
         require(fits, "account numbers that do not fit the statuses")
         if row in names:
             _verify_names(names[row], numbers, count, account_ids)
+
+
+def _rows_that_differ(rows: TransferRows, kinds: Mapping[int, str], names: Mapping[int, object]) -> list[int]:
+    """Return the rows with names, and one of all others that have the same kind and the same pattern of accounts."""
+    every, sources, targets = range(len(rows.ids)), rows.sources, rows.targets
+    traits = map(kinds.get, every), map(bool, sources), map(bool, targets), map(eq, sources, targets)
+    by_traits = {own: row for row, own in enumerate(zip(*traits, strict=True)) if row not in names}
+    return [*by_traits.values(), *names]
 
 
 def _verify_names(
@@ -359,7 +371,7 @@ def _require_ids(ids: Sequence[str]) -> None:
 
 
 def _require_customers(accounts: Sequence[AccountId]) -> None:
-    require(not any(account.startswith(SYSTEM_PREFIX) for account in accounts), "a system account among the customers'")
+    require(not any(map(str.startswith, accounts, repeat(SYSTEM_PREFIX))), "a system account among the customers'")
 
 
 def _require_within(column: Sequence[int], least: int, most: int, what: str) -> None:
@@ -377,4 +389,4 @@ def _require_moments(indexes: Sequence[int], times: Sequence[int], head: StateHe
 
 
 def _ascends(column: Sequence[int], least: int, most: int) -> bool:
-    return least <= column[0] and column[-1] <= most and all(map(le, column, islice(column, 1, None)))
+    return least <= column[0] and column[-1] <= most and sorted(column) == list(column)

@@ -177,6 +177,8 @@ class LedgerBuilder:
         self._last_opened = (rows.created_indexes[-1], rows.created_times[-1])
         if rows.settings is None:
             self._sums[DEFAULT_NUMBER] += sum(rows.balances)
+        elif len(set(rows.settings.currencies)) == 1:
+            self._sums[rows.settings.currencies[0]] += sum(rows.balances)
         else:
             for currency, balance in zip(rows.settings.currencies, rows.balances, strict=True):
                 self._sums[currency] += balance

@@ -11,7 +11,8 @@ LedgerBuilder checks whether they are a valid state.
 What came with cluster version 7 or later is absent unless the state uses it. Older programs would ignore it, but never
 get that far: they refuse the header of the snapshot, which has the cluster version (storage/snapshots/format.py).
 
-512 transfers with ids of 36 characters take 24 KB. Encoding them takes 0.15 ms, and decoding 0.2 ms.
+512 transfers with ids of 36 characters take 24 KB. Encoding them takes 0.15 ms, and decoding 0.2 ms. A slice of a
+repeated field is a list, which is faster to read than the field.
 """
 
 from array import array
@@ -217,7 +218,7 @@ def _opened_accounts(message: pb.Block) -> AccountRows:
     return AccountRows(
         ids=cast("list[AccountId]", rows.ids[:]),
         balances=rows.balances[:],
-        initial_balances=array("q", rows.initial_balances),
+        initial_balances=array("q", rows.initial_balances[:]),
         created_indexes=_column(rows.created_index_steps),
         created_times=_column(rows.created_time_steps),
         settings=_opened_settings(rows.settings) if rows.HasField("settings") else None,
@@ -227,16 +228,18 @@ def _opened_accounts(message: pb.Block) -> AccountRows:
 
 def _opened_settings(rows: pb.Settings) -> SettingsRows:
     try:
-        currencies = array("H", rows.currencies)
+        currencies = array("H", rows.currencies[:])
     except OverflowError:
         raise StateInvalid("the number of a currency that leaves 16 bits") from None
+    states = _opened_texts(rows.states)
+    by_name = {state: known(_STATES, state, "state of an account") for state in dict.fromkeys(states)}
     return SettingsRows(
         currencies=currencies,
         floors=rows.floors[:],
         ceilings=rows.ceilings[:],
-        states=[known(_STATES, state, "state of an account") for state in _opened_texts(rows.states)],
+        states=[by_name[state] for state in states],
         labels=_opened_texts(rows.labels),
-        updated_indexes=array("Q", rows.updated_indexes),
+        updated_indexes=array("Q", rows.updated_indexes[:]),
         spend_untils=rows.spend_untils[:] or [NO_END] * len(currencies),
     )
 
@@ -258,8 +261,9 @@ def _opened_velocity(rows: pb.Velocity) -> dict[int, tuple[Usage, ...]]:
 
 def _opened_texts(texts: pb.Texts) -> list[str]:
     """Return the texts. Equal ones are one object, so they take memory only once."""
+    distinct = texts.distinct[:]
     try:
-        return list(map(texts.distinct[:].__getitem__, texts.places))
+        return [distinct[place] for place in texts.places[:]]
     except IndexError:
         raise StateInvalid("a place without a text") from None
 
@@ -269,7 +273,7 @@ def _opened_requests(message: pb.Block) -> RequestRows:
     return RequestRows(
         ids=cast("list[TxId]", rows.ids[:]),
         accounts=cast("list[AccountId]", rows.accounts[:]),
-        initial_balances=array("q", rows.initial_balances),
+        initial_balances=array("q", rows.initial_balances[:]),
         indexes=_column(rows.index_steps),
         answers=rows.answers,
     )
@@ -287,11 +291,11 @@ def _opened_transfers(message: pb.Block) -> TransferRows:
     unknown_pairs = zip(rows.unknown_sources, rows.unknown_targets, strict=True)
     return TransferRows(
         ids=cast("list[TxId]", rows.client_tx_ids[:]),
-        sources=array("I", rows.sources),
-        targets=array("I", rows.targets),
-        amounts=array("q", rows.amounts),
+        sources=array("I", rows.sources[:]),
+        targets=array("I", rows.targets[:]),
+        amounts=array("q", rows.amounts[:]),
         statuses=rows.statuses,
-        available=array("q", rows.available),
+        available=array("q", rows.available[:]),
         unknown_pairs=[(AccountId(source), AccountId(target)) for source, target in unknown_pairs],
         optional=_opened_optional(rows),
     )
@@ -319,7 +323,7 @@ def _opened_values(column: Column, stored: pb.Column) -> Sequence[Any]:
 
 
 def _by_row(column: Column, numbers: Sequence[int], values: Sequence[Any]) -> dict[int, Any]:
-    by_row = dict(zip(numbers, values, strict=False))
+    by_row = dict(zip(numbers[:], values[:], strict=False))
     if not len(by_row) == len(numbers) == len(values):
         raise StateInvalid(f"{column.noun}s that do not fit their rows")
     return by_row
@@ -342,7 +346,7 @@ def _steps(column: "array[int]") -> list[int]:
 
 def _column(steps: Sequence[int]) -> "array[int]":
     try:
-        return array("Q", accumulate(steps))
+        return array("Q", list(accumulate(steps[:])))
     except OverflowError:
         raise StateInvalid("a column that leaves 64 bits") from None
 
