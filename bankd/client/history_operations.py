@@ -298,7 +298,13 @@ async def _moved_by_value_dates(
 
 
 def history_call(
-    account: TextLike | None, limit: IntLike, page_token: str, conditions: Conditions
+    account: TextLike | None,
+    limit: IntLike,
+    page_token: str,
+    conditions: Conditions,
+    totals: tuple[int, ...] = (),
+    *,
+    only_refunded: bool = False,
 ) -> ClientCall[TransfersPage]:
     """Return the call for one page of a history."""
     if unknown := conditions.keys() - Conditions.__annotations__.keys():
@@ -322,6 +328,8 @@ def history_call(
         amount_min=cast("int | None", conditions.get("amount_min")),
         amount_max=cast("int | None", conditions.get("amount_max")),
         prefix=conditions.get("prefix", ""),
+        totals=totals,
+        only_refunded=only_refunded,
     )
     mode = read_mode(conditions.get("read"), conditions.get("at_least"), LINEARIZABLE)
     return calls.list_transfers(query, page_token, mode)

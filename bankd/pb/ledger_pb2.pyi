@@ -828,7 +828,7 @@ class ListAccountsResponse(_message.Message):
     def __init__(self, accounts: _Optional[_Iterable[_Union[Account, _Mapping]]] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., next_after: _Optional[str] = ..., holds_index: _Optional[int] = ..., provisional: bool = ..., at_ns: _Optional[int] = ..., expires_before_ns: _Optional[int] = ...) -> None: ...
 
 class ListTransfersRequest(_message.Message):
-    __slots__ = ("account", "since_ns", "until_ns", "until_index", "statuses", "text", "newest_first", "limit", "page_token", "read", "with_suffix", "page_token_suffix", "kinds", "reference", "value_date_min", "value_date_max", "caller", "labels", "amount_min", "amount_max", "prefix", "with_packed_rows")
+    __slots__ = ("account", "since_ns", "until_ns", "until_index", "statuses", "text", "newest_first", "limit", "page_token", "read", "with_suffix", "page_token_suffix", "kinds", "reference", "value_date_min", "value_date_max", "caller", "labels", "amount_min", "amount_max", "prefix", "with_packed_rows", "totals", "only_refunded")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -858,6 +858,8 @@ class ListTransfersRequest(_message.Message):
     AMOUNT_MAX_FIELD_NUMBER: _ClassVar[int]
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     WITH_PACKED_ROWS_FIELD_NUMBER: _ClassVar[int]
+    TOTALS_FIELD_NUMBER: _ClassVar[int]
+    ONLY_REFUNDED_FIELD_NUMBER: _ClassVar[int]
     account: _bank_pb2.AccountId
     since_ns: int
     until_ns: int
@@ -880,10 +882,12 @@ class ListTransfersRequest(_message.Message):
     amount_max: int
     prefix: str
     with_packed_rows: bool
-    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., since_ns: _Optional[int] = ..., until_ns: _Optional[int] = ..., until_index: _Optional[int] = ..., statuses: _Optional[_Iterable[_Union[_bank_pb2.TransferStatus, str]]] = ..., text: _Optional[str] = ..., newest_first: bool = ..., limit: _Optional[int] = ..., page_token: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., with_suffix: bool = ..., page_token_suffix: _Optional[str] = ..., kinds: _Optional[_Iterable[str]] = ..., reference: _Optional[str] = ..., value_date_min: _Optional[str] = ..., value_date_max: _Optional[str] = ..., caller: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., amount_min: _Optional[int] = ..., amount_max: _Optional[int] = ..., prefix: _Optional[str] = ..., with_packed_rows: bool = ...) -> None: ...
+    totals: _containers.RepeatedScalarFieldContainer[int]
+    only_refunded: bool
+    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., since_ns: _Optional[int] = ..., until_ns: _Optional[int] = ..., until_index: _Optional[int] = ..., statuses: _Optional[_Iterable[_Union[_bank_pb2.TransferStatus, str]]] = ..., text: _Optional[str] = ..., newest_first: bool = ..., limit: _Optional[int] = ..., page_token: _Optional[str] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., with_suffix: bool = ..., page_token_suffix: _Optional[str] = ..., kinds: _Optional[_Iterable[str]] = ..., reference: _Optional[str] = ..., value_date_min: _Optional[str] = ..., value_date_max: _Optional[str] = ..., caller: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., amount_min: _Optional[int] = ..., amount_max: _Optional[int] = ..., prefix: _Optional[str] = ..., with_packed_rows: bool = ..., totals: _Optional[_Iterable[int]] = ..., only_refunded: bool = ...) -> None: ...
 
 class ListTransfersResponse(_message.Message):
-    __slots__ = ("transfers", "next_page_token", "index", "age_ms", "balance", "searched", "stopped_early", "packed_rows")
+    __slots__ = ("transfers", "next_page_token", "index", "age_ms", "balance", "searched", "stopped_early", "packed_rows", "row_tokens")
     TRANSFERS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -892,6 +896,7 @@ class ListTransfersResponse(_message.Message):
     SEARCHED_FIELD_NUMBER: _ClassVar[int]
     STOPPED_EARLY_FIELD_NUMBER: _ClassVar[int]
     PACKED_ROWS_FIELD_NUMBER: _ClassVar[int]
+    ROW_TOKENS_FIELD_NUMBER: _ClassVar[int]
     transfers: _containers.RepeatedCompositeFieldContainer[Transfer]
     next_page_token: str
     index: int
@@ -900,7 +905,8 @@ class ListTransfersResponse(_message.Message):
     searched: bool
     stopped_early: bool
     packed_rows: bytes
-    def __init__(self, transfers: _Optional[_Iterable[_Union[Transfer, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., balance: _Optional[int] = ..., searched: bool = ..., stopped_early: bool = ..., packed_rows: _Optional[bytes] = ...) -> None: ...
+    row_tokens: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, transfers: _Optional[_Iterable[_Union[Transfer, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., balance: _Optional[int] = ..., searched: bool = ..., stopped_early: bool = ..., packed_rows: _Optional[bytes] = ..., row_tokens: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Transfer(_message.Message):
     __slots__ = ("client_tx_id", "source", "target", "amount", "status", "index", "time_ns", "available", "memo", "reference", "reverses", "balance", "missing", "reason", "currency", "exponent", "value_date", "labels", "caller", "leg", "legs", "asked", "up_to", "sweep", "force", "reversed", "kind", "floor", "ceiling", "state", "account_labels", "exist_ok", "balance_min", "balance_max", "available_min", "available_max", "is_default", "hold", "held", "released", "rest", "keep_open", "expires_in_ms", "never_expires", "velocity", "exceeded", "last_day", "continues", "spend_until", "to_ceiling", "at_most", "left_over", "beyond_hold", "beyond", "named_hold")

@@ -323,6 +323,7 @@ _ROWS: Final = (
             "labels": reads.value_of("labels"),
             "amount_min": reads.check_amount_bound,
             "amount_max": reads.check_amount_bound,
+            "totals": reads.at_most(queries.TOTALS_MAX),
             "prefix": reads.check_prefix,
         },
         complete=reads.complete_list_transfers,
@@ -334,7 +335,8 @@ _ROWS: Final = (
         },
         nested_features=reads.features_of_kinds,
         tenant_fields="account since_ns until_ns until_index statuses text newest_first limit position mark "
-        "kinds reference value_date_min value_date_max caller labels amount_min amount_max prefix within",
+        "kinds reference value_date_min value_date_max caller labels amount_min amount_max prefix within "
+        "totals only_refunded",
     ),
     Rpc(
         Method.LIST_CHANGES,

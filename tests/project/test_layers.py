@@ -150,7 +150,7 @@ IMPURE_CALLS = frozenset({"open", "print", "input", "hash", "id", "exec", "eval"
 EXCUSED = {"core.ledger.state.transfer_index": {"hash"}}
 # The ledger may compute with numpy in these modules, with these names only: numpy also has random numbers, a clock,
 # files, and floats, whose sums depend on the processor.
-WITH_NUMPY = "core.ledger.state.account_arrays core.ledger.reads.turnover_columns"
+WITH_NUMPY = "core.ledger.state.account_arrays core.ledger.reads.turnover_columns core.ledger.reads.sieve"
 NUMPY_NAMES = frozenset({
     "add", "array", "asarray", "bytes_", "diff", "flatnonzero", "frombuffer", "int64", "intp", "subtract", "uint8",
     "uint32", "uint64", "unique", "zeros",

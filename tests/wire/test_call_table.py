@@ -38,6 +38,8 @@ FIRST_FIELDS = {
     Method.LIST_CLOSED_PERIODS: "",
     Method.GET_TURNOVER: "since until by_value_date prefix groups splits group after limit at_index",
 }
+# Hints only save time. A client gets the same result from a node that ignores them, and a test of each shows that.
+HINTS = {Method.LIST_TRANSFERS: "totals only_refunded"}  # tests/client/payments/test_sieve.py
 
 
 def test_every_call_and_every_query_has_a_row():
@@ -65,7 +67,8 @@ def test_conversion_by_name_drops_no_field(rpc):
 def test_field_that_an_older_node_would_ignore_needs_a_feature(method):
     rpc = RPCS[method]
     later = {rpc.renamed.get(name, name) for names in rpc.later_fields.values() for name in names.split()}
-    assert set(rpc.descriptor.input_type.fields_by_name) - later == {"read", *FIRST_FIELDS[method].split()}
+    expected = {"read", *FIRST_FIELDS[method].split(), *HINTS.get(method, "").split()}
+    assert set(rpc.descriptor.input_type.fields_by_name) - later == expected
 
 
 @pytest.mark.parametrize(

@@ -246,6 +246,13 @@ def closed_periods_if_known(account: str, mode: ReadMode) -> ClientCall[tuple[Cl
     return for_node(Feature.TRANSACTIONS)
 
 
+@attrs.frozen
+class SiftedPage(TransfersPage):
+    """The answer to a query with hints. Asked again, a node may leave out other rows, so no offset is stable."""
+
+    row_tokens: tuple[str, ...] = ()  # of a page from each row on
+
+
 def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> ClientCall[TransfersPage]:
     """Build the call. The caller has converted the times, dates, kinds and labels in `conditions`, but nothing else."""
     query = evolve(
@@ -263,11 +270,12 @@ def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -
     )
 
     def decode(body: bytes) -> TransfersPage:
-        page, token, index, age_ms = codec.decode_list_transfers(body)
+        page, token, index, age_ms, row_tokens = codec.decode_list_transfers(body)
         balances = page.balances or repeat(None)
         found = [transfer_of(record, balance) for record, balance in zip(page.records, balances, strict=False)]
         stopped_early = bool(token) and len(found) < query.limit  # A node up to 0.4.0 does not say so itself.
-        return TransfersPage(tuple(found), token, index, age_ms, page.balance, stopped_early)
+        fields = tuple(found), token, index, age_ms, page.balance, stopped_early
+        return SiftedPage(*fields, row_tokens) if row_tokens else TransfersPage(*fields)
 
     return _rows_call(
         query, mode, decode, partial(codec.encode_list_transfers, page_token=text("page_token", page_token))

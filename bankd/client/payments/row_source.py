@@ -6,6 +6,8 @@ that, because the text may be on a header, on the leg of another account, on a h
 A scan for held payments jumps from one open hold to the next (OPEN_HOLDS). A scan for captures with a leg's amount
 also lists the transfers beside them (SCAN_WITH_TRANSFERS).
 
+A scan for an amount or for refunded payments gives the node a hint, so that it can leave out most other rows.
+
 A *search by text* asks the node for the rows of the whole bank that have the text, whatever their kind. A match leads
 to its captures and refunds. This is much faster than a scan, but it has no balances.
 
@@ -23,6 +25,7 @@ from typing import Final
 
 import attrs
 
+from bankd.client.core.calls import SiftedPage
 from bankd.client.history_operations import history_call
 from bankd.client.payments.cursor import Cursor, Stage
 from bankd.client.payments.node_reads import NodeReads
@@ -43,6 +46,7 @@ FEW_MATCHES: Final = 100  # A reference or a label that no more rows of the bank
 STEP_PERIOD_ROWS: Final = PAGE_RECORDS_MAX
 STEP_EARLIER_ROWS: Final = 250
 FIRST_STEP_EARLIER_ROWS: Final = 10  # enough for one order
+SIFTED_PAGE_MIN: Final = 500  # Pages grow. The few rows of a customer come more quickly unsifted.
 ROWS_PER_OPEN_HOLD: Final = 4  # If open holds are further apart, each gets a call of its own.
 
 
@@ -142,11 +146,16 @@ class RowSource:
             await self._open_holds.read_some()
             if self._open_holds.are_known and stage is Stage.OPEN_HOLDS:
                 count = min(count, self._rows_near_holds)
-        return await self._list(self.selection.account or None, self.cursor.rows_done + count, self._conditions(stage))
+        count += self.cursor.rows_done
+        return await self._list(
+            self.selection.account or None, count, self._conditions(stage), sifted=self._may_sift(count)
+        )
 
-    def stay_on_page(self) -> None:
+    def stay_on_page(self, page: TransfersPage) -> None:
         """Prepare the cursor to list the same page again. New payments must not shift the rows that are done."""
-        if not self.cursor.token:
+        if isinstance(page, SiftedPage):
+            self.cursor.token, self.cursor.rows_done = page.row_tokens[self.cursor.rows_done], 0
+        elif not self.cursor.token:
             self._fix_index(self.index)
 
     def pass_page(self, page: TransfersPage) -> None:
@@ -223,10 +232,22 @@ class RowSource:
             conditions |= Conditions(kinds=[LegKind.HOLD, *headers])
         return conditions
 
-    async def _list(self, account: str | None, count: int, conditions: Conditions) -> TransfersPage:
-        cursor = self.cursor
+    def _may_sift(self, count: int) -> bool:
+        """Whether the node gets hints for the next page. A cursor within a page counts the rows of an unsifted one."""
+        cursor, selection = self.cursor, self.selection
+        needs_holds = self._open_holds is not None or not self.with_refunds  # An undo lists captured ones, too.
+        if not self.is_scan or needs_holds or cursor.rows_done or cursor.lines_done or cursor.payments_done:
+            return False
+        return selection.leg_amount is None and (not selection.party.name or count >= SIFTED_PAGE_MIN)
+
+    async def _list(
+        self, account: str | None, count: int, conditions: Conditions, *, sifted: bool = False
+    ) -> TransfersPage:
+        cursor, count = self.cursor, min(count, PAGE_RECORDS_MAX)
         conditions |= Conditions(until_index=cursor.until_index, read=self.node.mode)
-        page = await self.node.run(history_call(account, min(count, PAGE_RECORDS_MAX), cursor.token, conditions))
+        totals, only_refunded = (self.selection.totals, self.selection.only_refunded) if sifted else ((), False)
+        call = history_call(account, count, cursor.token, conditions, totals, only_refunded=only_refunded)
+        page = await self.node.run(call)
         self.index = min(cursor.until_index or page.index, page.index)
         self.node.note_index(page.index)
         return page

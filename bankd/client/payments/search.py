@@ -101,7 +101,7 @@ class Search:
                 if await self._take(page, payments, limit, max(deadline_s, now() + search_s / 3)):
                     source.pass_page(page)
                 else:
-                    source.stay_on_page()
+                    source.stay_on_page(page)
             if now() >= deadline_s:
                 break
             rows_per_payment = rows_read // max(len(payments), 1) + 1

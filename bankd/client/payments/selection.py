@@ -30,7 +30,8 @@ from bankd.client.rules.totals import figure
 from bankd.client.toolkit.argument_types import Conditions, TextLike
 from bankd.client.toolkit.arguments import flag, moment, money, one_of, text
 from bankd.client.transaction_results import Transaction
-from bankd.types import LegKind
+from bankd.core.ledger.queries import TOTALS_MAX
+from bankd.types import BALANCE_MAX, LegKind
 
 
 @attrs.frozen(slots=False)
@@ -172,6 +173,17 @@ class Selection:
             amount_max=self.leg_amount,
             newest_first=self.newest_first,
         )
+
+    @property
+    def totals(self) -> tuple[int, ...]:
+        """The amounts as a hint for the node, if it can take them all."""
+        amounts = self.amounts or ()
+        return amounts if len(amounts) <= TOTALS_MAX and all(0 < amount <= BALANCE_MAX for amount in amounts) else ()
+
+    @property
+    def only_refunded(self) -> bool:
+        """Whether some money of each fitting payment has gone back."""
+        return bool(self.states) and {*self.states} <= {PaymentState.REFUNDED, PaymentState.PARTLY_REFUNDED}
 
     def is_in_period(self, time_ns: int) -> bool:
         return time_ns >= self.since_ns and (self.until_ns is None or time_ns < self.until_ns)

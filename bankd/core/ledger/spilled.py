@@ -139,6 +139,8 @@ class PageWanted:
     ids: Sequence[AccountId] = attrs.field(default=(), eq=False, repr=False)
     step_end: LogIndex | None = None  # for a page of changes: also find the last row up to this log index
     opened_index: int = 0  # the log index at which the account was opened
+    # For `only_refunded`: the ids that rows in memory reverse. None: the hint is not used.
+    reversed_in_memory: frozenset[str] | None = attrs.field(default=None, eq=False, repr=False)
 
     @property
     def plan(self) -> Plan:
@@ -227,6 +229,7 @@ class PageRead:
     blocks: tuple[bytes, ...] = ()
     first_row: int = 0  # of `blocks`
     last_of_step: LastRow | None = None  # up to `PageWanted.step_end`, if there is such a row
+    rows: tuple[int, ...] = ()  # of `transfers`
 
 
 HistoryResult = RowsRead | PageRead | BalancesRead | PaymentsRead

@@ -242,7 +242,8 @@ def _page_as_seen(within: Within, page: queries.TransfersPage) -> queries.Transf
     is_seen = [sees_row(within, row) for row in page.records]
     records = tuple([row_as_seen(within, row) for row in compress(page.records, is_seen)])
     balances, rows = tuple(compress(page.balances, is_seen)), tuple(compress(page.rows, is_seen))
-    return attrs.evolve(page, records=records, balances=balances, rows=rows)
+    starts = tuple(compress(page.starts, is_seen))
+    return attrs.evolve(page, records=records, balances=balances, rows=rows, starts=starts)
 
 
 def _changes_as_seen(within: Within, changes: Iterable[queries.ChangeRecord]) -> Iterator[queries.ChangeRecord]:

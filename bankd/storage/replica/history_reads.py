@@ -55,6 +55,7 @@ from bankd.storage.history.reader import HistoryReader
 from bankd.storage.history.reference_index import ReferenceIndex
 from bankd.storage.replica.history_search import Passed, Search
 from bankd.storage.replica.jobs import Work, io_step, run_steps
+from bankd.storage.replica.reversed_ids import ReversedIds
 from bankd.storage.replica.spilled_balances import balances_before
 from bankd.storage.replica.spilled_payments import read_payments
 from bankd.types import LogIndex, TimeNs
@@ -86,6 +87,7 @@ class HistoryFiles:
     source: Readers
     listed: tuple[HistoryFile, ...]  # of both kinds
     references: ReferenceIndex = attrs.field(factory=ReferenceIndex)
+    reversed_ids: ReversedIds = attrs.field(factory=ReversedIds)
     files: tuple[HistoryFile, ...] = attrs.field(  # of transfers
         init=False, default=attrs.Factory(lambda own: of_kind(own.listed, RowKind.TRANSFERS), takes_self=True)
     )
@@ -112,6 +114,16 @@ class HistoryFiles:
     def reference_segment(self, row: int) -> Segment | None:
         """Return the segment of the index by reference that covers this row, if there is a usable one."""
         return self.references.segment_of(self.files[row // self.file_rows])
+
+    def learn_reversals(self, row: int) -> bool:
+        """Do one step of learning the reversals from this row's file on. Return whether all were known already."""
+        for number in range(row // self.file_rows, len(self.files)):
+            if not self.reversed_ids.knows(self.files[number], self.file_rows):
+                self.blocks_read += self.reversed_ids.learn_some(
+                    self.files[number], self.reader(number), self.file_rows
+                )
+                return False
+        return True
 
     def transfer(self, row: int) -> SpilledTransfer:
         return self.block_of(row).transfer(row)
@@ -277,7 +289,7 @@ class _SpilledPart:
             if wanted.query.newest_first:
                 end = last_row + 1  # The files after it need not be asked again.
         self._part = Part(self._plan, in_page_order(wanted.query, max(begin, oldest), end))
-        self._candidates = Search(files, self._plan, wanted.ids).rows(self._part.window)
+        self._candidates = Search(files, self._plan, wanted.ids, wanted.reversed_in_memory).rows(self._part.window)
         self._rows_read = 0
         self._kinds = deciding_kinds(wanted.query)
         self._transfers: list[SpilledTransfer] = []
@@ -300,7 +312,7 @@ class _SpilledPart:
 
     def result(self) -> PageRead:
         balances = () if self._plan.query.account is None else tuple(self.found.values())
-        return PageRead(tuple(self._transfers), balances, self._balance, self._part.end())
+        return PageRead(tuple(self._transfers), balances, self._balance, self._part.end(), rows=tuple(self.found))
 
     @property
     def _work(self) -> float:

@@ -33,7 +33,7 @@ MANY_PARTS: Final = 8  # Only a page that passes over tens of thousands of rows 
 def rest_of(query: Query, part: Answer, index: LogIndex) -> Query | None:
     """Return the query for the rest of a page, or None if this part ends it. The part was read at `index`."""
     match query, part:
-        case ListTransfers(), TransfersPage(is_unfinished=True):
+        case ListTransfers(has_hints=False), TransfersPage(is_unfinished=True):  # Sifted rows count against no bound.
             found = query.found + len(part.records)
             return evolve(query, position=part.next, mark=None, found=found, scanned=part.scanned)
         case ListChanges(), ChangesPage(is_unfinished=True):

@@ -43,6 +43,7 @@ from bankd.core.ledger.reads.conditions import (
     values_match,
 )
 from bankd.core.ledger.reads.plan import Part, PartEnd, Plan, in_page_order
+from bankd.core.ledger.reads.sieve import SIFTED_ROWS_MAX, SIFTED_ROWS_MIN, Sieve
 from bankd.core.ledger.reads.within import LOWERING_FLAGS, sees_row
 from bankd.core.ledger.spilled import PageRead, PageWanted
 from bankd.core.ledger.state.account_index import AccountIndex
@@ -56,6 +57,7 @@ ROWS_READ_MAX: Final = 100_000  # for one part of a page, if one column is searc
 VALUES_READ_MAX: Final = 5_000  # the same if each row is tested, which takes twenty times as long
 PAYMENTS_READ_MAX: Final = 20_000  # the same if texts, or amounts and the ids of accounts are compared
 COLUMN_ROWS_MIN: Final = 5_000  # A small bank does not import numpy for a search.
+COPIED_IDS_MAX: Final = 50_000  # With more reversed rows, a search for refunds does not sift files.
 MERGED_ACCOUNTS_MAX: Final = 1_000  # For each, a read of a history file keeps 10 KB of its table by account in memory.
 
 
@@ -128,6 +130,7 @@ class History:
             rows=tuple(found),
             is_unfinished=next_row is not None and not ended.ends_page,
             scanned=ended.scanned,
+            starts=_starts(query, position, found),
         )
 
     def _is_newer_than_files(self, number: int | None) -> bool:
@@ -141,9 +144,12 @@ class History:
         has_balance = number is not None and earlier is None and self._was_open(query, number)
         [opening] = (0,) if number is None else self._accounts.initial_balances(number, number + 1)
         opened_index, _ = self._accounts.created(number or 0)
+        reversed_ids = self._transfers.reversed_ids
+        copies_ids = query.only_refunded and len(reversed_ids) <= COPIED_IDS_MAX
         return PageWanted(
             query, number, begin, end, opening, has_balance,
             numbers=self._merged(query), ids=self._accounts.ids, opened_index=opened_index,
+            reversed_in_memory=frozenset(reversed_ids) if copies_ids else None,
         )  # fmt: skip
 
     def spilled_page(self, wanted: PageWanted, read: PageRead) -> TransfersPage:
@@ -159,6 +165,7 @@ class History:
             balance=read.balance if wanted.wants_balance else None,
             is_unfinished=next_row is not None and not read.end.ends_page,
             scanned=read.end.scanned,
+            starts=_starts(query, query.position, read.rows),
         )
 
     def _bounds(self, query: ListTransfers, position: Position) -> tuple[int, int]:
@@ -210,6 +217,12 @@ class History:
         A value is searched for in its column, unless the accounts have so few rows that all can be tested.
         """
         query = plan.query
+        if plan.sifts and self._are_many(plan, first := rows[:SIFTED_ROWS_MAX]):
+            sieve = Sieve(query, self._accounts.ids, partial(map, self._transfers.reversed_ids.__contains__))
+            kept, numbers = sieve.keep(self._transfers, first), set(plan.accounts or ())
+            if numbers:
+                kept = [row for row, *pair, _ in self._transfers.payments_in(kept) if not numbers.isdisjoint(pair)]
+            return kept, first, len(first)
         if plan.accounts is not None:
             own = self._rows_of(plan.accounts, rows)
             if not plan.selects_values or len(own := list(islice(own, VALUES_READ_MAX))) < VALUES_READ_MAX:
@@ -218,6 +231,10 @@ class History:
         rows = rows[: PAYMENTS_READ_MAX if is_slow else ROWS_READ_MAX]
         found = self._search(plan, rows)
         return (rows, rows, 0) if found is None else (found, rows, len(rows))
+
+    def _are_many(self, plan: Plan, rows: range) -> bool:
+        own = rows if plan.accounts is None else self._rows_of(plan.accounts, rows)
+        return len([*islice(own, SIFTED_ROWS_MIN)]) == SIFTED_ROWS_MIN
 
     def _rows_of(self, numbers: Sequence[int], rows: range) -> Iterable[int]:
         """Return those of these rows that name one of the accounts. Only the first VALUES_READ_MAX may be used."""
@@ -244,7 +261,7 @@ class History:
             return _merge_rows(of_each, newest_first=query.newest_first)
         if tests_moved(query) and len(rows) >= COLUMN_ROWS_MIN:
             first = min(rows[0], rows[-1])
-            places = places_by_moved(query, *self._transfers.amounts_and_statuses(first, first + len(rows)))
+            places = places_by_moved(query, *self._transfers.amounts_and_statuses(rows[:: rows.step]))
             return self._matching_payments(query, map(first.__add__, places[:: rows.step]))
         if tests_payments(query):
             return self._matching_payments(query, rows)
@@ -296,6 +313,10 @@ class History:
         if (moment_ns or not query.newest_first) and created_ns >= moment_ns:
             return False
         return not (query.newest_first and query.until_index and created_index > query.until_index)
+
+
+def _starts(query: ListTransfers, position: Position, rows: Iterable[int]) -> tuple[Position, ...]:
+    return tuple([evolve(position, row=row + query.newest_first) for row in rows]) if query.has_hints else ()
 
 
 def _merge_rows(lists: Sequence[Iterable[int]], *, newest_first: bool) -> Iterable[int]:

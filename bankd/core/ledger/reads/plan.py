@@ -5,7 +5,7 @@ conditions are tested on the selected rows. A query whose tests may fail for nea
 page stops early after a fixed number of rows. Every other page is full, or is the last one.
 
 So the end of a page depends on the history alone: not on which rows are in memory, nor on the state of an index. The
-one exception is a page that would time out (`full_pages.may_stop_early`).
+exceptions are a page that would time out (`full_pages.may_stop_early`), and a query with hints (sieve.py).
 """
 
 from typing import Final
@@ -43,6 +43,10 @@ class Plan:
         return bool(self.keys or self.caller) or self.by_value_date
 
     @property
+    def sifts(self) -> bool:
+        return self.query.has_hints and not self.selects_values
+
+    @property
     def uses_index(self) -> bool:
         return self.accounts is not None or self.selects_values
 
@@ -54,6 +58,7 @@ class Plan:
             query.text
             or query.caller
             or query.has_amounts
+            or query.has_hints
             or (query.prefix and (self.accounts is None or query.account is not None))
             or (query.within and (query.reference or query.labels))
             or (query.kinds and LegKind.TRANSFER not in query.kinds)

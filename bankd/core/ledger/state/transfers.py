@@ -22,6 +22,7 @@ Limits: a column can name 2**32 accounts.
 """
 
 from array import array
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import accumulate, chain, pairwise
@@ -150,6 +151,11 @@ class Transfers:
 
     def __attrs_post_init__(self) -> None:
         self.index = TransferIndex(0 if self.spilled is None else self.spilled.rows)
+
+    @property
+    def reversed_ids(self) -> Collection[str]:
+        """The ids of the rows that have a reversal in memory."""
+        return self._reversals
 
     @property
     def reversal_count(self) -> int:
@@ -403,6 +409,9 @@ class Transfers:
         """Return the value of a row in memory in an optional column, or None if it has none."""
         return self._optional[name].at(row) if name in self._optional else None
 
+    def id_at(self, row: int) -> TxId:
+        return self.index.ids[row - self.index.base]
+
     def record_at(self, row: int) -> TransferRecord:
         """Return what was recorded in a row, without later reversals."""
         if row < self.first_row:
@@ -497,6 +506,25 @@ class Transfers:
         dates = self.block("value_date", begin, end) if with_dates else {}
         return Payments(*moved, first_rows, runs.times, list(dates), list(map(day_number, dates.values())))
 
+    def amounts_and_statuses(self, rows: range) -> "tuple[array[int], bytes]":
+        return self._amounts[self._places(rows)], bytes(self._statuses[self._places(rows)])
+
+    def sources_and_targets(self, rows: range) -> "tuple[array[int], array[int]]":
+        return self._sources[self._places(rows)], self._targets[self._places(rows)]
+
+    def ids_of(self, rows: range) -> Sequence[TxId]:
+        return self.index.ids[self._places(rows)]
+
+    def _places(self, rows: range) -> slice:
+        return slice(rows.start - self.index.base, rows.stop - self.index.base)
+
+    def numbers(self, name: str, rows: range) -> tuple[Sequence[int], Sequence[int]]:
+        """Return those of these rows that have a value in an optional column of numbers, and their values."""
+        if (column := self._optional.get(name)) is None:
+            return (), ()
+        part = slice(bisect_left(column.rows, rows.start), bisect_left(column.rows, rows.stop))
+        return column.rows[part], column.values[part]
+
     def block(self, name: str, begin: int, end: int) -> dict[int, Any]:
         """Return the values of these rows in an optional column, by row counted from `begin`."""
         return self._optional[name].block(begin, end) if name in self._optional else {}
@@ -537,10 +565,6 @@ class Transfers:
         """Yield each row with the numbers of its source and its target, and with its amount."""
         base, sources, targets, amounts = self.index.base, self._sources, self._targets, self._amounts
         return ((row, sources[row - base], targets[row - base], amounts[row - base]) for row in rows)
-
-    def amounts_and_statuses(self, begin: int, end: int) -> "tuple[array[int], bytes]":
-        rows = slice(begin - self.index.base, end - self.index.base)
-        return self._amounts[rows], bytes(self._statuses[rows])
 
     def rows_with(self, name: str, value: Any, test: Callable[[Any, Any], bool], rows: range) -> Iterator[int]:
         """Yield those of these rows whose value in an optional column passes a test (`SparseColumn.rows_with`)."""

@@ -1,0 +1,47 @@
+"""Learn which rows the reversals in history files name, so that a search for refunded payments can skip the others.
+
+A reversal comes after its original, so a search needs the reversals of all later files. Each part of a page reads some
+of those that are not known yet. Until all are, its rows are not sifted.
+
+An id sets one mark in a table of fixed size. A mark is never removed, because a false one only lists a row too many.
+"""
+
+from collections.abc import Iterable, Sequence
+from functools import cached_property
+from typing import Final
+from zlib import crc32
+
+from bankd.core.ledger.spilled import HistoryFile
+from bankd.storage.history.reader import HistoryReader
+
+MARKS: Final = 2**22  # One byte each. After 400,000 reversals, a tenth of all rows seem to be reversed.
+STEP_BLOCKS: Final = 16
+
+
+class ReversedIds:
+    """Only the steps of pages use it, and they run one at a time."""
+
+    def __init__(self) -> None:
+        self._rows_known: dict[bytes, int] = {}  # by the content id of a file, from its first row on
+
+    @cached_property
+    def _marks(self) -> bytearray:
+        return bytearray(MARKS)
+
+    def knows(self, file: HistoryFile, file_rows: int) -> bool:
+        return self._rows_known.get(file.content_id, 0) >= file_rows
+
+    def learn_some(self, file: HistoryFile, reader: HistoryReader, file_rows: int) -> int:
+        """Read the next blocks of a file, and return how many. This blocks."""
+        known = self._rows_known.get(file.content_id, 0)
+        blocks = reader.transfer_blocks(reader.end_row - file_rows + known, STEP_BLOCKS)
+        for block in blocks:
+            for original in block.values("reverses").values():
+                self._marks[crc32(original.encode()) % MARKS] = 1
+        self._rows_known[file.content_id] = known + sum(map(len, blocks))
+        return len(blocks)
+
+    def may_have(self, in_memory: frozenset[str], ids: Sequence[str]) -> Iterable[int]:
+        """Say for each id whether a reversal in a known file, or one of those in memory, may name it."""
+        marks = self._marks
+        return [marks[crc32(id_.encode()) % MARKS] or id_ in in_memory for id_ in ids]
