@@ -135,7 +135,7 @@ class Nodes:
                 errors.append(error)
             self._snapshots.pop(endpoint, None)
             self._note_failure(endpoint)
-        raise errors[0]
+        raise next((error for error in errors if error.reason != "WRONG_CLUSTER"), errors[0])  # A stray is no cause.
 
     def _state_from(self, at_least: int, endpoint: str) -> State:
         taken, header = self._newest_snapshot(endpoint, at_least)
