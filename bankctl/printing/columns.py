@@ -7,7 +7,7 @@ on the order of CSV columns: add new ones at the end, and make them `rare`.
 The amounts of a row have the currency that `currency_values` put into it, or else the default currency.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -159,16 +159,27 @@ def to_json(columns: Sequence[Column], row: Row) -> dict[str, JsonValue]:
 
 def to_cells(columns: Sequence[Column], row: Row) -> list[str]:
     """Return the cells of a row for text and tables. An unknown value is shown as a dash."""
-    return [_text(column, column.kind.cell, row, "-") for column in columns]
+    return [_cell(column, row) for column in columns]
 
 
-def to_csv(columns: Sequence[Column], row: Row) -> list[str]:
-    """Return the fields of a CSV record. An unknown value is an empty field."""
-    return [_text(column, column.kind.csv or column.kind.cell, row, "") for column in columns]
+def to_csv(columns: Sequence[Column], rows: Iterable[Row]) -> Iterator[list[str]]:
+    """Yield the fields of each CSV record. An unknown value is an empty field. A row has few of many columns."""
+    writers = {
+        column.key: (place, column.kind.csv or column.kind.cell, column.kind.takes_row)
+        for place, column in enumerate(columns)
+    }
+    assert len(writers) == len(columns), "two columns have the same key"
+    for row in rows:
+        fields = [""] * len(columns)
+        for key, value in row.items():
+            if value is not None and key in writers:
+                place, write, takes_row = writers[key]
+                fields[place] = write(value, row) if takes_row else write(value)
+        yield fields
 
 
-def _text(column: Column, write: Callable[..., str], row: Row, unknown: str) -> str:
-    value = row.get(column.key)
+def _cell(column: Column, row: Row) -> str:
+    value, write = row.get(column.key), column.kind.cell
     if value is None:
-        return unknown
+        return "-"
     return write(value, row) if column.kind.takes_row else write(value)

@@ -266,7 +266,7 @@ class Printer:
             self.host.stdout.write("\N{BYTE ORDER MARK}")
         writer = csv.writer(self.host.stdout, lineterminator="\n")
         writer.writerow(column.key for column in columns)
-        writer.writerows(to_csv(columns, row) for row in rows)
+        writer.writerows(to_csv(columns, rows))
 
     def _text(self, listing: Listing) -> None:
         if listing.head:

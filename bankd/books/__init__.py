@@ -159,7 +159,8 @@ def reconcile(
     in the period, and returns the rows. All rows and payments of the period are kept in memory.
 
     With `signs="same"`, the default, an amount above 0 is money to the account. With "opposite" it is money from the
-    account. "auto" takes what most references show. The other arguments are those of `balance_sheet`.
+    account. "auto" takes what most references show. During long reads, `report(stage, done, total)` is called. The
+    other arguments are those of `balance_sheet`.
 
     Raises:
       AccountNotFound: the account does not exist.

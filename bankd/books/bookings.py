@@ -1,5 +1,6 @@
 """Read the payments of one account with their references: those of a period, and those of a reference at any time."""
 
+import time
 from collections.abc import Collection, Sequence
 from datetime import date, timedelta, tzinfo
 from heapq import nsmallest
@@ -10,12 +11,15 @@ import attrs
 
 from bankd.base.text.tidy import tidy
 from bankd.books.matching import Booking
-from bankd.client import Transfer
+from bankd.client import Account, Transfer, TransfersPage
 from bankd.client.toolkit.argument_types import Conditions
-from bankd.client.toolkit.periods import Period
-from bankd.client.toolkit.reads import Client, NodeReads, PaymentReader, read_statement
-from bankd.errors import AccountNotFound, BankError, InvalidArgument
-from bankd.types import PAYMENT_KINDS, AtLeast, LegKind, LogIndex
+from bankd.client.toolkit.arguments import one_of
+from bankd.client.toolkit.periods import Period, period_of
+from bankd.client.toolkit.reads import Client, NodeReads, PaymentReader
+from bankd.client.toolkit.statement_reader import StatementReader
+from bankd.core.days import DAY_NS
+from bankd.errors import BankError, InvalidArgument
+from bankd.types import PAYMENT_KINDS, AtLeast, LegKind, LogIndex, Report
 
 NEIGHBOUR: Final = timedelta(days=31)  # before and after the period; it covers a whole month on each side
 FIRST_DAY: Final = date(1970, 1, 2)  # no time of the ledger is earlier, in any zone
@@ -28,42 +32,43 @@ class Books:
     """The payments of one account as of one log index."""
 
     client: Client
-    account: str
+    found: Account
     zone: tzinfo
     by: Literal["time", "value-date"]
     index: int
     timeout_s: float | None
+    report: Report
 
     def node(self) -> NodeReads:
         return NodeReads(self.client, AtLeast(LogIndex(self.index)), lambda: self.timeout_s)
 
-    async def bookings(self, since: int | date, until: int | date | None) -> list[Booking]:
-        try:
-            statement = await read_statement(
-                self.client,
-                self.account,
-                since=since,
-                until=until,
-                timezone=self.zone,
-                by=self.by,
-                at_index=None if self.by == "time" else self.index,
-                read=AtLeast(LogIndex(self.index)),
-                timeout_s=self.timeout_s,
-            )
-        except AccountNotFound:  # The account was opened after these days.
-            return []
-        paid = [(line.transfer, line.day) for line in statement.lines if line.amount and line.transfer is not None]
-        return await self.bookings_of(paid)
+    @property
+    def account(self) -> str:
+        return self.found.account
+
+    async def bookings(self, since: int | date, until: int | date | None, stage: str) -> list[Booking]:
+        period = period_of(None, since, until, self.zone, "a statement")
+        if by_value_date := one_of("by", self.by, ("time", "value-date")) != "time":
+            period.check_whole_days()
+        days = max(round(((period.until_ns or time.time_ns()) - period.since_ns) / DAY_NS), 1)
+
+        def on_page(page: TransfersPage) -> None:
+            if page.next_page_token and page.transfers:
+                self.report(stage, min(max((page.transfers[-1].time_ns - period.since_ns) // DAY_NS, 0), days), days)
+
+        mode = AtLeast(LogIndex(self.index))
+        reader = StatementReader(self.client, self.found, period, mode, lambda: self.timeout_s, on_page=on_page)
+        return await self.bookings_of(await reader.payments(self.index, by_value_date=by_value_date))
 
     async def bookings_of(self, paid: Sequence[tuple[Transfer, date]]) -> list[Booking]:
         """Return payments of the account, each given with its day, with the references that they inherit."""
-        paid = [(row, day) for row, day in paid if row.index <= self.index]
+        paid = [pair for pair in paid if pair[0].amount and pair[0].index <= self.index]
         reader = PaymentReader(self.node(), [row for row, _ in paid], with_originals=False)
         await reader.read_rows([row.reverses for row, _ in paid if row.reverses])
         originals = [reader.rows.get(row.reverses, row) for row, _ in paid]
         await reader.read([row for row in originals if not row.reference and (row.hold or row.named_hold or row.legs)])
         references = [tidy(reader.reference_of(row)) for row in originals]
-        amounts = [row.amount if row.target == self.account else -row.amount for row, _ in paid]
+        amounts = [row.amount if row.target == self.found.account else -row.amount for row, _ in paid]
         return [
             Booking(row.tx_id, original.tx_id, reference, day, amount, tidy(row.reference))
             for (row, day), original, reference, amount in zip(paid, originals, references, amounts, strict=True)
@@ -71,11 +76,11 @@ class Books:
 
     async def before(self, span: Period) -> list[Booking]:
         since = max(span.first_day - NEIGHBOUR, FIRST_DAY)
-        return await self.bookings(since, span.since_ns) if since < span.first_day else []
+        return await self.bookings(since, span.since_ns, "days before") if since < span.first_day else []
 
     async def after(self, span: Period) -> list[Booking]:
         end_ns = span.until_ns
-        return [] if end_ns is None else await self.bookings(end_ns, span.day_of(end_ns) + NEIGHBOUR)
+        return [] if end_ns is None else await self.bookings(end_ns, span.day_of(end_ns) + NEIGHBOUR, "days after")
 
 
 @attrs.define
@@ -95,7 +100,8 @@ class NearestBookings:
         is_tenant = bool(await self._books.node().read_prefixes())
         if await self._search(Conditions(), inf if is_tenant else len(references) // LOOKUPS_PER_PAGE):
             return self._nearest
-        for reference in references:
+        for done, reference in enumerate(references):
+            self._books.report("references that the period lacks", done, len(references))
             try:
                 await self._search(Conditions(reference=reference, kinds=(*PAYMENT_KINDS, LegKind.HOLD)), inf)
             except InvalidArgument:  # No booking can have this reference, because it is too long, for example.

@@ -140,7 +140,9 @@ def to_items(rows: Iterable[ForeignRow], bookings: Iterable[Booking], in_file: C
     for booking in bookings:
         reference = booking.reference_among(in_file)
         key = reference if is_usable(reference) else (booking.original,)
-        items.setdefault(key, ReconciledItem(reference)).bookings.append(booking)
+        if key not in items:
+            items[key] = ReconciledItem(reference)
+        items[key].bookings.append(booking)
     return [*items.values()]
 
 
@@ -163,7 +165,7 @@ def explain(
         for booking in bookings:
             if (reference := booking.reference_among(in_file)) in wanted:
                 nearby[reference][side].append(booking)
-    for item in items:
+    for item in [item for item in items if item.reference in nearby]:
         earlier, later = nearby[item.reference]
         missing = item.sign * item.difference
         groups = [later, earlier, earlier + later, *([one] for one in later + earlier)]

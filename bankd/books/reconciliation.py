@@ -26,7 +26,7 @@ from bankd.client.toolkit.arguments import money, one_of, text, whole
 from bankd.client.toolkit.periods import period_of, time_zone
 from bankd.client.toolkit.reads import Client, read_account
 from bankd.errors import BankError, Code, InvalidArgument, Refusal
-from bankd.types import LINEARIZABLE
+from bankd.types import LINEARIZABLE, Report
 from bankd.values.json_result import Json, fields_json, json_result
 
 GivenRows = Iterable[tuple[str, int] | tuple[str, int, int]]
@@ -37,6 +37,7 @@ class ReconcileOptions(PeriodOptions, total=False):
     """The keyword arguments of `reconcile`."""
 
     signs: Literal["same", "opposite", "auto"]
+    report: Report
 
 
 @json_result
@@ -66,7 +67,7 @@ async def read_reconciliation(
     signs = one_of("signs", options.get("signs", "same"), ("same", "opposite", "auto"))
     books = await _open_books(client, account, options)
     span = period_of(month, options.get("since"), options.get("until"), books.zone, "reconcile")
-    bookings = await books.bookings(span.since_ns, span.until_ns)
+    bookings = await books.bookings(span.since_ns, span.until_ns, "days of the period")
     if callable(given):
         given = given(set(filter(is_usable, {name for one in bookings for name in (one.reference, one.own_reference)})))
     rows = [*_checked(given)]
@@ -92,8 +93,8 @@ async def _open_books(client: Client, account: str, options: ReconcileOptions) -
     if index > found.index:
         message = f"the log has not reached index {index}: it ends at {found.index}"
         raise BankError(Refusal(Code.OUT_OF_RANGE, "NOT_APPLIED", message))
-    zone = time_zone(options.get("timezone", UTC))
-    return Books(client, found.account, zone, options.get("by", "value-date"), index, timeout_s)
+    zone, report = time_zone(options.get("timezone", UTC)), options.get("report") or (lambda *_: None)
+    return Books(client, found, zone, options.get("by", "value-date"), index, timeout_s, report)
 
 
 def _checked(given: GivenRows) -> Iterator[ForeignRow]:

@@ -240,12 +240,12 @@ class Change:
     @property
     def index(self) -> int:
         """The index of the log entry that made the change."""
-        return self.transfer.index if self.transfer else self.account.created_index if self.account else 0
+        return self.transfer.index if self.transfer is not None else self.account.created_index if self.account else 0
 
     @property
     def time_ns(self) -> int:
         """The time of the change, in nanoseconds since 1970 UTC."""
-        return self.transfer.time_ns if self.transfer else self.account.created_ns if self.account else 0
+        return self.transfer.time_ns if self.transfer is not None else self.account.created_ns if self.account else 0
 
     @property
     def time(self) -> datetime:

@@ -1037,7 +1037,7 @@ class Transfer(_message.Message):
     def __init__(self, client_tx_id: _Optional[str] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., amount: _Optional[int] = ..., status: _Optional[_Union[_bank_pb2.TransferStatus, str]] = ..., index: _Optional[int] = ..., time_ns: _Optional[int] = ..., available: _Optional[int] = ..., memo: _Optional[str] = ..., reference: _Optional[str] = ..., reverses: _Optional[str] = ..., balance: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., currency: _Optional[str] = ..., exponent: _Optional[int] = ..., value_date: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., leg: _Optional[int] = ..., legs: _Optional[int] = ..., asked: _Optional[int] = ..., up_to: bool = ..., sweep: bool = ..., force: bool = ..., reversed: _Optional[int] = ..., kind: _Optional[str] = ..., floor: _Optional[int] = ..., ceiling: _Optional[int] = ..., state: _Optional[str] = ..., account_labels: _Optional[_Mapping[str, str]] = ..., exist_ok: bool = ..., balance_min: _Optional[int] = ..., balance_max: _Optional[int] = ..., available_min: _Optional[int] = ..., available_max: _Optional[int] = ..., is_default: bool = ..., hold: _Optional[str] = ..., held: _Optional[int] = ..., released: _Optional[int] = ..., rest: bool = ..., keep_open: bool = ..., expires_in_ms: _Optional[int] = ..., never_expires: bool = ..., velocity: _Optional[_Union[VelocityLimits, _Mapping]] = ..., exceeded: _Optional[_Union[_bank_pb2.VelocityUse, _Mapping]] = ..., last_day: _Optional[str] = ..., continues: bool = ..., spend_until: _Optional[int] = ..., to_ceiling: bool = ..., at_most: _Optional[int] = ..., left_over: _Optional[int] = ..., beyond_hold: bool = ..., beyond: _Optional[int] = ..., named_hold: _Optional[str] = ...) -> None: ...
 
 class ListChangesRequest(_message.Message):
-    __slots__ = ("account", "after", "limit", "read", "wait_ms", "with_suffix", "after_suffix", "kinds")
+    __slots__ = ("account", "after", "limit", "read", "wait_ms", "with_suffix", "after_suffix", "kinds", "with_packed_rows")
     ACCOUNT_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -1046,6 +1046,7 @@ class ListChangesRequest(_message.Message):
     WITH_SUFFIX_FIELD_NUMBER: _ClassVar[int]
     AFTER_SUFFIX_FIELD_NUMBER: _ClassVar[int]
     KINDS_FIELD_NUMBER: _ClassVar[int]
+    WITH_PACKED_ROWS_FIELD_NUMBER: _ClassVar[int]
     account: _bank_pb2.AccountId
     after: str
     limit: int
@@ -1054,23 +1055,26 @@ class ListChangesRequest(_message.Message):
     with_suffix: bool
     after_suffix: str
     kinds: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., wait_ms: _Optional[int] = ..., with_suffix: bool = ..., after_suffix: _Optional[str] = ..., kinds: _Optional[_Iterable[str]] = ...) -> None: ...
+    with_packed_rows: bool
+    def __init__(self, account: _Optional[_Union[_bank_pb2.AccountId, _Mapping]] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., read: _Optional[_Union[_bank_pb2.ReadOptions, _Mapping]] = ..., wait_ms: _Optional[int] = ..., with_suffix: bool = ..., after_suffix: _Optional[str] = ..., kinds: _Optional[_Iterable[str]] = ..., with_packed_rows: bool = ...) -> None: ...
 
 class ListChangesResponse(_message.Message):
-    __slots__ = ("changes", "position", "more", "index", "age_ms", "rollback")
+    __slots__ = ("changes", "position", "more", "index", "age_ms", "rollback", "packed_rows")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     AGE_MS_FIELD_NUMBER: _ClassVar[int]
     ROLLBACK_FIELD_NUMBER: _ClassVar[int]
+    PACKED_ROWS_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[Change]
     position: str
     more: bool
     index: int
     age_ms: int
     rollback: Rollback
-    def __init__(self, changes: _Optional[_Iterable[_Union[Change, _Mapping]]] = ..., position: _Optional[str] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., rollback: _Optional[_Union[Rollback, _Mapping]] = ...) -> None: ...
+    packed_rows: bytes
+    def __init__(self, changes: _Optional[_Iterable[_Union[Change, _Mapping]]] = ..., position: _Optional[str] = ..., more: bool = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., rollback: _Optional[_Union[Rollback, _Mapping]] = ..., packed_rows: _Optional[bytes] = ...) -> None: ...
 
 class Rollback(_message.Message):
     __slots__ = ("last_position", "may_have_missed")

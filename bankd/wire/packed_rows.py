@@ -33,12 +33,16 @@ _OK, _COMMITTED_OK = Reason.OK, Reason.OK.status
 _encode: Final = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
 
 
+def can_pack(record: TransferRecord) -> bool:
+    return record.reason is _OK and record.target != "" and _NAMES.issuperset(record.optional)
+
+
 def pack_rows(rows: Sequence[Row]) -> tuple[bytes, Sequence[Row]]:
     """Return the array, and the rows that must travel as messages. If it is empty, these are all rows."""
     packed: list[object] = []
     others = []
     for record, balance in rows:
-        if record.reason is _OK and record.target and _NAMES.issuperset(record.optional):
+        if can_pack(record):
             packed.append((
                 record.tx_id, record.source, record.target, record.amount, record.index, record.time_ns, balance,
                 record.currency.code, record.currency.exponent, {**record.optional},

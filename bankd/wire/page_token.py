@@ -79,7 +79,7 @@ def decode_position(text: str) -> tuple[ChangePosition, Mark | None] | Refusal:
     return ChangePosition(LogIndex(int(index) + (place is None)), int(place or 0)), _decode_suffix(suffix)
 
 
-@lru_cache(maxsize=1)  # the changes of one log entry have the same mark
+@lru_cache(maxsize=1)  # the tokens of one page have the same mark
 def encode_suffix(mark: Mark) -> str:
     return _letters(mark.bank, BANK_LETTERS) + _letters(mark.time_ms, TIME_LETTERS)
 

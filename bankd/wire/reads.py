@@ -106,7 +106,8 @@ def complete_list_changes(query: ListChanges, request: ledger_pb2.ListChangesReq
         return refusal
     after, mark = decoded
     query = ListChanges(after, query.account, query.limit, mark, _sorted_kinds(query.kinds))
-    read = Read(query, decode_read_mode(request.read), min(request.wait_ms, WAIT_MS_MAX), request.with_suffix)
+    mode, wait_ms = decode_read_mode(request.read), min(request.wait_ms, WAIT_MS_MAX)
+    read = Read(query, mode, wait_ms, request.with_suffix, with_packed_rows=request.with_packed_rows)
     if is_older_audit(request):  # The node must find the extensions that this caller would miss.
         return attrs.evolve(read, query=attrs.evolve(query, kinds=(*query.kinds, LegKind.EXTEND)), is_older_audit=True)
     return read

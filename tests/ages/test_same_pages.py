@@ -8,6 +8,7 @@ from typing import get_args
 import attrs
 import pytest
 
+from bankd.client.core import calls
 from bankd.client.core.records import transfer_of
 from bankd.core.labels import pack_labels, unpack_labels
 from bankd.core.ledger import queries
@@ -24,6 +25,7 @@ from bankd.storage.replica import history_reads
 from bankd.storage.replica.jobs import run_steps
 from bankd.storage.replica.reference_indexing import ReferenceIndexer
 from bankd.types import LINEARIZABLE, NO_FLOOR, PAYMENT_KINDS, LegKind, TransferStatus
+from bankd.wire import packed_rows
 from bankd.wire.client_codec import decode_list_transfers
 from bankd.wire.methods import Method
 from bankd.wire.reads import Read
@@ -258,3 +260,21 @@ def test_pages_of_changes_are_the_same(sizes, within, account, monkeypatch):
 
     young, old = (list(filter(None, pages(ledger))) for ledger in ledgers(*sizes))
     assert young == old != []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bytes_max", [100, 2**20])
+def test_packed_changes_give_the_same_results_as_messages(sizes, within, bytes_max, monkeypatch):
+    account = "a:0" if within else None
+    monkeypatch.setattr(packed_rows, "PACKED_BYTES_MAX", bytes_max)
+    query = queries.ListChanges(queries.ChangePosition(1, 0), account, kinds=tuple(LegKind), limit=1000)
+
+    def body(ledger, is_packed):
+        done = ReadDone(answer(ledger, query, within), ledger.applied_index)
+        return encode_response(Method.LIST_CHANGES, Read(query, LINEARIZABLE, with_packed_rows=is_packed), done)
+
+    decode = calls.list_changes(account, 0, 1000, 0, LINEARIZABLE).decode
+    for ledger in ledgers(*sizes):
+        packed, plain = body(ledger, True), body(ledger, False)
+        assert (packed == plain) == (bytes_max == 100)
+        assert repr(attrs.astuple(decode(packed))) == repr(attrs.astuple(decode(plain)))

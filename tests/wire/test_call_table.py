@@ -38,8 +38,8 @@ FIRST_FIELDS = {
     Method.LIST_CLOSED_PERIODS: "",
     Method.GET_TURNOVER: "since until by_value_date prefix groups splits group after limit at_index",
 }
-# Hints only save time. A client gets the same result from a node that ignores them, and a test of each shows that.
-HINTS = {Method.LIST_TRANSFERS: "totals only_refunded"}  # tests/client/payments/test_sieve.py
+# Hints only save time. A client gets the same result from a node that ignores them (test_old_nodes_and_reads.py).
+HINTS = {Method.LIST_TRANSFERS: "totals only_refunded", Method.LIST_CHANGES: "with_packed_rows"}
 
 
 def test_every_call_and_every_query_has_a_row():

@@ -36,6 +36,8 @@ def for_spreadsheet(text: str) -> str:
 
     A text such as 1E+15 gets one, too. Otherwise it would be read back as a number that has lost its digits.
     """
+    if text[:1].isalnum() and ";" not in text and "E+" not in text:  # as nearly all texts
+        return text
     needs_mark = is_shortened(text) or (text.startswith("'") and _is_converted(text))
     text = _NEXT_CELL.sub(";'", text)
     return f"'{text}" if needs_mark or _FORMULA.match(text) else text

@@ -3,6 +3,7 @@
 import time
 from datetime import datetime, timedelta, tzinfo
 from datetime import timezone as fixed_offset
+from functools import lru_cache
 
 from bankd.values.times import to_datetime
 
@@ -10,7 +11,12 @@ from bankd.values.times import to_datetime
 def rfc3339(time_ns: int) -> str:
     """Format a time as RFC 3339 in UTC, with all nine digits of the nanoseconds."""
     seconds, rest_ns = divmod(time_ns, 1_000_000_000)
-    return f"{time.strftime('%Y-%m-%dT%H:%M:%S', time.gmtime(seconds))}.{rest_ns:09}Z"
+    return f"{_to_the_second(seconds)}.{rest_ns:09}Z"
+
+
+@lru_cache(maxsize=4)  # The rows of a history come in the order of their times.
+def _to_the_second(seconds: int) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))
 
 
 def is_utc(zone: tzinfo) -> bool:

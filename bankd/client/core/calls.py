@@ -438,11 +438,14 @@ def _check_kind(rows: list[TransferRequest], first_row: int) -> None:
             raise TypeError(f"row {row} must be a TransferRequest, not {type(request).__name__}")
 
 
+_new_change: Final = fast_maker(Change)
+
+
 def _change(change: codec.ReadChange) -> Change:
     position, record, balance = change
     if isinstance(record, AccountRecord):
         return Change(position, account=account_of(record, record.created_index))
-    return Change(position, transfer=transfer_of(record, balance))
+    return _new_change(position, None, transfer_of(record, balance))
 
 
 def past_balance(account: str, page: TransfersPage, index: int | None, mode: ReadMode) -> Balance:

@@ -10,7 +10,6 @@ from bankd.client.operations import run
 from bankd.client.payments.node_reads import NodeReads as NodeReads
 from bankd.client.payments.reader import PaymentReader as PaymentReader
 from bankd.client.retry import RetryPolicy
-from bankd.client.statement_operations import StatementOperations
 from bankd.client.sync import SyncBankClient
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.client.turnover import TurnoverOperations
@@ -21,7 +20,6 @@ T = TypeVar("T")
 
 # These and `read_currencies` are coroutines with either client, so a report is written once (see client/operations.py).
 read_account: Final = AccountOperations.get_account
-read_statement: Final = StatementOperations.statement
 read_turnover: Final = TurnoverOperations.turnover
 
 

@@ -1,7 +1,9 @@
 """Make the statement of an account out of its history, for both clients and for bankctl."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import date
+from functools import lru_cache
+from operator import itemgetter
 from typing import Final, Unpack
 
 import attrs
@@ -35,6 +37,7 @@ class StatementReader:
     _read: ReadMode
     _page_s: Callable[[], float | None]
     _lines_max: int | None = None
+    _on_page: Callable[[TransfersPage], None] = lambda _: None
     _lines: int = 0
     _token: str = ""
     _balance: int = 0
@@ -89,6 +92,16 @@ class StatementReader:
         late = (account.account,) if account.initial_balance and not is_opened else ()
         return attrs.evolve(self._statement(opening, lines, index), by="value-date", late_openings=late)
 
+    async def payments(self, index: int, *, by_value_date: bool) -> list[tuple[Transfer, date]]:
+        """Return only the transfers of the statement as of a log index, each with its day."""
+        period, day_of = self._period, lru_cache(maxsize=1)(self._period.day_of)
+        if not by_value_date:
+            rows = await self._transfers([Conditions(since=period.since_ns, until=period.until_ns)], index)
+            return [(row, day_of(row.time_ns)) for row in rows]
+        first, last = period.first_day, period.last_day
+        dated = [(row, row.value_date or day_of(row.time_ns)) for row in await self._dated_transfers(index)]
+        return sorted([pair for pair in dated if first <= pair[1] <= last], key=itemgetter(1))
+
     async def _find_closing(self) -> int | None:
         """Return the log index from which the period is closed, or None."""
         until_ns = self._period.until_ns
@@ -107,6 +120,9 @@ class StatementReader:
         ]
         if until_ns is not None:
             queries.append(Conditions(since=until_ns, value_date_max=self._period.last_day))
+        return await self._transfers(queries, index)
+
+    async def _transfers(self, queries: Iterable[Conditions], index: int) -> list[Transfer]:
         transfers: list[Transfer] = []
         for query in queries:
             query.update({"statuses": _PAID, "until_index": index, "at_least": index})
@@ -122,6 +138,7 @@ class StatementReader:
     async def _next_page(self, **conditions: Unpack[Conditions]) -> TransfersPage:
         page = await self._page(PAGE_RECORDS_MAX, **conditions)
         self._token = page.next_page_token
+        self._on_page(page)
         self._lines += len(page.transfers)
         if self._lines_max is not None and self._lines > self._lines_max:
             message = (

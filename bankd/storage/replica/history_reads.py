@@ -324,6 +324,9 @@ class _SpilledPart:
         if alone is not None and alone.record.optional.get("kind") in self._kinds:
             self._offer(row, alone, balance)
             return
+        if alone is None and self._kinds and (block := self._files.block_of(row)).value(row, "kind") in self._kinds:
+            self._offer(row, block.transfer(row), balance)
+            return
         payment, reason, value_of = _tested_of(self._files.block_of(row) if alone is None else alone, row)
         if not self._plan.selects(value_of):
             self._part.pass_over(row)

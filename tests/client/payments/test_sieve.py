@@ -1,45 +1,80 @@
-"""A node leaves out no payment that has the amount, by whichever rule the client finds that."""
+"""A node that sifts rows leaves out no payment that fits, by whichever rule the client finds that."""
 
 from random import Random
 
 import pytest
 
 from bankd import open_bank
-from bankd.client import NO_FLOOR, legs
+from bankd.client import NO_FLOOR, TransactionRequest, legs
 from bankd.client.payments import row_source
+from bankd.client.payments.reader import PaymentReader
 from bankd.client.rules.lines import amounts_in
 from bankd.core.ledger.reads import history
 from bankd.storage.replica import history_search
 from tests.ages import aged
+from tests.client.payments.busy_bank import draw_searches, pages, write_history
 
 pytestmark = pytest.mark.slow
 
-ACCOUNTS = ["a:1", "a:2", "b:1", "c:1"]
+SCOPES = [{}, {"account": "a:1"}, {"prefix": "a:"}]
+EACH_AGE = pytest.mark.parametrize("age", ["young", "old"])
 
 
-@pytest.fixture(scope="module", params=["young", "old"])
-def bank(request, tmp_path_factory):
-    random, pair = Random(1), {"source": "a:1", "target": "b:1"}
-    with aged(request.param, file_rows=24), open_bank(tmp_path_factory.mktemp("bank"), timeout_s=60) as bank:
-        bank.submit([legs.open(name, floor=NO_FLOOR) for name in ACCOUNTS])
-        for name in ("grown", "shrunk", "captured"):
-            bank.submit([legs.hold("a:1", "b:1", 500)], tx_id=name)
-        bank.submit([legs.extend("grown", 70, **pair), legs.release("grown", **pair)])
-        bank.submit([legs.capture("shrunk", 90, final=False, **pair), legs.capture("captured", 450, **pair)])
-        bank.try_submit([legs.hold("a:1", "nobody", 333)])
-        for count in (1, 2, 3, 4, 5, 6, 2, 3):
-            bank.submit([legs.transfer(*random.sample(ACCOUNTS, 2), random.randint(1, 10**6)) for _ in range(count)])
-        yield bank
-
-
-@pytest.mark.parametrize("scope", [{}, {"account": "a:1"}, {"prefix": "a:", "newest_first": False}])
-def test_each_figure_finds_its_payments(bank, scope, monkeypatch):
+@pytest.fixture
+def bank(age, tmp_path, monkeypatch):
     monkeypatch.setattr(history, "SIFTED_ROWS_MIN", 1)
     monkeypatch.setattr(history_search, "SIFTED_ROWS_MIN", 1)
     monkeypatch.setattr(row_source, "SIFTED_PAGE_MIN", 0)
-    lines = [(line, {amount for _, amount in amounts_in(line)}) for line in bank.iter_payments(**scope)]
-    for amount in set().union(*[figures for _, figures in lines]):
-        pages = [bank.list_payments(amount=amount, limit=1, **scope)]
-        while token := pages[-1].next_page_token:
-            pages.append(bank.list_payments(amount=amount, limit=1, page_token=token, **scope))
-        assert [line for page in pages for line in page.payments] == [line for line, own in lines if amount in own]
+    with aged(age, file_rows=100), open_bank(tmp_path, timeout_s=60) as bank:
+        yield bank
+
+
+@EACH_AGE
+def test_each_figure_finds_its_payments(bank):
+    random, pair, accounts = Random(1), {"source": "a:1", "target": "b:1"}, ["a:1", "a:2", "b:1", "c:1"]
+    bank.submit([legs.open(name, floor=NO_FLOOR) for name in accounts])
+    for name in ("grown", "shrunk", "captured"):
+        bank.submit([legs.hold("a:1", "b:1", 500)], tx_id=name)
+    bank.submit([legs.extend("grown", 70, **pair), legs.release("grown", **pair)])
+    bank.submit([legs.capture("shrunk", 90, final=False, **pair), legs.capture("captured", 450, **pair)])
+    bank.try_submit([legs.hold("a:1", "nobody", 333)])
+    for count in (1, 2, 3, 4, 5, 6):
+        bank.submit([legs.transfer(*random.sample(accounts, 2), random.randint(1, 10**6)) for _ in range(count)])
+    bank.submit([legs.open(f"filler:{number}") for number in range(100)])
+    for scope in SCOPES:
+        lines = [(line.tx_id, {amount for _, amount in amounts_in(line)}) for line in bank.iter_payments(**scope)]
+        for amount in set().union(*[figures for _, figures in lines]):
+            found = [line.tx_id for line in bank.iter_payments(amount=amount, **scope)]
+            assert found == [tx_id for tx_id, figures in lines if amount in figures]
+
+
+@EACH_AGE
+@pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 12)]])
+def test_random_search_finds_the_same_with_hints_on_all_pages_on_some_and_on_none(bank, seed, monkeypatch):
+    random, may_sift = Random(seed), row_source.RowSource._may_sift
+    monkeypatch.setattr(history_search, "LEARNED_BLOCKS_MAX", random.choice([1, 100]))
+    write_history(bank, random, entries=12)
+
+    def found(search, share):
+        monkeypatch.setattr(row_source.RowSource, "_may_sift", lambda *own: random.random() < share and may_sift(*own))
+        return [*filter(None, pages(bank, search))]
+
+    for search in draw_searches(bank, random, SCOPES, count=8):
+        assert found(search, 0) == found(search, 1) == found(search, 0.5), search
+
+
+@EACH_AGE
+@pytest.mark.parametrize("search", [{"amount": 10_007}, {"state": "partly refunded"}])
+def test_search_reads_few_card_payments_with_fees(bank, search, monkeypatch):
+    bank.submit([legs.open(name, floor=NO_FLOOR) for name in ("ann", "shop", "fees")])
+    requests = []
+    for number in range(100):
+        holds = [legs.hold("ann", "shop", 1000 * (number + 1)), legs.hold("ann", "fees", 7)]
+        ends = [legs.capture(f"h{number}#{leg}", source="ann", target=to) for leg, to in ((1, "shop"), (2, "fees"))]
+        requests += [TransactionRequest(holds, f"h{number}"), TransactionRequest(ends, f"c{number}")]
+    bank.submit_many(requests)
+    bank.reverse("c9#1", 5)
+    read, lines = [], PaymentReader.lines
+    monkeypatch.setattr(PaymentReader, "lines", lambda own, row, *more: read.append(row) or lines(own, row, *more))
+    assert [payment.tx_id for payment in bank.iter_payments(**search)] == ["c9"]
+    assert len(read) < 15

@@ -86,20 +86,23 @@ def reconcile(
     if skip_other_currencies and not currency.code:
         raise usage(f"the currency of {account} needs a code before others can be skipped", "see bankctl currency add")
     source = open_file(context, file, flags, fees)
+    progress = context.printer.progress()
 
     def compare(rows: Rows, signs: Literal["same", "opposite", "auto"]) -> Reconciliation:
-        return books.reconcile(
-            context.bank,
-            account,
-            rows,
-            since=span.since_ns,
-            until=span.until_ns,
-            timezone=timezone,
-            by=by,
-            at_index=at_index or found.index,
-            signs=signs,
-            timeout_s=context.left_s() or HISTORY_S,
-        )
+        with progress:
+            return books.reconcile(
+                context.bank,
+                account,
+                rows,
+                since=span.since_ns,
+                until=span.until_ns,
+                timezone=timezone,
+                by=by,
+                at_index=at_index or found.index,
+                signs=signs,
+                report=progress.report,
+                timeout_s=context.left_s() or HISTORY_S,
+            )
 
     @cache
     def bookings() -> list[Booking]:
@@ -110,6 +113,7 @@ def reconcile(
     reader = FileReader(currency, skip_other_currencies, fees, (), evidence, codes)
 
     def rows(booked: Collection[str]) -> list[tuple[str, int, int]]:
+        progress.hide()  # Reading the file may print warnings.
         reader.booked = booked
         return [(row.reference, row.amount, row.line) for row in read_rows(context, file, source, flags, reader)]
 

@@ -72,7 +72,7 @@ class Lines:
 
     def encode(self, rows: Iterable[Row]) -> bytes:
         if self.is_csv:
-            return _csv_lines([to_csv(self.columns, row) for row in rows])
+            return _csv_lines(to_csv(self.columns, rows))
         texts = [json.dumps(to_json(self.columns, row), ensure_ascii=False, separators=(",", ":")) for row in rows]
         return "".join([f"{text}\n" for text in texts]).encode()
 
@@ -98,8 +98,15 @@ def without_suffix(position: str) -> str:
 
 
 def _csv_lines(rows: Iterable[Sequence[str]]) -> bytes:
+    """Few lines need quotes, and joining the others takes a fifth of the time of the csv module."""
     text = StringIO()
-    csv.writer(text, lineterminator="\n").writerows(rows)
+    writer = csv.writer(text, lineterminator="\n")
+    for fields in rows:
+        line = ",".join(fields)
+        if line.count(",") < len(fields) and '"' not in line and "\n" not in line and "\r" not in line:
+            text.write(f"{line}\n")
+        else:
+            writer.writerow(fields)
     return text.getvalue().encode()
 
 

@@ -6,6 +6,7 @@ wide file has everything. A new file begins narrow, and is written again if a ch
 nothing new exports what it always did.
 """
 
+from bisect import bisect_left
 from collections.abc import Generator, Sequence
 from contextlib import closing
 from datetime import datetime, tzinfo
@@ -258,12 +259,17 @@ class ChangeFeed:
         begin, end = int(position.partition("_")[0]), self._context.last_index(read=self._read)
         count, more = 0, True
         held: list[Change] = []
+        last_index = (
+            end if until_ns is None or not self._context.printer.host.stderr.isatty() else int(self.find(until_ns))
+        )
+
+        def is_too_late(change: Change) -> bool:
+            return change.index > end or (until_ns is not None and change.time_ns >= until_ns)
+
         with self._context.printer.progress() as progress:
             while more:
                 page = self._ask(position, PAGE_ROWS)
-                changes = [
-                    one for one in page.changes if one.index <= end and (until_ns is None or one.time_ns < until_ns)
-                ]
+                changes = page.changes[: bisect_left(page.changes, True, key=is_too_late)]
                 position, more = page.position, page.more and len(changes) == len(page.changes)
                 held += changes
                 last = held[-1].transfer if held and more else None
@@ -272,7 +278,7 @@ class ChangeFeed:
                 del held[:whole]
                 count += len(changes)
                 if changes:
-                    progress.reach(changes[-1].index - begin, end - begin, f"{count} changes, log entries")
+                    progress.reach(changes[-1].index - begin, last_index - begin, f"{count} changes, log entries")
 
     def _first_behind(self, position: str) -> Sequence[Change]:
         """Return the next change, if there is one. A page may be empty although there are more."""

@@ -15,8 +15,10 @@ after the last change of that step, comes from a part of the log that the restor
 `Rollback`. That page ends in a later step, so a reader is told once.
 """
 
+from bisect import bisect_right
 from itertools import chain, repeat
 from operator import attrgetter
+from typing import Final
 
 import attrs
 
@@ -39,6 +41,8 @@ from bankd.core.ledger.spilled import LastRow, PageRead, PageWanted
 from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import INDEX_STEP, AccountId, LegKind, LogIndex
+
+_order: Final = attrgetter("position.index", "position.place")  # of a change; tuples compare faster than positions
 
 
 def _step_end(position: ChangePosition) -> LogIndex:
@@ -85,9 +89,9 @@ class Changes:
         transfers = self._history.page(rows_wanted, applied_index)
         assert isinstance(transfers, TransfersPage), f"{query.account} exists"
         found = [self._opening(opened, number) for opened in openings if opened >= first_number]
-        found = sorted([*found, *self._decided(transfers)], key=attrgetter("position"))
+        found = sorted([*found, *self._decided(transfers)], key=_order)
         behind = latest if transfers.next is None else self._position_behind(transfers.next.row - 1)
-        found = [change for change in found if change.position <= behind]  # unread rows may precede later ones
+        del found[bisect_right(found, (behind.index, behind.place), key=_order) :]  # unread rows may precede later ones
         if len(found) > limit:
             return ChangesPage(tuple(found[:limit]), found[limit - 1].position, more=True, rollback=rollback)
         return ChangesPage(tuple(found), behind, more=transfers.next is not None, rollback=rollback)
@@ -112,11 +116,12 @@ class Changes:
         openings = range(first_number, end_number)[: limit + 1] if number is None else (number,)
         found = [self._opening(opened, number) for opened in openings if first_number <= opened < end_number]
         balances = read.balances or repeat(None)
+        opened = {entry: self._openings_at(entry) for entry in {transfer.record.index for transfer in read.transfers}}
         for transfer, place, balance in zip(read.transfers, read.places, balances, strict=False):
             record = self._transfers.complete(transfer)
-            place += self._openings_at(record.index) + 1
+            place += opened[record.index] + 1
             found.append(ChangeRecord(ChangePosition(record.index, place), record, balance))
-        found.sort(key=attrgetter("position"))
+        found.sort(key=_order)
         if len(found) > limit:
             return ChangesPage(tuple(found[:limit]), found[limit - 1].position, more=True)
         has_more = wanted.end < len(self._transfers) or end_number < len(self._accounts.ids)
@@ -212,8 +217,16 @@ class Changes:
 
     def _decided(self, page: TransfersPage) -> list[ChangeRecord]:
         rows = zip(page.rows, page.records, page.balances or repeat(None), strict=False)
-        return [ChangeRecord(self._position_behind(row), record, balance) for row, record, balance in rows]
+        shifts = {index: self._shift(index) for index in {record.index for record in page.records}}
+        return [
+            ChangeRecord(ChangePosition(record.index, row + shifts[record.index]), record, balance)
+            for row, record, balance in rows
+        ]
 
     def _position_behind(self, row: int) -> ChangePosition:
         index, _ = self._transfers.runs.moment(row)
-        return ChangePosition(index, self._openings_at(index) + row - self._first_row_behind(index - 1) + 1)
+        return ChangePosition(index, row + self._shift(index))
+
+    def _shift(self, index: LogIndex) -> int:
+        """Return what must be added to a row of this entry to get the place behind it."""
+        return self._openings_at(index) - self._first_row_behind(index - 1) + 1

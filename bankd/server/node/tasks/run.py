@@ -88,6 +88,9 @@ async def run_tasks(
                     accepting.start_soon(
                         partial(trio.serve_listeners, acceptor.serve, listeners, handler_nursery=handlers)
                     )
+                    if environment.owns_process:  # Whoever embeds a node does this itself.
+                        node.replica.raft.campaign_if_alone()
+                        node.loop.wake()
                     on_started(node)
                     await shutdown.wait()
                     accepting.cancel_scope.cancel()

@@ -49,7 +49,9 @@ OF_GRPC = {method for methods in SERVICES.values() for method in methods.values(
 SPILLED = {"history_file_rows": 4}
 CARRIED = {"currencies": "Currencies", "account": "Account", "row": "Row", "hold": "Hold", "request": "Opening"}
 # What docs/operate/security.md lists as shared: places in the log, times, and how the nodes are.
-SHARED = re.compile(r"\b(\w*index|\w+_ns|age_ms|rtt_us|last_heard_ms|position|next_page_token):? (\d+|\"[^\"]*\")")
+SHARED = re.compile(
+    r"\b(\w*index|\w+_ns|age_ms|rtt_us|last_heard_ms|position|next_page_token|row_tokens):? (\d+|\"[^\"]*\")"
+)
 
 
 def add_tenant(tokens, rights=calls.RIGHTS, role="teller"):
