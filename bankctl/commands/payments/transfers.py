@@ -17,7 +17,17 @@ from bankctl.ledger.causes import LOOK_S, cause, find_background, find_missing, 
 from bankctl.ledger.currencies import Currencies, read_amount
 from bankctl.ledger.lookups import Lookups
 from bankctl.ledger.outcomes import STATUS, action, named_values, optional_columns, outcome, row_of
-from bankctl.ledger.rows import AMOUNT, CONTINUES, EXCEEDED, OF_CARDS, OF_HOLDS, OF_WATERFALLS, leg_columns, money_of
+from bankctl.ledger.rows import (
+    AMOUNT,
+    BATCH_ID,
+    CONTINUES,
+    EXCEEDED,
+    OF_CARDS,
+    OF_HOLDS,
+    OF_WATERFALLS,
+    leg_columns,
+    money_of,
+)
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
@@ -202,6 +212,9 @@ def lack_of_funds(done: Transfer, known: Background) -> str:
 
 def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
     found = find(context, tx_id, read)
+    if found is None and BATCH_ID in tx_id:
+        spelled = "the record of a batch has its id in lower case, with - for _, after your id prefix"
+        raise not_recorded(tx_id, f"the batch may still be paid: {spelled}; check its file with batch --dry-run")
     if found is None:
         raise not_recorded(tx_id, "sending it with the same id is safe")
     if isinstance(found, Transaction):

@@ -49,7 +49,7 @@ class Adviser:
         return f"call reverse({leg.tx_id!r}, {amount}{f', labels={labels}' if labels else ''})"
 
     def reminder(self) -> str:
-        return "; keep your tx_id and other arguments"
+        return "; keep your tx_id and other arguments; only plan_refund pays nothing"
 
     def money(self, amount: int, unit: Sum | Transfer) -> str:
         return f"{amount} minor units{f' of {unit.currency}' if unit.currency else ''}"
@@ -81,6 +81,7 @@ class Adviser:
         elif refund.pro_rata:
             if others := self._other_payers(refund):
                 advice = f"{self._on_payer_alone(refund)}; or {advice}, but that also refunds {_listed(others)}"
+                advice += self._note_of_other_top_ups(refund)
             advice += self._note_of_inner_top_up(refund)
         return advice + self.reminder(), metadata
 
@@ -134,7 +135,7 @@ class Adviser:
         if not (clear := self._with_clear_price(wanted)):
             return ""
         advice, _ = self.on_call(clear[0], f"to refund only the legs of {clear[0].party.name}")
-        others = [refund.party.name for refund in clear[1:]]
+        others = [refund.party.name for refund in clear[1:] if not self._other_payers(refund)]
         return f"{advice}; the account may also be {_listed(others, 'or')}" if others else advice
 
     def _with_clear_price(self, wanted: Refund) -> list[Refund]:
@@ -177,6 +178,14 @@ class Adviser:
         """Return each account besides the payer's that would get money, with its amount."""
         payers = refund.payers_in(self.original)
         return [f"{money} to {name}" for name, gain, money in self._gains(refund) if gain > 0 and name not in payers]
+
+    def _note_of_other_top_ups(self, refund: Refund) -> str:
+        """Name the other buyers who would return more of a top-up than they get of the price."""
+        payers, charges = refund.payers_in(self.original), [*filter(is_charge, self.original.legs)]
+        sellers = {leg.target for leg in paid_by(payers, charges)}
+        buyers = {leg.source for leg in charges if leg.target in sellers} - payers - sellers
+        taken = [f"{money} from {name}" for name, gain, money in self._gains(refund) if gain < 0 and name in buyers]
+        return f"; that takes {_listed(taken)}, whose top-up goes back" if taken else ""
 
     def _note_of_inner_top_up(self, refund: Refund) -> str:
         payers = refund.payers_in(self.original)

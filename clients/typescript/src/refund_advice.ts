@@ -48,7 +48,7 @@ function onCall(original: RecordedTransaction, given: RefundOptions, wanted: Ref
   if (rests instanceof BankError) return (rests.reason === 'PRICE_UNCLEAR' && onUnclearPrice(original, given, wanted)) || SEE_GUIDE;
   const others = otherPayers(original, wanted, rests);
   const choices = others.length === 0 ? advice : `${onPayerAlone(original, given, wanted)}; or ${advice}, but that also refunds ${listed(others)}`;
-  return choices + noteOfInnerTopUp(original, wanted, rests);
+  return choices + (others.length === 0 ? '' : noteOfOtherTopUps(original, wanted, rests)) + noteOfInnerTopUp(original, wanted, rests);
 }
 
 function onPayerAlone(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions): string {
@@ -68,7 +68,8 @@ function onPayerAlone(original: RecordedTransaction, given: RefundOptions, wante
 }
 
 function onUnclearPrice(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions): string {
-  const [first, ...others] = withClearPrice(original, wanted);
+  const [first, ...further] = withClearPrice(original, wanted);
+  const others = further.filter((refund) => otherPayers(original, refund, planOf(original, refund) as Rest[]).length === 0);
   if (first === undefined) return '';
   const advice = onCall(original, given, first, `to refund only the legs of ${nameOf(first)}`);
   return others.length === 0 ? advice : `${advice}; the account may also be ${listed(others.map(nameOf), 'or')}`;
@@ -116,6 +117,15 @@ function onLargest(original: RecordedTransaction, given: RefundOptions, wanted: 
 function otherPayers(original: RecordedTransaction, refund: RefundOptions, rests: readonly Rest[]): string[] {
   const payers = payersIn(original, refund.payer!);
   return gainsOf(rests).filter(({ account, gain }) => gain > 0n && !payers.has(account)).map(({ account, shown }) => `${shown} to ${account}`);
+}
+
+/** The other buyers who would return more of a top-up than they get of the price. */
+function noteOfOtherTopUps(original: RecordedTransaction, refund: RefundOptions, rests: readonly Rest[]): string {
+  const [payers, charges] = [payersIn(original, refund.payer!), original.legs.filter(isCharge)];
+  const sellers = new Set(paidBy(payers, charges).map(({ to }) => to));
+  const buyers = new Set(charges.filter(({ from, to }) => sellers.has(to) && !payers.has(from) && !sellers.has(from)).map(({ from }) => from));
+  const taken = gainsOf(rests).filter(({ account, gain }) => gain < 0n && buyers.has(account)).map(({ account, shown }) => `${shown} from ${account}`);
+  return taken.length === 0 ? '' : `; that takes ${listed(taken)}, whose top-up goes back`;
 }
 
 function noteOfInnerTopUp(original: RecordedTransaction, refund: RefundOptions, rests: readonly Rest[]): string {

@@ -121,6 +121,22 @@ STORIES = {  # the legs, the refused arguments, a part of the error, and the res
         "the account may also be s:1)",
         [{"ann": 5_00, "s:1": -3_00, "s:2": -2_00}],
     ),
+    "two buyers with top-ups, whose seller would refund both": (
+        [
+            move
+            for buyer in ("ann", "s:2")
+            for move in (("gift", buyer, 20_00), (buyer, "s:1", 30_00), (buyer, "fees", 3_00))
+        ],
+        {"payer": "ann", "amount": 11_00},
+        "pays nothing)",
+        [{"ann": 11_00, "s:1": -10_00, "fees": -1_00}],
+    ),
+    "the top-up of another buyer": (
+        [("ann", "s:1", 30_00), ("gift", "s:2", 50_00), ("s:2", "s:1", 30_00)],
+        {"payer": "ann", "amount": 30_00},
+        "that takes 2000 minor units from s:2",
+        [{"ann": 30_00, "s:1": -30_00}, {"ann": 30_00, "gift": 50_00, "s:1": -60_00, "s:2": -20_00}],
+    ),
     "no account helps an exchange": ([*TOP_UP, ("PTS:ann", "PTS:pool", 7)], ANN | {"pro_rata": True}, "docs/guide", []),
     "a payer without an amount": (TOP_UP, {"payer": Prefix("an")}, "works is 600 minor", [{"ann": 6_00, "s:1": -6_00}]),
     "the same beside the fee of a card": (CARD_FEE, {"payer": "ann"}, "is 600 minor", [{"ann": 6_00, "s:1": -6_00}]),
