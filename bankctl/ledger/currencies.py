@@ -12,10 +12,11 @@ from typing import Final
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.ledger.lookups import ONE_BY_ONE_MAX, Lookups, if_known
 from bankctl.session.command_context import CommandContext
+from bankd.client.toolkit.options import GLANCE
 from bankd.errors import BankError, Code, Exit
-from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, ReadMode, Stale
+from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, ReadMode
 
-READS: Final = (Stale(), LINEARIZABLE)
+READS: Final = (GLANCE, LINEARIZABLE)
 
 
 class Currencies:
@@ -95,7 +96,7 @@ class Currencies:
 
     def have_codes(self) -> bool:
         """Return whether any currency of the bank has a code, as far as one node knows."""
-        return any(currency.code for currency in self._list(Stale()))
+        return any(currency.code for currency in self._list(GLANCE))
 
     def _of_account(self, account: str) -> Currency | None:
         if account in self._of_new_accounts:

@@ -271,7 +271,7 @@ def test_packed_changes_give_the_same_results_as_messages(sizes, within, bytes_m
 
     def body(ledger, is_packed):
         read = Read(query, LINEARIZABLE, with_packed_rows=is_packed)
-        return encode_response(Method.LIST_CHANGES, read, answer(ledger, query, within), ledger.applied_index)
+        return encode_response(Method.LIST_CHANGES, read, answer(ledger, query, within), index=ledger.applied_index)
 
     decode = calls.list_changes(account, 0, 1000, 0, LINEARIZABLE).decode
     for ledger in ledgers(*sizes):

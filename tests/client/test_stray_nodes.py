@@ -2,9 +2,12 @@
 
 import pytest
 
+from bankd.client.core import calls, cluster_calls
 from bankd.client.core.client import ClientCore
-from bankd.client.toolkit.options import ClientOptions
+from bankd.client.toolkit.options import GLANCE, ClientOptions
 from bankd.errors import Code, OutcomeUnknown, Refusal
+from bankd.types import Stale
+from bankd.wire.frames import FrameKind
 from tests.client.table import NO_LEADER, Table
 
 MEMBERS = ("n1:1", "n2:1", "n3:1")
@@ -123,3 +126,33 @@ def test_second_thread_waits_for_the_write_that_the_first_has_sent_to_an_old_nod
         first.advance(0.3)
         assert first.sent(connection) == []
         assert serve(second, other, n3=RESTORED) == serve(first, row, n1=ELECTING, n3=RESTORED) == ["n3"]
+
+
+def test_client_behind_a_balancer_waits_for_an_election_beside_another_bank():
+    row = (table := used("balancer:1", "old:1", by="balancer")).transfer(timeout_s=6)
+    assert (serve(table, row, 7, balancer=ELECTING, old=STAGING), row.error.retryable) == ([], True)
+
+
+def test_forked_child_does_not_wait_for_a_call_of_its_parent(monkeypatch):
+    known = ClientOptions(MEMBERS).known
+    assert (known.claim("of the parent", 7), known.claim("too early", 8)) == (True, False)
+    monkeypatch.setattr("os.getpid", lambda: 0)
+    assert known.claim("of the child", 8)
+
+
+@pytest.mark.parametrize(
+    ("call", "paid"),
+    [
+        (cluster_calls.node_status(), ["n3"]),
+        (calls.get_balance("a", GLANCE), ["n3"]),
+        (calls.get_balance("a", Stale()), []),
+    ],
+    ids=["status", "glance", "stale read"],
+)
+def test_only_an_answer_to_the_program_binds_it_to_a_node_without_a_leader(call, paid):
+    table = Table.of(*MEMBERS)
+    asked = table.core.submit(call._replace(decode=len), table.now + 5, table.now)
+    [frame] = table.sent(connection := table.greet(**ELECTING))
+    table.receive(connection, FrameKind.RESPONSE, frame.call_id)
+    assert (asked.done, asked.error) == (True, None)
+    assert serve(table, table.transfer(), n1=ELECTING, n3=RESTORED) == paid

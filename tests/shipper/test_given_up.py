@@ -45,6 +45,18 @@ def test_rewound_folder_opens_with_its_base_in_the_archive(rewound, in_folder, t
     assert "earlier moment" not in caplog.text
 
 
+def test_earlier_timeline_is_a_rewind_by_number_or_by_index(folder, in_folder, tmp_path):
+    with opened(folder, in_folder) as bank:
+        bank.backup.wait()
+        index = pay(bank)
+    Archive(in_folder).restore(tmp_path / "second")
+    run(tmp_path / "second", in_folder)
+    assert "only timeline 2 has" in " ".join(Archive(in_folder).restore(tmp_path / "other", index=index).warnings)
+    Archive(in_folder).restore(tmp_path / "third", timeline=1)
+    with opened(tmp_path / "third", in_folder):
+        assert any(tmp_path.glob("archive/timelines/000003/base/*"))
+
+
 def test_rewound_folder_opens_with_a_warning_if_its_base_is_late(rewound, in_folder, monkeypatch, caplog):
     def late(shipper):
         return is_open and (yield from save_base(shipper))

@@ -315,7 +315,7 @@ def diagnose(context: CommandContext) -> Diagnosis:
 def diagnose_until_healthy(context: CommandContext) -> Diagnosis:
     """Check again until the cluster is healthy or the time is up, and return the last result.
 
-    Raises BankError: as `diagnose`, until the end.
+    Raises BankError: as `diagnose`, if the last try that had enough time has failed.
     """
     told: list[str] = []
     found: Diagnosis | None = None

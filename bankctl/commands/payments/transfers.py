@@ -29,6 +29,7 @@ from bankctl.ledger.rows import (
     money_of,
 )
 from bankctl.parsing.slips import warn_of_value_dates
+from bankctl.parsing.values import parse_run
 from bankctl.printing.columns import INT, MONEY, TEXT, TIME, WORD, YES_NO, Column, to_the_millisecond
 from bankctl.printing.output import Record
 from bankctl.session.command_context import CommandContext, Stopwatch
@@ -213,8 +214,11 @@ def lack_of_funds(done: Transfer, known: Background) -> str:
 def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
     found = find(context, tx_id, read)
     if found is None and BATCH_ID in tx_id:
-        spelled = "the record of a batch has its id in lower case, with - for _, after your id prefix"
-        raise not_recorded(tx_id, f"the batch may still be paid: {spelled}; check its file with batch --dry-run")
+        id_prefix, _, name = tx_id.rpartition(BATCH_ID)
+        with suppress(ValueError):
+            found = find(context, f"{id_prefix or context.id_prefix}{BATCH_ID}{parse_run(name)}", read)
+        if found is None:
+            raise not_recorded(tx_id, "if the batch was sent with an id prefix, put that in front")
     if found is None:
         raise not_recorded(tx_id, "sending it with the same id is safe")
     if isinstance(found, Transaction):

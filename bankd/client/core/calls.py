@@ -33,6 +33,7 @@ from bankd.client.results import (
 )
 from bankd.client.toolkit.argument_types import IntLike, TextLike
 from bankd.client.toolkit.arguments import moment, money, text, whole
+from bankd.client.toolkit.options import GLANCE
 from bankd.client.transaction_results import BalanceSum, ClosedPeriod, Sums, Transaction
 from bankd.core.columns import OPTIONAL, Kind, needed_version
 from bankd.core.days import is_day
@@ -83,7 +84,9 @@ def read_call(
     """Build a read as its row in the call table says. Raises InvalidArgument if a node would refuse it."""
     rpc = RPC_OF[type(query)]
     _raise_if(rpc.validate(query))
-    return ClientCall(rpc.method, encode(query, mode), decode, features=rpc.needed_features(query))
+    return ClientCall(
+        rpc.method, encode(query, mode), decode, features=rpc.needed_features(query), binds=mode is not GLANCE
+    )
 
 
 def _rows_call(
@@ -125,9 +128,8 @@ def get_balance(account: TextLike, mode: ReadMode) -> ClientCall[Balance]:
     else:
         account = text("account", account)
         _raise_if(validate_account_id(account, system_allowed=True))
-    return ClientCall(
-        Method.GET_BALANCE, codec.encode_get_balance(account, mode), partial(_decode_balance, account, mode)
-    )
+    body, decode = codec.encode_get_balance(account, mode), partial(_decode_balance, account, mode)
+    return ClientCall(Method.GET_BALANCE, body, decode, binds=mode is not GLANCE)
 
 
 def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:

@@ -430,8 +430,9 @@ class ClientCore:
     def _answered(self, connection: Connection, call_id: int, body: bytes) -> None:
         request = connection.calls[call_id]
         if connection.unbound_id:
-            self._known.end_claim(request, binds=True)
-            connection.unbound_id = ClusterId(0)
+            self._known.end_claim(request, binds=request.call.binds)
+            if request.call.binds:
+                connection.unbound_id = ClusterId(0)
         if self._local_node is not None:
             self._local_node.note_answer(request.call.method, body)
         try:
@@ -456,7 +457,8 @@ class ClientCore:
             return
         self._outages.refused(connection.address, request.call, refusal)
         can_succeed = request.refuse_try(refusal)
-        self._known.end_claim(request, binds=request.in_doubt or refusal.code in (Code.NOT_FOUND, Code.ALREADY_EXISTS))
+        is_answer = request.call.binds and refusal.code in (Code.NOT_FOUND, Code.ALREADY_EXISTS)
+        self._known.end_claim(request, binds=request.in_doubt or is_answer)
         if self._connector.dialer.may_renew_token(refusal) and not request.has_renewed_token:
             self._renew_token(connection, call_id, now)
         elif (rows_max := rows_after(refusal, request)) is not None:

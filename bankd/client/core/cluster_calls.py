@@ -38,7 +38,7 @@ def _by_name(answer_class: type[T]) -> Callable[[bytes], T]:
 
 
 def node_status() -> ClientCall[NodeStatus]:
-    return _call(asked.GetNodeStatus(), asked.decode_node_status)
+    return _call(asked.GetNodeStatus(), asked.decode_node_status)._replace(binds=False)
 
 
 def members() -> ClientCall[MeshStatus]:

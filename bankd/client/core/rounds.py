@@ -23,6 +23,7 @@ from bankd.client.toolkit.options import ClientOptions
 from bankd.client.toolkit.tokens import TOKEN_UNUSABLE
 from bankd.errors import Code, Refusal
 
+# Another bank has other certificates, or none, so its node often fails before it can say who it is.
 _OF_OTHER_BANKS: Final = ("WRONG_CLUSTER", "TLS_FAILED", "TLS_REQUIRED", "TLS_NOT_SET_UP")
 
 
@@ -78,7 +79,9 @@ class Rounds:
             self.failure = failure
 
     def _is_outnumbered(self, failure: Refusal) -> bool:
-        return failure.reason in _OF_OTHER_BANKS and len({*self._own_nodes.values()}) > len(self._other_banks)
+        """A removed member is never tried again, and does not count. Nor does an address that was never the bank's."""
+        own = {node for address, node in self._own_nodes.items() if address in self._endpoints.known}
+        return failure.reason in _OF_OTHER_BANKS and len(own) > sum(map(self._known.was_own, self._other_banks))
 
     def note_token(self, failure: Refusal | None) -> None:
         """Record why the program's function gave no token. None means that it has given one."""

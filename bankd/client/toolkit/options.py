@@ -18,7 +18,7 @@ from bankd.client.retry import RetryPolicy
 from bankd.client.toolkit.arguments import check_id_prefix, seconds
 from bankd.client.toolkit.tokens import Token, hidden
 from bankd.errors import CertificateUnusable, Refusal, without_tokens
-from bankd.types import LINEARIZABLE, ReadMode
+from bankd.types import LINEARIZABLE, ReadMode, Stale
 
 FilePath = str | PathLike[str]
 
@@ -27,6 +27,7 @@ DEFAULT_PORT: Final = 7401
 TIMEOUT_S: Final = 5.0  # covers every try; an election takes 1 to 2 s, so one failover fits in
 IN_FLIGHT_MAX: Final = 256  # calls that may wait for answers at the same time
 BATCH_SIZE: Final = 1000  # rows of one request of transfer_many
+GLANCE: Final = Stale()  # for our own look at a fact that never changes. It binds no client (known_cluster.py).
 ONE_TRY: Final = RetryPolicy(tries_max=1)
 
 

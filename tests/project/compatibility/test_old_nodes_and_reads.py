@@ -22,7 +22,7 @@ def reports(bank, index):
     return [
         bank.list_changes(after=0, limit=1000, kinds=[*LegKind]).changes,
         bank.list_transfers(amount_min=50, amount_max=5000, limit=1000).transfers,
-        bank.turnover(groups={"A": ["a:*"], "B": ["b:1", "b:p"]}, **days).lines,
+        bank.turnover(groups={"A": ["a:*"], "B": ["b:1", "b:p"]}, **days).to_dict(),
     ]
 
 
