@@ -151,6 +151,22 @@ def test_repeated_expiry_allows_a_late_charge_and_hides_no_missing_handler(app, 
     assert balances_of(bank)["bob"] == 30
 
 
+def test_pending_capture_of_an_expired_hold_is_noted(app, restore):
+    app.pay("h", HOLD)
+    app.promise("fee", [legs.capture("h", 9, **PAIR)])
+    restore(2)
+    assert "the hold h has ended" in app.outbox.repair().steps[-1].detail
+
+
+def test_amounts_that_an_expired_hold_has_changed_return_with_a_new_hold(app, ledger, restore):
+    ledger.submit(HOLD, tx_id="h")
+    app.pay("rest", [legs.transfer("ann", "cy", 50, up_to=True)])
+    bank = restore(2, HOLD)
+    assert "replace an expired hold" in str(app.outbox.repair())
+    bank.submit(HOLD)
+    assert (repaired(app, bank), balances_of(bank)["cy"]) == (["resend rest"], 20)
+
+
 def test_extension_that_should_still_reserve_money_is_asked_about(app, ledger, restore):
     ledger.submit(HOLD, tx_id="h")
     app.pay("longer", [legs.extend("h", expires_in=9 * DAY, **PAIR)])

@@ -129,6 +129,16 @@ class Expiries:
         return leg.kind is not LegKind.EXTEND or life.is_ended or life.due_ns <= self._now_ns
 
 
+async def ended_hold_of(bank: Bank, entry: Entry) -> str:
+    """Return the hold for which the bank will refuse a pending capture, or "". The lost bank may have paid it."""
+    for _, hold, leg in _legs_of_holds(entry):
+        if leg.kind is LegKind.CAPTURE and "beyond_hold" not in leg.values:
+            found = await bank.get_hold(hold)
+            if found is not None and found.state in (*_EXPIRED, HoldState.RELEASED):
+                return hold
+    return ""
+
+
 def as_resent(entry: Entry, payment: Transaction) -> Entry:
     """Return an entry with those legs replaced that a repair has replaced in the bank's payment."""
     rows = dict(enumerate(payment.legs))

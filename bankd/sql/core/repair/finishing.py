@@ -14,6 +14,7 @@ from bankd.errors import BankError
 from bankd.sql.core import marks, requests, unhandled, worker
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
+from bankd.sql.core.repair.expiries import ended_hold_of
 from bankd.sql.core.repair.run import Question, Run
 from bankd.sql.core.results import Pending
 from bankd.sql.core.sender import Sender
@@ -39,7 +40,10 @@ async def finish(run: Run, sender: Sender[Any], approved: set[str]) -> list[str]
             cause = f"it names {orphans[tx_id]}, which you have dismissed"
             questions.append(Question(tx_id, cause, f"call dismiss({tx_id!r}), and make it yourself with your new id"))
         elif mark is None or (run.is_dry and mark == Mark.DECIDED):
-            run.note("leave", tx_id, "it is pending, and the background process will send it")
+            detail = "it is pending, and the background process will send it"
+            if hold := await ended_hold_of(sender.bank, entry):
+                detail += f", but the hold {hold} has ended; after its refusal, capture with beyond_hold what is owed"
+            run.note("leave", tx_id, detail)
         elif run.is_dry and (mark == Mark.APPROVED or tx_id in approved):
             run.note("send", tx_id)
         elif mark == Mark.APPROVED:
@@ -63,7 +67,8 @@ async def _questions_of_ended(run: Run, sender: Sender[Any]) -> list[Question]:
         questions.append(Question(tx_id, "the bank has another transaction with this id", answer))
     without_handler = await unhandled.unhandled_ids(sender, is_dry=run.is_dry)
     for tx_id in without_handler:
-        answer = f"if it is delivered, call dismiss({tx_id!r}); if not, refund it, or call adopt with then and data"
+        otherwise = "refund it and release its holds, or call adopt with then and data"
+        answer = f"if it is delivered, call dismiss({tx_id!r}); if not, {otherwise}"
         questions.append(Question(tx_id, "it is paid, and the handler that it names has not run", answer))
     await run.mark(sender, without_handler, Mark.DECIDED)  # `adopt` may run that handler, which may add entries.
     return questions

@@ -210,6 +210,8 @@ def _renamed(leg: Leg, old_id: str, new_id: str) -> Leg:
 def _question(entry: Entry, result: Transaction, *, is_recorded: bool = False) -> Question:
     cause, dismiss = resending.difference(entry, result), f"dismiss({entry.tx_id!r})"
     fix = next((fix for kind, fix in _FIXES.items() if isinstance(result.error, kind)), "fix the cause")
+    if result.ok:
+        fix = "its accounts have more or less money than then: repeat lost writes, or replace an expired hold or credit"
     if entry.state == State.PENDING:
         cause = f"a lost payment needs the money of this pending entry, but the bank refuses it: {cause}"
         return Question(entry.tx_id, cause, f"{fix}, and call repair again")
