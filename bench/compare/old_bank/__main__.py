@@ -60,6 +60,9 @@ def questions(facts: Facts) -> dict[str, list[Example]]:
         "rows by reference": [ask("by_reference", one["reference"]) for one in payments],
         "rows by label": [ask("by_label", one["label"]) for one in orders],
         "rows by amount": [ask("by_amount", 400_00 + 4 * more) for more in range(EXAMPLES)],
+        "the newest 8 payments of a total": [ask("by_total", 30_00 + 100 * more) for more in range(EXAMPLES)],
+        "the newest 8 refunded payments before a day": [ask("refunded", day) for day in days],
+        "a month of all rows as CSV": [ask("export", day - 30 * DAY_NS, day) for day in days],
         "a customer's rows by text": [ask("newest", one, "tulips") for one in some()],
         "all rows by text": [ask("by_text", one["reference"][2:].lower()) for one in payments],
         "accounts by label": [ask("accounts_of", labels_of(one)["customer"]) for one in some()],
@@ -116,12 +119,17 @@ def _time(system: Bank | Database, server_pid: int, examples: Sequence[Example])
     """Return the answers, and the median CPU time."""
     found, used_s = [], []
     for example in examples:
-        before_s = time.process_time() + process_cpu_s(server_pid)
+        before_s = _cpu_s(server_pid)
         found.append(example(system))
-        used_s.append(time.process_time() + process_cpu_s(server_pid) - before_s)
+        used_s.append(_cpu_s(server_pid) - before_s)
         if sum(used_s) > QUESTION_S_MAX:
             break
     return found, median(used_s)
+
+
+def _cpu_s(server_pid: int) -> float:
+    """An export runs in a child process."""
+    return time.process_time() + sum(os.times()[2:4]) + process_cpu_s(server_pid)
 
 
 def _opening_s(folder: Path) -> float:

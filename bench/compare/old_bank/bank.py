@@ -1,19 +1,26 @@
 """The bank's answers, as an application gets them."""
 
+import subprocess
+import sys
 import uuid
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from bankd import open_bank
+from bankd.base.text.times import rfc3339
 from bankd.client import Transfer
 from bench.compare.old_bank.history import CALL_S_MAX
 
 PAGE: Final = 20
+PAYMENTS: Final = 8  # as the console's search shows
 
 Lines = list[tuple[str, int]]  # ids of rows or accounts, each with a balance
 
 
 class Bank:
     def __init__(self, address: str) -> None:
+        self._address = address
         self._client = open_bank(f"bank://{address}", timeout_s=CALL_S_MAX)
 
     def close(self) -> None:
@@ -52,6 +59,20 @@ class Bank:
 
     def by_text(self, text: str) -> list[str]:
         return [row.tx_id for row in self._page(text=text)]
+
+    def by_total(self, amount: int) -> list[str]:
+        return [one.tx_id for one in self._client.list_payments(amount=amount, limit=PAYMENTS).payments]
+
+    def refunded(self, until: int) -> list[str]:
+        return [one.tx_id for one in self._client.list_payments(state="refunded", until=until, limit=PAYMENTS).payments]
+
+    def export(self, since: int, until: int) -> int:
+        """Return the number of rows, without those of accounts."""
+        with TemporaryDirectory() as folder:
+            file, period = Path(folder, "rows.csv"), [f"--since={rfc3339(since)}", f"--until={rfc3339(until)}"]
+            command = [sys.executable, "-m", "bankctl", "export", file, "--wide", "--endpoints", self._address]
+            subprocess.run([*command, *period], check=True, capture_output=True)
+            return file.read_bytes().count(b",COMMITTED_OK,")
 
     def accounts_of(self, customer: str) -> Lines:
         page = self._client.list_accounts(labels={"customer": customer})

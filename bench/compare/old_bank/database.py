@@ -4,11 +4,12 @@ import shutil
 import time
 import uuid
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import Any, Final
 
 import psycopg
 
-from bench.compare.old_bank.bank import PAGE, Lines
+from bench.compare.old_bank.bank import PAGE, PAYMENTS, Lines
 
 TABLES: Final = """
 CREATE TABLE transfers (
@@ -37,6 +38,17 @@ MOVED_BY_VALUE_DATES: Final = """
 SELECT sum(CASE WHEN (source = %(account)s) = (at >= %(at)s) THEN -amount ELSE amount END) FROM transfers
 WHERE value_at IS NOT NULL AND (value_at < %(at)s AND at >= %(at)s OR value_at >= %(at)s AND at < %(at)s)
 AND (source = %(account)s OR target = %(account)s)
+"""
+# As the application would, this knows that a shop keeps an order less 30, and that a capture takes all of its hold.
+BY_TOTAL: Final = f"""
+SELECT coalesce(tx, id), * FROM transfers found
+WHERE (amount = %(amount)s OR amount = %(amount)s + 30 AND tx IS NOT NULL) AND (kind = 'paid' OR NOT EXISTS (
+    SELECT 1 FROM transfers WHERE source = found.source AND at > found.at AND amount = found.amount AND kind = 'paid'))
+ORDER BY at + 0 DESC LIMIT {PAYMENTS}
+"""
+REFUNDED: Final = f"""
+SELECT paid.* FROM transfers paid JOIN transfers back ON back.reverses = paid.id AND back.amount = paid.amount
+WHERE paid.at < %(until)s ORDER BY paid.at DESC LIMIT {PAYMENTS}
 """
 TRIAL_BALANCE: Final = """
 SELECT id, sum(balance) FROM (
@@ -105,6 +117,19 @@ class Database:
 
     def by_text(self, text: str) -> list[str]:
         return self._search(HAS_TEXT, text=f"%{text}%")
+
+    def by_total(self, amount: int) -> list[str]:
+        return [row[0] for row in self._ask(BY_TOTAL, amount=amount)]
+
+    def refunded(self, until: int) -> list[str]:
+        return [row[1] for row in self._ask(REFUNDED, until=until)]
+
+    def export(self, since: int, until: int) -> int:
+        query = f"COPY (SELECT * FROM transfers WHERE at >= {since} AND at < {until} ORDER BY at) TO STDOUT CSV"
+        with TemporaryFile() as file, self._connection.cursor() as cursor:
+            with cursor.copy(query) as copy:
+                file.writelines(copy)
+            return cursor.rowcount
 
     def accounts_of(self, customer: str) -> Lines:
         found = self._ask("SELECT * FROM accounts WHERE customer = %(customer)s ORDER BY id", customer=customer)

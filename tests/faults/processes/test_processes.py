@@ -77,3 +77,11 @@ def test_systemd_hears_that_a_node_has_started_works_and_stops(cluster, tmp_path
         while states[-1] != b"STOPPING=1":
             states.append(systemd.recv(100))
         assert node.wait() == Exit.OK
+
+
+def test_single_node_leads_without_waiting_for_an_election_timeout(tmp_path):
+    settings = {"raft": 'election_timeout = "60s"', "storage": 'min_free = "0B"'}
+    with LocalCluster(tmp_path, nodes=1, settings=settings) as cluster:
+        cluster.start()
+        with cluster.client(timeout_s=20) as bank:
+            assert bank.create_account("ann").account == "ann"
