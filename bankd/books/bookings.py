@@ -46,7 +46,10 @@ class Books:
     def account(self) -> str:
         return self.found.account
 
-    async def bookings(self, since: int | date, until: int | date | None, stage: str) -> list[Booking]:
+    async def bookings(
+        self, since: int | date, until: int | date | None, stage: str, only: Collection[str] | None = None
+    ) -> list[Booking]:
+        """Return the payments of a period. Those that surely have none of the references `only` are left out."""
         period = period_of(None, since, until, self.zone, "a statement")
         if by_value_date := one_of("by", self.by, ("time", "value-date")) != "time":
             period.check_whole_days()
@@ -58,6 +61,8 @@ class Books:
 
         mode = AtLeast(LogIndex(self.index))
         reader = StatementReader(self.client, self.found, period, mode, lambda: self.timeout_s, on_page=on_page)
+        if only is not None:
+            reader.keeps = lambda row: bool(row.reverses) or not row.reference or tidy(row.reference) in only
         return await self.bookings_of(await reader.payments(self.index, by_value_date=by_value_date))
 
     async def bookings_of(self, paid: Sequence[tuple[Transfer, date]]) -> list[Booking]:
@@ -74,13 +79,15 @@ class Books:
             for (row, day), original, reference, amount in zip(paid, originals, references, amounts, strict=True)
         ]
 
-    async def before(self, span: Period) -> list[Booking]:
+    async def before(self, span: Period, only: Collection[str]) -> list[Booking]:
         since = max(span.first_day - NEIGHBOUR, FIRST_DAY)
-        return await self.bookings(since, span.since_ns, "days before") if since < span.first_day else []
+        return await self.bookings(since, span.since_ns, "days before", only) if since < span.first_day else []
 
-    async def after(self, span: Period) -> list[Booking]:
+    async def after(self, span: Period, only: Collection[str]) -> list[Booking]:
         end_ns = span.until_ns
-        return [] if end_ns is None else await self.bookings(end_ns, span.day_of(end_ns) + NEIGHBOUR, "days after")
+        return (
+            [] if end_ns is None else await self.bookings(end_ns, span.day_of(end_ns) + NEIGHBOUR, "days after", only)
+        )
 
 
 @attrs.define

@@ -77,7 +77,7 @@ async def read_reconciliation(
     for item in items:
         item.sign = -1 if signs == "opposite" else 1
     if unexplained := [item for item in items if item.reference in in_file and item.difference]:
-        explain(unexplained, await books.before(span), await books.after(span), in_file)
+        explain(unexplained, await books.before(span, in_file), await books.after(span, in_file), in_file)
     if unbooked := {item.reference: item for item in unexplained if item.status is Status.ONLY_IN_FILE}:
         for reference, nearest in (await NearestBookings(books, span, in_file).find(unbooked)).items():
             unbooked[reference].other_bookings = tuple(nearest)

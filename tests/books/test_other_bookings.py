@@ -29,3 +29,11 @@ def test_nearest_bookings_of_this_account_are_named(age, bank, unbooked):
     assert nearest() == [*rents, ("paid", "2027-06-01", -70), ("refund", "2027-06-01", 20)]
     assert nearest(at_index=last.index) == rents
     assert {day for _, day, _ in nearest(by="time")} == {"2027-06-01"}
+
+
+def test_progress_is_reported_for_each_further_page_and_each_search(bank, monkeypatch):
+    monkeypatch.setattr("bankd.client.toolkit.statement_reader.PAGE_RECORDS_MAX", 1)
+    bank.submit([legs.open("giro", floor=NO_FLOOR), legs.open("ann"), *[legs.transfer("giro", "ann", 5)] * 2])
+    told = []
+    reconcile(bank, "giro", [("x", 1)], since="2027-05-29", until="2027-06-08", report=lambda *step: told.append(step))
+    assert told == [("days of the period", 3, 10), ("references that the period lacks", 0, 1)]

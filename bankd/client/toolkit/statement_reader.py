@@ -38,6 +38,7 @@ class StatementReader:
     _page_s: Callable[[], float | None]
     _lines_max: int | None = None
     _on_page: Callable[[TransfersPage], None] = lambda _: None
+    keeps: Callable[[Transfer], bool] = lambda _: True  # for `payments`, so that other rows take no memory
     _lines: int = 0
     _token: str = ""
     _balance: int = 0
@@ -126,9 +127,9 @@ class StatementReader:
         transfers: list[Transfer] = []
         for query in queries:
             query.update({"statuses": _PAID, "until_index": index, "at_least": index})
-            transfers += (await self._next_page(**query)).transfers
+            transfers += filter(self.keeps, (await self._next_page(**query)).transfers)
             while self._token:
-                transfers += (await self._next_page(**query)).transfers
+                transfers += filter(self.keeps, (await self._next_page(**query)).transfers)
         return transfers
 
     async def _page_by_time(self) -> TransfersPage:

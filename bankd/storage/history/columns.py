@@ -113,6 +113,9 @@ class Texts:
 
     def values(self) -> list[str]:
         ends = [0, *accumulate(self.sizes.values())]
+        if self.data.isascii():  # Then bytes and characters have the same places.
+            text = self.data.decode()
+            return [text[begin:end] for begin, end in pairwise(ends)]
         return [self.data[begin:end].decode() for begin, end in pairwise(ends)]
 
 

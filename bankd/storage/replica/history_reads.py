@@ -21,6 +21,7 @@ from bankd.core.ledger.reads.conditions import (
     ValueOf,
     deciding_kinds,
     matching_payments,
+    reasons_of,
     row_matches,
     tests_payments,
 )
@@ -59,6 +60,7 @@ from bankd.storage.replica.reversed_ids import ReversedIds
 from bankd.storage.replica.spilled_balances import balances_before
 from bankd.storage.replica.spilled_payments import read_payments
 from bankd.types import LogIndex, TimeNs
+from bankd.values.copies import evolve
 
 BLOCKS_STEP: Final = 8
 IDS_STEP: Final = 256  # looked up in the id index
@@ -291,7 +293,8 @@ class _SpilledPart:
         self._part = Part(self._plan, in_page_order(wanted.query, max(begin, oldest), end))
         self._candidates = Search(files, self._plan, wanted.ids, wanted.reversed_in_memory).rows(self._part.window)
         self._rows_read = 0
-        self._kinds = deciding_kinds(wanted.query)
+        self._kinds = deciding_kinds(evolve(wanted.query, statuses=()))
+        self._reasons = reasons_of(wanted.query.statuses) if wanted.query.statuses else range(256)
         self._transfers: list[SpilledTransfer] = []
         self.found: dict[int, int] = {}  # their rows, each with the account's balance
         self.is_done = False
@@ -321,12 +324,15 @@ class _SpilledPart:
     def _read_row(self, row: int, balance: int) -> None:
         self._rows_read += 1
         alone = self._files.alone(row)
-        if alone is not None and alone.record.optional.get("kind") in self._kinds:
-            self._offer(row, alone, balance)
-            return
-        if alone is None and self._kinds and (block := self._files.block_of(row)).value(row, "kind") in self._kinds:
-            self._offer(row, block.transfer(row), balance)
-            return
+        if alone is not None:
+            if alone.record.optional.get("kind") in self._kinds and int(alone.record.reason) in self._reasons:
+                self._offer(row, alone, balance)
+                return
+        elif self._kinds:
+            block = self._files.block_of(row)
+            if block.statuses[row - block.first_row] in self._reasons and block.value(row, "kind") in self._kinds:
+                self._offer(row, block.transfer(row), balance)
+                return
         payment, reason, value_of = _tested_of(self._files.block_of(row) if alone is None else alone, row)
         if not self._plan.selects(value_of):
             self._part.pass_over(row)

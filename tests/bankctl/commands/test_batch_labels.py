@@ -27,7 +27,8 @@ def test_flag_is_the_column_and_its_label_finds_and_undoes_the_file(bank, send, 
     send(PLAIN, "--batch-id nov --label batch=nov")
     assert (send(WITH_LABELS, "--batch-id nov").exit, received(bank)) == (0, PAID)
     assert run("history --label batch=nov").out.count("15.00") == 2
-    assert run("status batch-id:nov").out.startswith("the record of the batch nov")
+    for typed in "nov", "Nov_":
+        assert run(f"status batch-id:{typed}").out.startswith("the record of the batch nov")
     assert (run("reverse --label batch=nov --yes").exit, received(bank)) == (0, {})
 
 

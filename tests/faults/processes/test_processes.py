@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from bankd.errors import Exit
-from bankd.local import Process
+from bankd.local import LocalCluster, Process
 from bankd.server.node.peers.links import RETRY_S_MAX
 from tests.faults.processes.harness.clusters import N1, N2, status_of
 from tests.faults.processes.harness.refused_starts import expect

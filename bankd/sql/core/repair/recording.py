@@ -272,7 +272,8 @@ def _adopt_call(tx_id: str, handler: str, data: str) -> str:
 def _refund(tx_id: str, entry: Entry | None) -> str:
     """`adopt` would run the handler of a pending entry."""
     is_pending = entry is not None and entry.state == State.PENDING
-    return f"call {'dismiss' if is_pending else 'adopt'}({tx_id!r}), which runs no handler, and refund it"
+    call = f"{'dismiss' if is_pending else 'adopt'}({tx_id!r})"
+    return f"call {call}, which runs no handler, and refund it and release its holds"
 
 
 def _lacks(tx_id: str, decorators: str) -> Question:
