@@ -296,7 +296,7 @@ def plurals(columns: Sequence[str]) -> str:
 def refuse_as_forgotten(payments: Sequence[Payment], columns: Sequence[str]) -> NoReturn:
     go_on = f"add --ignore {shell_word(','.join(columns))}"
     if "labels" in columns:
-        go_on = f"leave out a new --label, or for a new column {go_on}"
+        go_on = f"{go_on}; if --label is new, leave that out instead"
     refuse(payments, columns, f"without its {plurals(columns)}", go_on)
 
 

@@ -113,7 +113,9 @@ def test_a_full_stderr_stops_no_payment(server):
 
 @pytest.mark.parametrize("flag", ["-q", "-o json"])
 def test_a_lost_cluster_is_reported_also_where_notes_are_not(ask, server, flag):
-    server.script(*[Answer()] * 5, GONE)  # the currencies, the id of 0.1.0, the last index, look-alikes, a chunk
+    server.script(
+        *[Answer()] * 6, GONE
+    )  # the currencies, two ids of the first row, the last index, look-alikes, a chunk
     ran = ask(f"{SEND} {flag}", stdin=PAYMENTS)
     assert ran.exit is Exit.UNAVAILABLE
     said = f"another cluster answers; 5 rows: 2 committed, 2 wrong cluster, 1 not sent {SEND_AGAIN}"

@@ -22,6 +22,7 @@ from bankd.client.retry import Backoff
 from bankd.client.toolkit.options import ClientOptions
 from bankd.client.toolkit.tokens import TOKEN_UNUSABLE
 from bankd.errors import Code, Refusal
+from bankd.wire.hello import OTHER_BANK_NUMBER, OTHER_CLUSTER_ID
 
 # Another bank has other certificates, or none, so its node often fails before it can say who it is.
 _OF_OTHER_BANKS: Final = ("WRONG_CLUSTER", "TLS_FAILED", "TLS_REQUIRED", "TLS_NOT_SET_UP")
@@ -71,12 +72,18 @@ class Rounds:
         self._other_banks.pop(address, None)
         if failure.reason in _OF_OTHER_BANKS:
             self._other_banks[address] = failure
-            if self._known.is_stray(address) or self._is_outnumbered(failure):
+            if self._is_stray(address, failure) or self._is_outnumbered(failure):
                 failure = _as_down(failure.message)
         elif failure.reason == "NO_ENDPOINT" and self._other_banks:  # The bank may have been replaced after all.
             failure = _as_down(f"{failure.message}; {next(iter(self._other_banks.values())).message}")
         if not self._is_refused or self._is_shared_folder:
             self.failure = failure
+
+    def _is_stray(self, address: str, failure: Refusal) -> bool:
+        if OTHER_CLUSTER_ID in failure.message:  # It may be this bank, restored at the address of a standby.
+            return False
+        is_stranger = OTHER_BANK_NUMBER in failure.message and not self._known.was_own(address)
+        return is_stranger or self._known.is_stray(address)
 
     def _is_outnumbered(self, failure: Refusal) -> bool:
         """A removed member is never tried again, and does not count. Nor does an address that was never the bank's."""

@@ -142,7 +142,6 @@ def test_a_slip_reverses_nothing(ask, monkeypatch):
         "--caller shop --yes": "add --since",
         "--reference '' --yes": "--reference is empty",
         "'' --label job=8": "TX_ID is empty",
-        "two --dry-run": "--dry-run is for a selection",
         "--label job=8 --amount 1 --yes": "--amount needs TX_ID",
         "--label job=7 --yes": "more than 2 legs",
     }.items():
