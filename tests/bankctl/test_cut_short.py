@@ -156,7 +156,7 @@ def test_a_change_of_members_that_has_begun_does_not_say_that_nothing_was_change
 @pytest.mark.tools
 @pytest.mark.parametrize(
     ("number", "words", "content", "answered"),
-    [(signal.SIGTERM, ["batch"], PAYMENTS, 4), (signal.SIGHUP, ["account", "import"], b"account\na\n", 1)],
+    [(signal.SIGTERM, ["batch"], PAYMENTS, 5), (signal.SIGHUP, ["account", "import"], b"account\na\n", 1)],
 )
 def test_a_signal_is_reported_and_then_ends_the_process(server, tmp_path, number, words, content, answered):
     file = tmp_path / "rows.csv"

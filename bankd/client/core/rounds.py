@@ -88,7 +88,10 @@ class Rounds:
     def _is_outnumbered(self, failure: Refusal) -> bool:
         """A removed member is never tried again, and does not count. Nor does an address that was never the bank's."""
         own = {node for address, node in self._own_nodes.items() if address in self._endpoints.known}
-        return failure.reason in _OF_OTHER_BANKS and len(own) > sum(map(self._known.was_own, self._other_banks))
+        others = sum(map(self._known.was_own, self._other_banks))
+        # In a tie, another cluster id may be the survivor of this bank, beside an old machine.
+        wins_tie = bool(own) and not any(OTHER_CLUSTER_ID in one.message for one in self._other_banks.values())
+        return failure.reason in _OF_OTHER_BANKS and len(own) + wins_tie > others
 
     def note_token(self, failure: Refusal | None) -> None:
         """Record why the program's function gave no token. None means that it has given one."""

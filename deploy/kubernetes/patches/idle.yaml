@@ -2,6 +2,9 @@
 # The pods have their volumes and their configuration, but run no node.
 spec:
   replicas: 3
+  updateStrategy:
+    rollingUpdate:
+      partition: 0  # An update that has stopped leaves a higher one, whose pods would run their nodes.
   template:
     spec:
       terminationGracePeriodSeconds: 1
