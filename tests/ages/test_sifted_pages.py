@@ -39,4 +39,5 @@ def test_sifted_page_of_a_tenant_tells_nothing_about_other_legs(spilled, hint, f
     pages = listed(pay("b:1", "b:2", 7), "t3#2")
     assert pages == listed(pay("b:1", "b:2", 2), "t4#2") == listed(hold("b:1", "b:2", 900), "t4#2")
     assert found in pages[0]
-    assert sum(map(len, pages)) <= 3
+    is_sifted = "totals" in hint or not spilled  # The marks of reversals in files are those of the whole bank.
+    assert (sum(map(len, pages)) <= 3) == is_sifted

@@ -22,7 +22,7 @@ _SHORTENED: Final = re.compile(r"[0-9](?:[.,][0-9]+)?E\+[0-9]{2,3}", re.ASCII)
 # What spreadsheets take for a number, a date or a time, and then write in another way: 007, 1E5, 2026-11, 3/4,
 # 12:30, MAR1, true. Whole numbers of up to 11 digits stay as they are.
 _MONTH: Final = "(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6}"
-_FIRST_OF_CONVERTED: Final = "0123456789.,adfjmnostADFJMNOST"
+_FIRST_OF_CONVERTED: Final = "0123456789.,adfjmnostADFJMNOST"  # each first character that the next pattern allows
 _CONVERTED: Final = re.compile(
     r"0[0-9]+|[0-9]{12,}|[0-9]*[.,][0-9]+(?:e[+-]?[0-9]+)?|[0-9]+e[+-]?[0-9]+"
     r"|[0-9]{1,4}(?:[-/.:, ]{1,2}[0-9]{1,4}){1,3}(?: ?[ap]m)?"

@@ -60,6 +60,7 @@ class RowSource:
     with_refunds: bool  # whether a refund matches through its original
     is_done: bool = False
     index: int = 0  # Payments that were recorded after this log index are not listed.
+    has_sent_hints: bool = False  # for the last page
     _open_holds: OpenHolds | None = attrs.field(init=False, default=None)
     _rows_near_holds: int = attrs.field(init=False, default=ROWS_PER_OPEN_HOLD)  # the next page's size in OPEN_HOLDS
 
@@ -137,7 +138,7 @@ class RowSource:
 
     # Pages
 
-    async def list_rows(self, count: int) -> TransfersPage | None:
+    async def list_rows(self, count: int, *, with_hints: bool = True) -> TransfersPage | None:
         """Return the page at the cursor, with about `count` unused rows. Return None after a step of measuring."""
         stage = self.cursor.stage
         if stage in (Stage.MEASURE_EARLIER, Stage.MEASURE_PERIOD):
@@ -148,7 +149,7 @@ class RowSource:
                 count = min(count, self._rows_near_holds)
         count += self.cursor.rows_done
         return await self._list(
-            self.selection.account or None, count, self._conditions(stage), sifted=self._may_sift(count)
+            self.selection.account or None, count, self._conditions(stage), sifted=with_hints and self._may_sift(count)
         )
 
     def stay_on_page(self, page: TransfersPage) -> None:
@@ -246,6 +247,7 @@ class RowSource:
         cursor, count = self.cursor, min(count, PAGE_RECORDS_MAX)
         conditions |= Conditions(until_index=cursor.until_index, read=self.node.mode)
         totals, only_refunded = (self.selection.totals, self.selection.only_refunded) if sifted else ((), False)
+        self.has_sent_hints = bool(totals) or only_refunded
         call = history_call(account, count, cursor.token, conditions, totals, only_refunded=only_refunded)
         page = await self.node.run(call)
         self.index = min(cursor.until_index or page.index, page.index)

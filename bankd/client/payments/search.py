@@ -94,15 +94,17 @@ class Search:
         deadline_s = now() + search_s
         # A card purchase has two rows. After a page that ended within a node's page, few rows are read twice.
         rows_wanted, rows_read = max(2 * limit - source.cursor.rows_done, limit), 0
+        is_late = False
         while not source.is_done and len(payments) < limit:
-            if (page := await source.list_rows(rows_wanted)) is not None:
+            if (page := await source.list_rows(1 if is_late else rows_wanted, with_hints=not is_late)) is not None:
                 rows_read += max(len(page.transfers) - source.cursor.rows_done, 0)
                 # Even after a slow call, the rows that it has found get some time.
                 if await self._take(page, payments, limit, max(deadline_s, now() + search_s / 3)):
                     source.pass_page(page)
                 else:
                     source.stay_on_page(page)
-            if now() >= deadline_s:
+            # A sifted page does not show how far the search has come, so one more row follows it.
+            if (is_late := now() >= deadline_s) and not source.has_sent_hints:
                 break
             rows_per_payment = rows_read // max(len(payments), 1) + 1
             rows_wanted = (limit - len(payments) + 1) * rows_per_payment

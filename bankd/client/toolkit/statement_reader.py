@@ -38,7 +38,7 @@ class StatementReader:
     _page_s: Callable[[], float | None]
     _lines_max: int | None = None
     _on_page: Callable[[TransfersPage], None] = lambda _: None
-    keeps: Callable[[Transfer], bool] = lambda _: True  # for `payments`, so that other rows take no memory
+    keeps: Callable[[Transfer], bool] = lambda _: True  # Set it only for `payments`: balances need all rows.
     _lines: int = 0
     _token: str = ""
     _balance: int = 0

@@ -78,3 +78,12 @@ def test_search_reads_few_card_payments_with_fees(bank, search, monkeypatch):
     monkeypatch.setattr(PaymentReader, "lines", lambda own, row, *more: read.append(row) or lines(own, row, *more))
     assert [payment.tx_id for payment in bank.iter_payments(**search)] == ["c9"]
     assert len(read) < 15
+
+
+@pytest.mark.parametrize("age", ["young"])
+def test_search_that_stops_early_says_how_far_it_has_come(bank, monkeypatch):
+    monkeypatch.setattr(history, "SIFTED_ROWS_MAX", 4)
+    bank.submit([legs.open("ann", floor=NO_FLOOR), legs.open("shop")])
+    paid = [bank.transfer("ann", "shop", 5) for _ in range(9)]
+    page = bank.list_payments(amount=999, search_s=0)
+    assert (page.stopped_early, page.reached_ns) == (True, paid[4].time_ns)

@@ -145,7 +145,8 @@ class History:
         [opening] = (0,) if number is None else self._accounts.initial_balances(number, number + 1)
         opened_index, _ = self._accounts.created(number or 0)
         reversed_ids = self._transfers.reversed_ids
-        copies_ids = query.only_refunded and len(reversed_ids) <= COPIED_IDS_MAX
+        # What files know of reversals is inexact, and a false match would tell a tenant about the rows of others (K49).
+        copies_ids = query.only_refunded and not query.within and len(reversed_ids) <= COPIED_IDS_MAX
         return PageWanted(
             query, number, begin, end, opening, has_balance,
             numbers=self._merged(query), ids=self._accounts.ids, opened_index=opened_index,

@@ -57,14 +57,14 @@ class Sieve:
     _query: ListTransfers
     _account_ids: Sequence[str]  # by number
     may_be_reversed: MayBeReversed | None = None  # None: that is not known
-    _captured: set[str] = attrs.field(init=False, factory=set)
+    _captured: set[str] = attrs.field(init=False, factory=set)  # Newest first, earlier steps have seen them, too.
 
     def keep(self, source: Rows, in_page_order: range) -> list[int]:
         """Return those of these rows whose payment may fit the hints of the query."""
         rows, query = in_page_order[:: in_page_order.step], self._query
         moved, statuses = source.amounts_and_statuses(rows)
         is_seen = self._are_seen(source, rows)
-        amounts, held = np.asarray(moved) * is_seen, _whole_column(source, "held", rows)
+        amounts, held = np.asarray(moved) * is_seen, _whole_column(source, "held", rows)  # -1 without a hold
         is_empty = is_seen & (amounts == 0)
         self._captured.update([source.value(row, "hold") for row in _rows_where((held == 0) & (amounts > 0), rows)])
         reserves = is_empty & (held > 0)
@@ -78,7 +78,8 @@ class Sieve:
                 is_in_doubt |= is_seen & is_refused
             stays = self._may_have_total(source, rows, amounts, is_in_doubt) & ((amounts > 0) | is_in_doubt)
             # The line of a leg without a figure has the total of the others.
-            stays |= is_empty & (held == 0) if {*query.kinds} <= {*PAYMENT_KINDS, LegKind.HOLD} else is_empty
+            lists_other_kinds, is_empty_hold = {*query.kinds} - {*PAYMENT_KINDS, LegKind.HOLD}, is_empty & (held == 0)
+            stays |= is_empty if lists_other_kinds else is_empty_hold
         if query.only_refunded and self.may_be_reversed is not None:
             stays &= reserves | np.frombuffer(bytes(self.may_be_reversed(source.ids_of(rows))), bool)
         return _rows_where(stays, rows)[:: in_page_order.step]

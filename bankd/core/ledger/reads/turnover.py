@@ -205,7 +205,7 @@ class Tally:
     def _add_up_accounts(self) -> _Steps:
         """An account that was opened after the period is left out, unless value dates give it a part in the period."""
         ids, opened = self._accounts.ids, self._accounts.count_opened_before(self._until.time_ns)
-        for numbers in _cut(self._count, STEP_ROWS):
+        for numbers in _cut(self._count, STEP_ACCOUNTS):
             is_listed, sums = self._columns.add_up(numbers, opened)
             self._is_listed += is_listed
             for line_number, figures, accounts in sums:
@@ -356,9 +356,8 @@ class Turnovers:
                 return None
             self._tallies.remove(unused)
         if tally is None:
-            tally, selection = Tally(self._accounts, self._transfers, self._past, question), _selection_of(question)
-            tally.group_of = next(
-                (one for one in self._tallies if _selection_of(one.question) == selection), tally
-            ).group_of
+            tally = Tally(self._accounts, self._transfers, self._past, question)
+            if alike := [one for one in self._tallies if _selection_of(one.question) == _selection_of(question)]:
+                tally.group_of = alike[0].group_of
         self._tallies.append(tally)
         return tally
