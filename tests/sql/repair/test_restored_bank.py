@@ -155,7 +155,7 @@ def test_pending_capture_of_an_expired_hold_is_noted(app, restore):
     app.pay("h", HOLD)
     app.promise("fee", [legs.capture("h", 9, **PAIR)])
     restore(2)
-    assert "the hold h has ended" in app.outbox.repair().steps[-1].detail
+    assert "the hold h has expired" in app.outbox.repair().steps[-1].detail
 
 
 def test_amounts_that_an_expired_hold_has_changed_return_with_a_new_hold(app, ledger, restore):

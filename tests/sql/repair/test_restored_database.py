@@ -2,6 +2,7 @@
 
 from datetime import timedelta
 from itertools import count, permutations
+from unittest.mock import patch
 
 import pytest
 
@@ -320,3 +321,13 @@ def test_wrong_arguments_are_refused(app, ledger):
     ]:
         with pytest.raises((TypeError, ValueError), match=message):
             call()
+
+
+def test_entry_keeps_its_handler_if_its_dismissal_fails(app, ledger):
+    lose_two_sales(app)
+    recall(app)
+    app.outbox.repair()
+    down = errors.Unavailable(errors.Refusal(errors.Code.UNAVAILABLE, "NO_LEADER", "no leader", retryable=True))
+    with patch("bankd.sql.core.bank.Bank.try_submit", side_effect=down), pytest.raises(Pending):
+        app.outbox.dismiss("b:on_done")
+    assert (app.outbox.repair(send_new=True).ok, app.outbox.check().ok, "b:on_done" in app.notes()) == (True,) * 3

@@ -20,7 +20,7 @@ from typing import Any, Final
 import attrs
 
 from bankd.client import Hold, Leg, Transaction, legs
-from bankd.client.rules.rows import REPEATED_EXPIRY_MEMO
+from bankd.client.rules.rows import REPEATED_EXPIRY_MEMO, has_expired
 from bankd.sql.core import requests
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import FORMAT, to_json
@@ -129,12 +129,12 @@ class Expiries:
         return leg.kind is not LegKind.EXTEND or life.is_ended or life.due_ns <= self._now_ns
 
 
-async def ended_hold_of(bank: Bank, entry: Entry) -> str:
+async def expired_hold_of(bank: Bank, entry: Entry) -> str:
     """Return the hold for which the bank will refuse a pending capture, or "". The lost bank may have paid it."""
     for _, hold, leg in _legs_of_holds(entry):
         if leg.kind is LegKind.CAPTURE and "beyond_hold" not in leg.values:
             found = await bank.get_hold(hold)
-            if found is not None and found.state in (*_EXPIRED, HoldState.RELEASED):
+            if found is not None and (found.state in _EXPIRED or has_expired(found)):
                 return hold
     return ""
 

@@ -14,7 +14,7 @@ from bankd.errors import BankError
 from bankd.sql.core import marks, requests, unhandled, worker
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
-from bankd.sql.core.repair.expiries import ended_hold_of
+from bankd.sql.core.repair.expiries import expired_hold_of
 from bankd.sql.core.repair.run import Question, Run
 from bankd.sql.core.results import Pending
 from bankd.sql.core.sender import Sender
@@ -41,8 +41,8 @@ async def finish(run: Run, sender: Sender[Any], approved: set[str]) -> list[str]
             questions.append(Question(tx_id, cause, f"call dismiss({tx_id!r}), and make it yourself with your new id"))
         elif mark is None or (run.is_dry and mark == Mark.DECIDED):
             detail = "it is pending, and the background process will send it"
-            if hold := await ended_hold_of(sender.bank, entry):
-                detail += f", but the hold {hold} has ended; after its refusal, capture with beyond_hold what is owed"
+            if hold := await expired_hold_of(sender.bank, entry):
+                detail += f", but the hold {hold} has expired; after its refusal, capture with beyond_hold what is owed"
             run.note("leave", tx_id, detail)
         elif run.is_dry and (mark == Mark.APPROVED or tx_id in approved):
             run.note("send", tx_id)
@@ -132,4 +132,18 @@ async def dismiss(sender: Sender[Any], tx_id: str) -> bool:
         async with entries.limited_transaction() as session:
             await entries.set_outcome(session, entry, State.PENDING, "")  # It waits for no handler any more.
             await entries.set_content(session, entry, attrs.evolve(entry, handler=""))
-    return await sender.cancel(tx_id)
+    try:
+        is_cancelled = await sender.cancel(tx_id)
+    except Pending:  # The operator may still choose to pay it.
+        await _restore_handler(sender, entry)
+        raise
+    if not is_cancelled:
+        await _restore_handler(sender, entry)
+    return is_cancelled
+
+
+async def _restore_handler(sender: Sender[Any], entry: Entry) -> None:
+    with sender.as_pending(entry.tx_id):
+        if (now := await sender.entries.find(entry.tx_id)) is not None and now.state == State.PENDING:
+            async with sender.entries.limited_transaction() as session:
+                await sender.entries.set_content(session, now, attrs.evolve(now, handler=entry.handler))
