@@ -14,7 +14,7 @@ from bankctl.ledger.lookups import ONE_BY_ONE_MAX, Lookups, if_known
 from bankctl.session.command_context import CommandContext
 from bankd.client.toolkit.options import GLANCE
 from bankd.errors import BankError, Code, Exit
-from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, ReadMode
+from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, ReadMode, Stale
 
 READS: Final = (GLANCE, LINEARIZABLE)
 
@@ -22,7 +22,8 @@ READS: Final = (GLANCE, LINEARIZABLE)
 class Currencies:
     """The currencies that one command needs. A question that fails raises BankError, or CommandFailed."""
 
-    def __init__(self, context: CommandContext) -> None:
+    def __init__(self, context: CommandContext, *, only_reads: bool = False) -> None:
+        self._reads = (Stale(), LINEARIZABLE) if only_reads else READS  # A stale read must work without a leader.
         self._context = context
         self._by_code: dict[str, Currency] = {}
         self._by_account: dict[str, Currency] = {}
@@ -48,7 +49,7 @@ class Currencies:
 
     def named(self, code: str) -> Currency:
         """Return the currency with this code. "" is the default one."""
-        for read in READS:
+        for read in self._reads:
             if code not in self._by_code:
                 self._list(read)
         if code not in self._by_code:
@@ -96,12 +97,12 @@ class Currencies:
 
     def have_codes(self) -> bool:
         """Return whether any currency of the bank has a code, as far as one node knows."""
-        return any(currency.code for currency in self._list(GLANCE))
+        return any(currency.code for currency in self._list(self._reads[0]))
 
     def _of_account(self, account: str) -> Currency | None:
         if account in self._of_new_accounts:
             return self.named(self._of_new_accounts[account])
-        for read in READS:
+        for read in self._reads:
             if account not in self._by_account:
                 with if_known():
                     found = self._context.bank.get_balance(account, read=read, timeout_s=self._context.left_s())

@@ -128,7 +128,7 @@ def needs_wide(context: CommandContext, columns: Sequence[Column], first_rows: I
     """Return whether a listing should have its rare columns. If `more` rows follow, one may have a currency."""
     if not context.printer.has_fixed_columns:
         return False
-    return has_rare_values(columns, first_rows) or (more and Currencies(context).have_codes())
+    return has_rare_values(columns, first_rows) or (more and Currencies(context, only_reads=True).have_codes())
 
 
 def money_of(holder: Transfer | Account | Hold, minor_units: int) -> str:

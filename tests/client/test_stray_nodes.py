@@ -6,7 +6,7 @@ from bankd.client.core import calls, cluster_calls
 from bankd.client.core.client import ClientCore
 from bankd.client.toolkit.options import GLANCE, ClientOptions
 from bankd.errors import Code, OutcomeUnknown, Refusal
-from bankd.types import Stale
+from bankd.types import LINEARIZABLE, Stale
 from bankd.wire.frames import FrameKind
 from tests.client.table import NO_LEADER, Table
 
@@ -154,10 +154,9 @@ def test_forked_child_does_not_wait_for_a_call_of_its_parent(monkeypatch):
     ("call", "paid"),
     [
         (cluster_calls.node_status(), ["n3"]),
-        (calls.get_balance("a", GLANCE), ["n3"]),
         (calls.get_balance("a", Stale()), []),
     ],
-    ids=["status", "glance", "stale read"],
+    ids=["status", "stale read"],
 )
 def test_only_an_answer_to_the_program_binds_it_to_a_node_without_a_leader(call, paid):
     table = Table.of(*MEMBERS)
@@ -166,3 +165,17 @@ def test_only_an_answer_to_the_program_binds_it_to_a_node_without_a_leader(call,
     table.receive(connection, FrameKind.RESPONSE, frame.call_id)
     assert (asked.done, asked.error) == (True, None)
     assert serve(table, table.transfer(), n1=ELECTING, n3=RESTORED) == paid
+
+
+@pytest.mark.parametrize(("hello", "mode"), [(ELECTING, LINEARIZABLE), (LEADING, Stale())])
+def test_glance_takes_no_decimals_from_a_node_without_a_leader(hello, mode):
+    table = Table.of(*MEMBERS)
+    table.core.submit(calls.get_balance("a", GLANCE), table.now + 5, table.now)
+    assert [frame.body for frame in table.sent(table.greet(**hello))] == [calls.get_balance("a", mode).body]
+
+
+def test_every_call_says_that_the_bank_was_restored_at_standbys_beside_an_old_node():
+    table = used("n1:1", "s1:1", "s2:1")
+    for _ in range(3):
+        row = table.transfer(timeout_s=9)
+        assert (serve(table, row, 10, n1=ELECTING, s1=RESTORED, s2=RESTORED), row.error.reason) == ([], "WRONG_CLUSTER")

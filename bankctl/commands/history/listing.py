@@ -143,11 +143,11 @@ def _note_unlisted(context: CommandContext, account: str | None, wanted: Payment
 def _currency(context: CommandContext, account: str | None, code: str | None) -> Currency:
     """Return the currency in which the amounts of a search are meant."""
     if code:
-        return Currencies(context).named(code)
+        return Currencies(context, only_reads=True).named(code)
     if account is not None:
         balance = context.bank.get_balance(account, timeout_s=context.left_s())
         return Currency(balance.currency, balance.exponent)
-    if (only := Currencies(context).in_use()) is None:
+    if (only := Currencies(context, only_reads=True).in_use()) is None:
         hint = "add --currency or an account; see bankctl currency list"
         raise usage("the bank has several currencies, so an amount needs one", hint)
     return only

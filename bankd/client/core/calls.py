@@ -84,9 +84,8 @@ def read_call(
     """Build a read as its row in the call table says. Raises InvalidArgument if a node would refuse it."""
     rpc = RPC_OF[type(query)]
     _raise_if(rpc.validate(query))
-    return ClientCall(
-        rpc.method, encode(query, mode), decode, features=rpc.needed_features(query), binds=mode is not GLANCE
-    )
+    call = ClientCall(rpc.method, encode(query, mode), decode, features=rpc.needed_features(query))
+    return call._replace(unbound_body=encode(query, LINEARIZABLE)) if mode is GLANCE else call
 
 
 def _rows_call(
@@ -129,7 +128,8 @@ def get_balance(account: TextLike, mode: ReadMode) -> ClientCall[Balance]:
         account = text("account", account)
         _raise_if(validate_account_id(account, system_allowed=True))
     body, decode = codec.encode_get_balance(account, mode), partial(_decode_balance, account, mode)
-    return ClientCall(Method.GET_BALANCE, body, decode, binds=mode is not GLANCE)
+    latest = codec.encode_get_balance(account, LINEARIZABLE) if mode is GLANCE else None
+    return ClientCall(Method.GET_BALANCE, body, decode, unbound_body=latest)
 
 
 def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:

@@ -380,6 +380,8 @@ class ClientCore:
             self._enqueue(request, now, delay_s=0.0)
             self._ensure_connection(now)
             return
+        if connection.unbound_id and request.call.unbound_body is not None:
+            request.call = request.call._replace(body=request.call.unbound_body)
         if not connection.calls:  # its silence counts from now on
             self.wake_at = min(self.wake_at, now + PING_AFTER_S)
         connection.send(request, self.next_call_id(), now)
@@ -457,7 +459,7 @@ class ClientCore:
             return
         self._outages.refused(connection.address, request.call, refusal)
         can_succeed = request.refuse_try(refusal)
-        is_answer = request.call.binds and refusal.code in (Code.NOT_FOUND, Code.ALREADY_EXISTS)
+        is_answer = refusal.code in (Code.NOT_FOUND, Code.ALREADY_EXISTS)
         self._known.end_claim(request, binds=request.in_doubt or is_answer)
         if self._connector.dialer.may_renew_token(refusal) and not request.has_renewed_token:
             self._renew_token(connection, call_id, now)

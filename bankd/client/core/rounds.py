@@ -86,11 +86,12 @@ class Rounds:
         return is_stranger or self._known.is_stray(address)
 
     def _is_outnumbered(self, failure: Refusal) -> bool:
-        """A removed member is never tried again, and does not count. Nor does an address that was never the bank's."""
+        """A removed member is never tried again, and does not count. Nor does a stranger at an unused address."""
         own = {node for address, node in self._own_nodes.items() if address in self._endpoints.known}
-        others = sum(map(self._known.was_own, self._other_banks))
-        # In a tie, another cluster id may be the survivor of this bank, beside an old machine.
-        wins_tie = bool(own) and not any(OTHER_CLUSTER_ID in one.message for one in self._other_banks.values())
+        # Only another number shows that it is not this bank, restored or recovered, beside an old machine.
+        strangers = {address for address, one in self._other_banks.items() if OTHER_BANK_NUMBER in one.message}
+        others = sum(address not in strangers or self._known.was_own(address) for address in self._other_banks)
+        wins_tie = bool(own) and len(strangers) == len(self._other_banks)
         return failure.reason in _OF_OTHER_BANKS and len(own) + wins_tie > others
 
     def note_token(self, failure: Refusal | None) -> None:

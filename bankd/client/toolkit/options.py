@@ -27,7 +27,8 @@ DEFAULT_PORT: Final = 7401
 TIMEOUT_S: Final = 5.0  # covers every try; an election takes 1 to 2 s, so one failover fits in
 IN_FLIGHT_MAX: Final = 256  # calls that may wait for answers at the same time
 BATCH_SIZE: Final = 1000  # rows of one request of transfer_many
-GLANCE: Final = Stale()  # for our own look at a fact that never changes. It binds no client (known_cluster.py).
+# For a fact that only a restore can change. At a node that may be a lone old machine, it is linearizable.
+GLANCE: Final = Stale()
 ONE_TRY: Final = RetryPolicy(tries_max=1)
 
 
