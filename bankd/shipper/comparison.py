@@ -147,7 +147,7 @@ class ArchiveComparison:
     @property
     def decision(self) -> str:
         """The verdict, and the row that has decided for each head."""
-        rows = [f"row {self.row_of(head).name} for timeline {head.number}" for head in self.heads]
+        rows = [f"rule {self.row_of(head).name} for timeline {head.number}" for head in self.heads]
         return ", ".join([f"verdict {self.verdict.name}", *rows])
 
     @property

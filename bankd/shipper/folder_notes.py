@@ -121,7 +121,8 @@ class FolderNotes(ProcessNotes):
             if note.restore is not None and (stem.name == name_in_0_5 or set(origins) & set(note.restore.origins)):
                 self.restore = note.restore
             elif note.restore is not None and note.restore.is_of_last_moment and (start := note.restore.start):
-                self.restored = attrs.evolve(start, seen_ns=start.time_ns)  # It was meant to give up nothing.
+                # A restore of another archive's last moment was not meant to give up any write of this archive.
+                self.restored = attrs.evolve(start, seen_ns=start.time_ns)
 
     def is_running(self) -> bool:
         return files.is_locked(self.run_path)

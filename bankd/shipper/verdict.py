@@ -41,7 +41,9 @@ class Row(Enum):
     NO_STAMP = auto()  # Not known. A false refusal stops the real bank, so a folder opens, and makes a fork.
     LACKS_STAMP = auto()  # No: the bank lacks the write that has the head's stamp.
     OTHER_HISTORY = auto()  # No: the bank's digests or notes show another history.
-    SINCE_RESTORE = auto()  # No: a write or a `keep` is newer than the bank's restore, or a restore than its file.
+    # No: the archive got a write or a `keep` after this bank was restored. Or this bank was restored from a file, and
+    # the archive has another restore that is newer than that file.
+    SINCE_RESTORE = auto()
 
 
 def verdict_of(*, is_replaced: bool, has_a_head: bool, has_unshipped_write: bool) -> Verdict:

@@ -95,7 +95,7 @@ def test_an_outdated_folder_is_refused_after_a_snapshot(age, folder, in_folder, 
     pay_and_forget(folder)
     with pytest.raises(BankReplaced):
         run(folder, in_folder)
-    assert re.search(f"{folder} does not open: .* verdict DIVERGED, row LACKS_STAMP for timeline 1", caplog.text)
+    assert re.search(f"{folder} does not open: .* verdict DIVERGED, rule LACKS_STAMP for timeline 1", caplog.text)
     assert "moved" in restored_ids(in_folder, tmp_path)
 
 
@@ -235,7 +235,7 @@ def test_verify_knows_the_time_of_a_restore(folder, in_folder, capsys):
 def test_a_restored_file_is_refused_if_the_old_bank_has_paid_since(folder, in_folder):
     new = restore_file(folder, in_folder)()
     run(folder, in_folder)
-    with pytest.raises(BankReplaced, match="row SINCE_RESTORE"):
+    with pytest.raises(BankReplaced, match="rule SINCE_RESTORE"):
         run(new, in_folder)
 
 
@@ -263,7 +263,7 @@ def test_a_folder_whose_time_of_restore_is_damaged_gives_up_nothing(folder, in_f
     restore = restore_file(folder, in_folder)
     run(folder, in_folder)
     ((new := restore()) / RESTORE_TIME).write_bytes(b"damaged")
-    with pytest.raises(BankReplaced, match="row SINCE_RESTORE"):
+    with pytest.raises(BankReplaced, match="rule SINCE_RESTORE"):
         run(new, in_folder)
 
 
@@ -319,6 +319,6 @@ def test_a_cluster_of_three_goes_on_after_a_gap_and_its_outdated_copy_makes_a_fo
             shutil.copytree(tmp_path / "older" / name, cluster.directory / name)
         cluster.start()
         pay_and_restart(30)
-        assert re.search("'fork'.* row LACKS_STAMP for timeline 2", ship().err)
+        assert re.search("'fork'.* rule LACKS_STAMP for timeline 2", ship().err)
     with pytest.raises(ArchiveForked):
         Archive(in_folder).restore(tmp_path / "forked")

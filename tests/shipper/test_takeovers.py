@@ -12,8 +12,8 @@ KILLED = "run a; copy a b; open a; pay a; wait a; copy a c; pay a; wait a; crash
 
 
 @stories(
-    it_has_paid=f"{OUTDATED}; open a -> BankReplaced.* verdict DIVERGED, row LACKS_STAMP for timeline 1; heads -> ab.",
-    it_is_idle=f"run a; copy a b; run b; {FORGET}; open a -> BankReplaced.* verdict OUTDATED, row LACKS_STAMP",
+    it_has_paid=f"{OUTDATED}; open a -> BankReplaced.* verdict DIVERGED, rule LACKS_STAMP for timeline 1; heads -> ab.",
+    it_is_idle=f"run a; copy a b; run b; {FORGET}; open a -> BankReplaced.* verdict OUTDATED, rule LACKS_STAMP",
     without_notes=f"{OUTDATED}; lose_notes a; open a -> BankReplaced",
     under_newer_notes=f"run a; copy a b; run b; copy_notes b a; {FORGET}; open a -> BankReplaced.* LACKS_STAMP",
     a_cluster=f"serve a; {OUTDATED}; lose_notes a; open a; wait a -> ArchiveForked; heads -> ab aa.",
@@ -53,7 +53,7 @@ def test_the_real_bank_goes_on_without_a_fork(story):
     tell(story)
 
 
-FORKS = "wait a -> ArchiveForked; warnings -> .*'fork'.* row NO_STAMP for timeline 1"
+FORKS = "wait a -> ArchiveForked; warnings -> .*'fork'.* rule NO_STAMP for timeline 1"
 
 
 @stories(
@@ -74,7 +74,7 @@ GIVES_UP = "warnings -> .* gives up the writes of timeline 1 after .* --timeline
 
 
 @stories(
-    the_old_bank_pays="run a; restore_file b a; run a; open b -> BankReplaced.* row SINCE_RESTORE; heads -> aa.",
+    the_old_bank_pays="run a; restore_file b a; run a; open b -> BankReplaced.* rule SINCE_RESTORE; heads -> aa.",
     it_ships_an_older_write="run a; pay a; restore_file b a; open a; close a; open b -> BankReplaced",
     it_pays_without_stamps="no_stamps; run a; restore_file b a; run a; open b -> BankReplaced",
     it_pays_while_the_folder_opens="""

@@ -55,9 +55,9 @@ class UndoPlan:
     """What `undo` would do. `reversals` has one item for each selected payment, the newest first.
 
     `left_out` has the open holds that match, and the captures that match only through their holds, unless the plan was
-    made with `holds=True`. It always has the matching holds that were captured after `until`. If such a capture came
-    after the end of its hold, with `beyond_hold`, it stands there in place of the hold. So does a `settle` after the
-    expiry that paid with transfers, unless it matches by itself.
+    made with `holds=True`. It always has the matching holds that were captured after `until`. If the hold had ended
+    before such a capture with `beyond_hold`, `left_out` has the capture, and not the hold. Likewise, it has a `settle`
+    that charged an expired hold with transfers, unless the conditions select that `settle` itself.
 
     `other_months` has the months, such as "2026-11", in which a leg counts while its reversal would not. With
     `keep_dates` it also has both months if a leg and an earlier refund of it count in different ones.

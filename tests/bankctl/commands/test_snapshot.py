@@ -59,7 +59,7 @@ def at_the_third_part(server, *steps):
 
 
 def damaged(file):
-    """Flipped under the footer, so that only reading all of it tells."""
+    """Flip a bit before the footer. Only a reader of the whole file notices that."""
     middle = len(file.data) - 100
     return SnapshotFile(file.taken, file.data[:middle] + bytes([file.data[middle] ^ 1]) + file.data[middle + 1 :])
 

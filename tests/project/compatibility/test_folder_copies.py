@@ -65,4 +65,4 @@ def test_release_0_8_0_goes_on_with_stamps_and_keeps_its_writes(release_0_8_0, t
     pay_and_forget(outdated)
     with opened(outdated, archive) as bank, pytest.raises(ArchiveForked):
         bank.backup.wait()
-    assert "row NO_STAMP for timeline 1" in caplog.text
+    assert "rule NO_STAMP for timeline 1" in caplog.text

@@ -74,12 +74,12 @@ def _wrong_change(
     old, new = before.members, after.members
     if new.voters_outgoing:
         if old.voters_outgoing or new.voters_outgoing != old.voters:
-            return "both could decide without the other"
+            return "both could decide alone: the outgoing voters are not those of a plain configuration before"
         return None if before.index <= commit_index else "they are not committed yet"
     if not old.voters_outgoing:
-        return None if new.voters == old.voters else "both could decide without the other"
+        return None if new.voters == old.voters else "both could decide alone: no joint configuration is between"
     if new.voters == old.voters:
         return None if before.index <= commit_index else "they are not committed yet"
     if new.voters != old.voters_outgoing:
-        return "both could decide without the other"
-    return "those are given up, and committed" if is_committed else None
+        return "both could decide alone: the voters are neither half of the joint configuration"
+    return "it returns to the old voters, although the joint configuration is committed" if is_committed else None
