@@ -208,7 +208,7 @@ def hint_of(error: BankError, code: Exit, noun: str) -> str:
     if "id_prefix" in error.metadata:
         return "begin your own ids so, and give --id-prefix for those that bankctl makes"
     if error.metadata.get("needs") == "account":
-        return "add an account or a prefix as --help shows; bankctl account list shows yours"
+        return "add an account, or a prefix if --help shows one; bankctl account list shows yours"
     if tx_id and isinstance(error, errors.InvalidReversal) and not error.left:
         causes = f"it was refused, is returned already, has {REVERSALS_MAX} reversals, or is a reversal itself"
         advice = "pay the rest back with bankctl transfer" if "limit" in error.metadata else causes

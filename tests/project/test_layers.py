@@ -134,7 +134,7 @@ PURE_MODULES = frozenset({
 })  # fmt: skip
 # The simulated disk knows paths as names. Results and the reference bank use the calendar of `datetime`, not its clock.
 ALSO_PURE = {
-    "client.rules": {"datetime"},
+    "client.rules": {"contextlib", "datetime"},
     "base.text.shell": {"sys"},  # for the name of the system
     "simulator.reference": {"copy", "datetime"},
     "simulator.world": {"pathlib", "datetime"},

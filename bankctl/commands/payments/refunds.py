@@ -19,11 +19,11 @@ from bankctl.session.command_context import CommandContext
 from bankd.base.text.money_text import parse_amount
 from bankd.base.text.shell import shell_command
 from bankd.client import Prefix, RefundPlan, Transaction, Transfer
-from bankd.client.refund_plans import plan_reverse
 from bankd.client.rules.price import paid_by
 from bankd.client.rules.refunds import Refund
 from bankd.client.rules.totals import has_moved, is_charge
 from bankd.client.toolkit.blocking import blocking
+from bankd.client.toolkit.reads import plan_reverse
 from bankd.errors import Exit, IdConflict, TransferRefused
 from bankd.types import LINEARIZABLE, Currency, HoldState, LegKind
 

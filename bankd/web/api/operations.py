@@ -13,9 +13,9 @@ import attrs
 from bankd.books import Chart
 from bankd.books.reading import read_balance_sheet, read_income_statement
 from bankd.client import NEVER, AtMost, BankClient, Leg, Limit, Prefix, Transaction, TransactionRequest, legs
-from bankd.client.refund_plans import plan_reverse
 from bankd.client.rules.rows import header_of
 from bankd.client.rules.totals import add_up
+from bankd.client.toolkit.reads import plan_reverse
 from bankd.errors import BankError, Code, HoldNotFound, InvalidArgument, NotATransfer, Refusal, TransferNotFound
 from bankd.values.json_result import Json
 from bankd.web.api import answers, inputs

@@ -1,0 +1,30 @@
+"""The manual's update on Kubernetes lets a pod restart only while the cluster is healthy."""
+
+import re
+import subprocess
+
+import pytest
+
+from tests import ROOT
+from tests.project.pages import blocks
+
+pytestmark = pytest.mark.tools
+
+KUBECTL = """
+kubectl() {
+    echo "$*"
+    case $* in *health*) passes=$((passes - 1)); test $passes -ge 0 ;; esac
+}
+"""
+STEPS = ["3", "apply", "health", "2", "health", "1", "health", "0", "health"]
+
+
+@pytest.mark.parametrize(("passes", "steps"), [(4, STEPS), (1, STEPS[:5]), (0, STEPS[:3])])
+def test_update_stops_at_the_first_failed_check(passes, steps, tmp_path):
+    [script] = blocks(ROOT / "docs/operate/deploy.md", "bash")
+    (tmp_path / "admin.token").touch()
+    ran = subprocess.run(
+        ["sh", "-c", f"passes={passes}{KUBECTL}{script}"], cwd=tmp_path, capture_output=True, text=True
+    )
+    assert re.findall(r'(?<="partition": )\d|apply|health', ran.stdout) == steps
+    assert (ran.returncode == 0) == (passes == 4)
