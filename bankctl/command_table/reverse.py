@@ -10,7 +10,7 @@ from bankctl.command_table.read_flags import SINCE, TIMEZONE, UNTIL
 from bankctl.command_table.transactions import CURRENCY, LABEL, MEMO, REFERENCE, VALUE_DATE
 from bankctl.errors import usage
 from bankctl.parsing.command_types import Argument, Command, Flag
-from bankctl.parsing.values import check_amount, parse_code
+from bankctl.parsing.values import check_amount, parse_code_or_default
 
 REVERSE_ABOUT: Final = """\
 Moves money from the account that was paid to the one that paid. The original transfer stays as it is, and
@@ -45,7 +45,7 @@ OF_ONE: Final = (
     attrs.evolve(
         CURRENCY,
         summary="with --pro-rata: the currency of --amount, if the payer paid in several; a code, or the word default",
-        parse=lambda code: "" if code == "default" else parse_code(code),  # The default currency may have no code.
+        parse=parse_code_or_default,
         needs=PRO_RATA,
     ),
     Flag("--account", "return only the legs from or to this account", "ACCOUNT"),

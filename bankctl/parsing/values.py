@@ -256,3 +256,8 @@ def parse_read_mode(text: str) -> ReadMode:
         case ["at-least", index] if _COUNT.fullmatch(index) and int(index) <= INDEX_MAX:
             return AtLeast(LogIndex(int(index)))
     raise ValueError(f"{text!r} is not a read mode: linearizable, stale, bounded:500ms or at-least:4182")
+
+
+def parse_code_or_default(text: str) -> str:
+    """The default currency may have no code."""
+    return "" if text == "default" else parse_code(text)

@@ -77,9 +77,9 @@ def history(
 ) -> Exit:
     since_ns, until_ns = period(since, until, timezone)
     kind = kind or (tuple(LegKind) if caller else ())
-    only = _currency(context, account, currency) if currency or amount_min or amount_max else None
+    only = _currency(context, account, currency) if currency is not None or amount_min or amount_max else None
     least, most = _amounts(amount_min, amount_max, only) if only else (None, None)
-    page_rows = PAGE_ROWS if currency else min(limit or PAGE_ROWS, PAGE_ROWS)
+    page_rows = PAGE_ROWS if currency is not None else min(limit or PAGE_ROWS, PAGE_ROWS)
     found = _pages(
         context,
         account,
@@ -98,7 +98,7 @@ def history(
         newest_first=newest_first,
         read=read,
     )
-    if only is not None and currency:  # a node compares the amounts of all currencies
+    if only is not None and currency is not None:  # a node compares the amounts of all currencies
         found = (_in_currency(page, only) for page in found)
     first = next(found)
     # The first rows decide the columns, and the first page of a scan may have none.
@@ -142,13 +142,13 @@ def _note_unlisted(context: CommandContext, account: str | None, wanted: Payment
 
 def _currency(context: CommandContext, account: str | None, code: str | None) -> Currency:
     """Return the currency in which the amounts of a search are meant."""
-    if code:
+    if code is not None:
         return Currencies(context, only_reads=True).named(code)
     if account is not None:
         balance = context.bank.get_balance(account, timeout_s=context.left_s())
         return Currency(balance.currency, balance.exponent)
     if (only := Currencies(context, only_reads=True).in_use()) is None:
-        hint = "add --currency or an account; see bankctl currency list"
+        hint = "add --currency or an account; see bankctl currency list, whose first one is also called default"
         raise usage("the bank has several currencies, so an amount needs one", hint)
     return only
 
