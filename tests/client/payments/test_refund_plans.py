@@ -57,7 +57,7 @@ def random_arguments(dice, moves):
     return {name: dice.choice(values) for name, values in choices.items()}
 
 
-@pytest.mark.parametrize("seeds", [range(6), *marked(pytest.mark.seeds, [range(6, 150)])])
+@pytest.mark.parametrize("seeds", [range(6), *marked([pytest.mark.seeds, pytest.mark.nightly], [range(6, 150)])])
 def test_plan_and_refund_agree(bank, seeds):
     outcomes = set()
     for seed in seeds:

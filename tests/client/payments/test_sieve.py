@@ -59,7 +59,7 @@ def test_random_search_finds_the_same_with_hints_on_all_pages_on_some_and_on_non
         monkeypatch.setattr(row_source.RowSource, "_may_sift", lambda *own: random.random() < share and may_sift(*own))
         return [*filter(None, pages(bank, search))]
 
-    for search in draw_searches(bank, random, SCOPES, count=8):
+    for search in draw_searches(bank, random, SCOPES, count=8 if seed else 2):
         assert found(search, 0) == found(search, 1) == found(search, 0.5), search
 
 

@@ -270,8 +270,9 @@ def test_commands_work_as_they_are_shown(web, bank, folder):
     bank.submit([legs.open(name), legs.transfer("cards", name, 7), legs.transfer("cards", name, 8)], tx_id=name)
     shell = f'bankctl() {{ "{sys.executable}" -m bankctl --data "{folder}" "$@"; }}; '
     for path in ("/transaction", "/account"):
-        command = html.unescape(re.search("<pre><code>(.*)</code>", web.get(path, params={"id": name}).text)[1])
-        subprocess.run(["sh", "-c", shell + command], check=True, timeout=60)
+        shown = re.findall("<pre><code>(.*)</code>", web.get(path, params={"id": name}).text)
+        for command in shown[: 2 if path == "/transaction" else 1]:  # A refund comes after its dry run.
+            subprocess.run(["sh", "-c", shell + html.unescape(command)], check=True, timeout=60)
     assert (bank.get_account(name).balance, bank.get_account(name).state) == (0, "frozen")
     assert "bankctl" not in read(web, "/transaction", id=name)
     assert "--state open" in read(web, "/account", id=name)
@@ -328,8 +329,12 @@ def test_page_shows_a_command_for_each_payee_that_can_be_refunded_alone(web):
     commands = {
         tx_id: re.findall("bankctl reverse[^<\n]*", web.get(f"/transaction?id={tx_id}").text) for tx_id in shown
     }
-    assert commands["partly"] == ["bankctl reverse partly", "bankctl reverse --account shop partly"]
-    assert commands["passed-on"] == ["bankctl reverse passed-on"]
+    assert commands["partly"] == [
+        "bankctl reverse --dry-run partly",
+        "bankctl reverse partly",
+        "bankctl reverse --dry-run --account shop partly",
+    ]
+    assert commands["passed-on"] == ["bankctl reverse --dry-run passed-on", "bankctl reverse passed-on"]
     assert commands["refunded"] == commands["all-back"] == commands["refused"] == []
 
 
