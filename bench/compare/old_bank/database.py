@@ -47,8 +47,9 @@ WHERE (amount = %(amount)s OR amount = %(amount)s + 30 AND tx IS NOT NULL) AND (
 ORDER BY at + 0 DESC LIMIT {PAYMENTS}
 """
 REFUNDED: Final = f"""
-SELECT paid.* FROM transfers paid JOIN transfers back ON back.reverses = paid.id AND back.amount = paid.amount
-WHERE paid.at < %(until)s ORDER BY paid.at DESC LIMIT {PAYMENTS}
+SELECT * FROM transfers paid
+WHERE at < %(until)s AND amount = (SELECT sum(amount) FROM transfers WHERE reverses = paid.id)
+ORDER BY at DESC LIMIT {PAYMENTS}
 """
 TRIAL_BALANCE: Final = """
 SELECT id, sum(balance) FROM (
