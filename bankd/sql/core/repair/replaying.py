@@ -150,15 +150,26 @@ class _Replayer:
             self._note(order)
             return
         for needs_try, entries in groupby(order, self._meets_hidden_limits):
-            for batch in [[entry] for entry in entries] if needs_try else resending.batches(list(entries)):
-                if needs_try:
-                    await self._try(batch[0])
-                results = await self._bank.submit_many([requests.decode(entry) for entry in batch])
-                paid = dict(zip(batch, results, strict=True))
-                await self._record({entry: tx for entry, tx in paid.items() if not resending.difference(entry, tx)})
-                for entry, result in paid.items():
-                    if resending.difference(entry, requests.decided(result)) and not isinstance(entry, Release):
-                        raise _question(entry, result, is_recorded=True)  # Another client has written meanwhile.
+            for batch in resending.batches(list(entries)):
+                paid: dict[Entry, Transaction] = {}
+                try:
+                    for part in [[entry] for entry in batch] if needs_try else [batch]:
+                        if needs_try:
+                            await self._try(part[0])
+                        await self._submit(part, paid)
+                except (Question, errors.NotAllowed):
+                    await self._record(paid)
+                    raise
+                await self._record(paid)
+
+    async def _submit(self, entries: Sequence[Entry], paid: dict[Entry, Transaction]) -> None:
+        """Send entries together, and add those with their first outcome to `paid`. Raises Question."""
+        sent = await self._bank.submit_many([requests.decode(entry) for entry in entries])
+        results = dict(zip(entries, sent, strict=True))
+        paid.update({entry: tx for entry, tx in results.items() if not resending.difference(entry, tx)})
+        for entry, result in results.items():
+            if resending.difference(entry, requests.decided(result)) and not isinstance(entry, Release):
+                raise _question(entry, result, is_recorded=True)  # Another client has written meanwhile.
 
     def _meets_hidden_limits(self, entry: Entry) -> bool:
         """Whether a tenant's payment names an account whose limits its dry run ignores (K49)."""
