@@ -12,6 +12,7 @@ from functools import partial
 import pytest
 
 from bankd import NO_FLOOR, AtMost, Limit, Prefix, legs
+from bankd.client.rules.repair_ids import lost_end_id
 from bankd.errors import BankError
 from bankd.local import LocalCluster
 from tests.client.payments.random_payments import ACCOUNTS, code_of, random_payment
@@ -74,6 +75,9 @@ def charges_of_a_reservation(bank, dice, name):
     reserved = dice.randint(1, 5 + 30 * (len(sources) - 1))
     bank.reserve(capped, f"{name}shop", reserved, tx_id=f"{name}job", expires_in=lifetime, memo="job", reference="7")
     bank.release(busy)
+    if not lifetime.days and reserved % 3 == 0:  # as an outbox's repair does
+        first_hold = bank.get_transaction(f"{name}job").legs[0].tx_id
+        bank.submit([legs.check(sources[0], balance_min=0)], tx_id=lost_end_id(first_hold))
     charge = {"amount": dice.randint(0, 70 * len(sources)), "beyond_hold": True, "force": dice.random() < 0.5}
     if lifetime.days and dice.random() < 0.5:
         bank.capture(bank.get_transaction(f"{name}job").legs[0].tx_id, 1, final=False)

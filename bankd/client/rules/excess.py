@@ -12,7 +12,7 @@ A hold that has expired needs no guard. Nobody can capture or release it any mor
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from datetime import timedelta
 from typing import Final, NamedTuple
 
@@ -22,7 +22,7 @@ from bankd.client import legs
 from bankd.client.core.arguments import packed_labels
 from bankd.client.hold_results import Hold
 from bankd.client.results import Account, Transfer
-from bankd.client.rules.rows import LATE_CHARGE_MEMO, charged_hold, has_expired
+from bankd.client.rules.rows import LATE_CHARGE_MEMO, charged_hold
 from bankd.client.rules.settlements import ending_leg
 from bankd.client.sending.explanations import allowance
 from bankd.client.toolkit.argument_types import TextLike
@@ -74,13 +74,13 @@ class Charge:
         """The reservation's row for each source, even if that source had nothing to reserve."""
         return [row for row in self.reservation.legs if row.kind is LegKind.HOLD]
 
-    def sources(self, holds: Mapping[str, Hold]) -> list[Source]:
+    def sources(self, holds: Mapping[str, Hold], expired: Container[str]) -> list[Source]:
         """Return the sources in their order, each with the part of the amount that its hold pays."""
         sources, missing = [], self.amount
         for row in self.rows:
             hold = holds.get(row.tx_id)
             captured_before = hold.captured if hold else 0
-            if hold is not None and has_expired(hold):
+            if row.tx_id in expired:
                 hold = None
             # A hold that was captured or released gets a part, too, so that the ledger refuses the charge.
             part = min(missing, hold.held or hold.amount) if hold else 0

@@ -15,6 +15,8 @@ from bankd.client.legs import AtMost
 from bankd.client.operations import Client, countdown, id_or_new
 from bankd.client.refunding import whole_transaction
 from bankd.client.rules.excess import Charge, needs_plain_legs
+from bankd.client.rules.repair_ids import lost_end_id
+from bankd.client.rules.rows import has_expired
 from bankd.client.rules.settlements import placed_holds, recorded_legs
 from bankd.client.rules.sources import (
     check_id,
@@ -272,10 +274,23 @@ class SpendingOperations(Client, Protocol):
 async def charging_legs(lookups: Lookups, charge: Charge) -> list[Leg]:
     """Read the holds of a reservation, and return the legs that settle it with `beyond_hold`."""
     holds = {row.tx_id: await _read_unless_due(lookups, row.tx_id) for row, _ in placed_holds(charge.reservation)}
-    sources = charge.sources(holds)
+    sources = charge.sources(
+        holds, {name for name, hold in holds.items() if await _expired_unused(lookups, name, hold)}
+    )
     earlier = sources[:-1] if charge.force and charge.excess(sources) else []
     accounts = {source.row.source: await lookups.account(source.row.source) for source in earlier}
     return charge.plan(sources, accounts)
+
+
+async def _expired_unused(lookups: Lookups, hold_id: str, hold: Hold) -> bool:
+    """Whether only its time has ended a hold. A restored bank also expires a hold whose settlement it has lost."""
+    if not has_expired(hold):
+        return False
+    try:
+        await lookups.transaction(lost_end_id(hold_id))
+    except TransferNotFound:
+        return True
+    return False
 
 
 async def _read_unless_due(lookups: Lookups, hold_id: str) -> Hold:

@@ -578,7 +578,11 @@ export class BankClient {
     const recorded = typeof reservation === 'string' ? await read(reservation) : check.object('the reservation', reservation).ok ? reservation : await read(reservation.txId);
     check.flag('force', force);
     const charge = check.flag('beyondHold', beyondHold) ? new Charge(recorded, amount, force, Boolean(fields.reference)) : undefined;
-    const reads = { hold: (id: string) => readHold(this.#caller, id, left()), account: (id: string) => this.getAccount(id, left()) };
+    const reads = {
+      hold: (id: string) => readHold(this.#caller, id, left()),
+      account: (id: string) => this.getAccount(id, left()),
+      isRecorded: async (txId: string) => (await this.getTransaction(txId, left())) !== null,
+    };
     const steps = await (charge?.legs(reads) ?? settlingLegs(recorded, amount, force, reads.hold));
     const send = (sent: Leg[]) => this.submit({ ...fields, ...charge?.inheritedTexts(sent, fields), legs: sent }, left());
     const sendPlain = async (error: unknown) => (charge && needsPlainLegs(error, steps) ? send(await charge.legs(reads, true)) : Promise.reject(error));

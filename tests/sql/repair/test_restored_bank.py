@@ -1,6 +1,6 @@
 """A repair sends the payments that the bank has lost, and stops before the first that would end differently."""
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from datetime import timedelta
 from itertools import count
 from unittest.mock import patch
@@ -140,6 +140,27 @@ def test_settlement_of_holds_that_have_expired_keeps_its_id_for_the_refund(app, 
     assert app.pay("paid", calls.settle("h", 30)).repeated
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("first", "paid", "is_ended"),
+    [
+        (calls.settle("h", 30), 30, True),
+        (calls.settle("h", 0), 0, True),
+        (calls.settle("h", 85, beyond_hold=True), 85, True),
+        ([legs.capture("h", 30, final=False, **PAIR)], 30, False),
+    ],
+)
+def test_hold_that_a_lost_payment_had_ended_is_not_charged_again(app, ledger, restore, first, paid, is_ended):
+    ledger.submit(HOLD, tx_id="h")
+    app.pay("first", first)
+    for days in 2, 3:
+        bank = restore(days, HOLD)
+        assert repaired(app, bank) == ["resend first"]
+        with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
+            bank.settle("h", 7, beyond_hold=True)
+        assert balances_of(bank)["bob"] == paid + (0 if is_ended else 7)
+
+
 def test_repeated_expiry_allows_a_late_charge_and_hides_no_missing_handler(app, ledger, restore):
     dump = app.dump()
     app.pay("h", HOLD)
@@ -151,9 +172,10 @@ def test_repeated_expiry_allows_a_late_charge_and_hides_no_missing_handler(app, 
     assert balances_of(bank)["bob"] == 30
 
 
-def test_pending_capture_of_an_expired_hold_is_noted(app, restore):
+@pytest.mark.parametrize("fee", [[legs.capture("h", 9, **PAIR)], calls.settle("h", 9)])
+def test_pending_capture_of_an_expired_hold_is_noted(app, restore, fee):
     app.pay("h", HOLD)
-    app.promise("fee", [legs.capture("h", 9, **PAIR)])
+    app.promise("fee", fee)
     restore(2)
     assert "the hold h has expired" in app.outbox.repair().steps[-1].detail
 
@@ -253,3 +275,26 @@ def test_tenant_uses_up_no_id_at_a_hidden_limit_and_is_told_of_a_missing_permiss
         assert {row.tx_id.split(":")[1] for row in history(admin) if not row.ok} == {"try"}
         app.query("UPDATE bankd_outbox SET state = 'lost', request = replace(request, 'ann', 'cy')")
         assert "a client that has this permission" in str(app.outbox.repair(prefixes=["ann"]))
+
+
+@pytest.mark.clusters
+@pytest.mark.processes
+@pytest.mark.parametrize("sent", [1, 2, 3])
+def test_tenants_repair_that_is_killed_within_a_batch_pays_each_once(app, ledger, tmp_path, sent):
+    for tx_id, amount in {"t-a": 50, "t-b": 30, "t-c": 20}.items():  # all that ann has, so that a second try fails
+        app.pay(tx_id, amount)
+    submit_many, left = Bank.submit_many, iter(range(sent - 1))
+
+    async def send_and_die(bank, requests):
+        results = await submit_many(bank, requests)
+        if next(left, None) is None:
+            raise SystemExit
+        return results
+
+    with tenant_of_cluster(tmp_path, ["ann"]) as (_, admin, app.client):
+        open_accounts(admin)
+        with patch.object(Bank, "submit_many", send_and_die), pytest.raises(SystemExit):
+            app.outbox.repair(prefixes=["ann"])
+        assert len([row for row in admin.iter_transfers() if row.ok]) == sent
+        assert lines(app.outbox.repair(prefixes=["ann"])) == ["resend t-a", "resend t-b", "resend t-c"]
+        assert [row.amount for row in admin.iter_transfers() if row.ok] == [50, 30, 20]

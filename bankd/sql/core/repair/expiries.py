@@ -3,32 +3,34 @@
 - A lost hold gets a new lifetime. If its first lifetime is over, it is released at the point where it had expired.
 - A hold that has survived may have expired since. Its lost capture then takes the same money with `beyond_hold`, so
   refunds find it under its id. A lost release or extension has nothing left to do, and becomes a check that passes.
+  If a lost payment had ended the hold, one more check says so. `settle` looks for it, and does not charge again.
 
 A payment loses its first time when it is resent. So each release is stored first, as a row of `bankd_checkpoints`. The
 row stays, because a later restore of the bank can lose the release again.
 """
 
-import hashlib
 import json
 import math
 import secrets
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate
 from typing import Any, Final
 
 import attrs
 
-from bankd.client import Hold, Leg, Transaction, legs
+from bankd.client import Hold, Leg, Transaction, TransactionRequest, legs
+from bankd.client.rules.repair_ids import lost_end_id, repeated_expiry_id, spare_id
 from bankd.client.rules.rows import REPEATED_EXPIRY_MEMO, has_expired
+from bankd.errors import Code
 from bankd.sql.core import requests
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import FORMAT, to_json
 from bankd.sql.core.entries import Entry, State
-from bankd.sql.core.repair.run import Run, spare_id
+from bankd.sql.core.repair.run import Run
 from bankd.sql.core.resending import Senders
 from bankd.sql.core.sender import Sender
-from bankd.types import EXPIRES_IN_MS_DEFAULT, HoldState, LegKind
+from bankd.types import BALANCE_MAX, EXPIRES_IN_MS_DEFAULT, HoldState, LegKind
 
 _PREFIX: Final = "expired:"  # begins the name of a release's row, and the id of the hold follows
 _EXPIRED: Final = (HoldState.DUE, HoldState.EXPIRED)
@@ -121,6 +123,22 @@ class Expiries:
         accounts = {number: self._run.own_account([steps[number]]) or steps[number].source for number in expired}
         return _without_holds(entry, accounts, amounts)
 
+    async def record_ends(self, resent: Iterable[Entry]) -> None:
+        """Note in the bank each expired hold that one of these payments had ended while it was open."""
+        notes = []
+        for entry in resent:
+            steps = [(hold, leg) for _, hold, leg in _legs_of_holds(entry) if self._is_replaced(hold, leg)]
+            # The first time of a payment is unknown after a second restore, but these legs needed an open hold.
+            were_open = {hold for hold, leg in steps if "beyond_hold" not in leg.values}
+            for hold, leg in steps:
+                if _is_final(leg) and (hold in were_open or self._lives[hold].is_ended):
+                    check = legs.check(self._run.own_account([leg]) or leg.source, balance_max=BALANCE_MAX)
+                    notes.append(TransactionRequest([check], lost_end_id(hold), "a hold had ended before a restore"))
+        for result in await self._bank.submit_many(notes) if notes else ():
+            # A tenant may end a hold that has the id prefix of another. It cannot note that.
+            if result.error is not None and result.error.code is not Code.PERMISSION_DENIED:
+                requests.decided(result)
+
     def _is_replaced(self, hold: str, leg: Leg) -> bool:
         life = self._lives[hold]
         if leg.kind is LegKind.HOLD or life.survivor is None or life.survivor.state not in _EXPIRED:
@@ -131,12 +149,22 @@ class Expiries:
 
 async def expired_hold_of(bank: Bank, entry: Entry) -> str:
     """Return the hold for which the bank will refuse a pending capture, or "". The lost bank may have paid it."""
-    for _, hold, leg in _legs_of_holds(entry):
-        if leg.kind is LegKind.CAPTURE and "beyond_hold" not in leg.values:
-            found = await bank.get_hold(hold)
-            if found is not None and (found.state in _EXPIRED or has_expired(found)):
-                return hold
+    for hold in await _captured_holds(bank, entry):
+        found = await bank.get_hold(hold)
+        if found is not None and (found.state in _EXPIRED or has_expired(found)):
+            return hold
     return ""
+
+
+async def _captured_holds(bank: Bank, entry: Entry) -> list[str]:
+    """Return the holds that a pending entry captures without `beyond_hold`."""
+    if '"reservation":' in entry.request and not requests.has_legs(entry):
+        call = requests.call_of(entry)
+        is_charge = call["name"] == "settle" and call["amount"]
+        placed = await bank.get_transaction(call["reservation"]) if is_charge else None
+        return [] if placed is None else [row.tx_id for row in placed.legs if row.held]
+    steps = _legs_of_holds(entry)
+    return [hold for _, hold, leg in steps if leg.kind is LegKind.CAPTURE and "beyond_hold" not in leg.values]
 
 
 def as_resent(entry: Entry, payment: Transaction) -> Entry:
@@ -166,7 +194,8 @@ def _without_holds(entry: Entry, accounts: dict[int, str], amounts: Sequence[int
 
 def _legs_of_holds(entry: Entry) -> Iterator[tuple[int, str, Leg]]:
     """Yield each leg that places or changes a hold, with its number from 0 on, and the id of the hold."""
-    steps = list(requests.decode(entry).legs) if '"hold":' in entry.request else []  # Decoding is slow.
+    may_have_holds = '"hold":' in entry.request and requests.has_legs(entry)  # Decoding is slow.
+    steps = list(requests.decode(entry).legs) if may_have_holds else []
     for number, leg in enumerate(steps):
         if leg.kind is LegKind.HOLD:
             yield number, f"{entry.tx_id}#{number + 1}" if len(steps) > 1 else entry.tx_id, leg
@@ -180,7 +209,11 @@ def _apply(life: _Life, leg: Leg, time_ns: int) -> None:
     elif leg.kind is LegKind.HOLD or "expires_in_ms" in leg.values:
         life.due_ns = max(life.due_ns, time_ns + leg.values.get("expires_in_ms", EXPIRES_IN_MS_DEFAULT) * 10**6)
     elif time_ns < life.due_ns:  # With `beyond_hold`, a capture may have come after the expiry.
-        life.is_ended |= "rest" in leg.values or (leg.kind is LegKind.CAPTURE and "keep_open" not in leg.values)
+        life.is_ended |= _is_final(leg)
+
+
+def _is_final(leg: Leg) -> bool:
+    return "rest" in leg.values or (leg.kind is LegKind.CAPTURE and "keep_open" not in leg.values)
 
 
 async def _time_of(bank: Bank, entry: Entry) -> int:
@@ -191,7 +224,7 @@ async def _time_of(bank: Bank, entry: Entry) -> int:
 
 
 def _release(hold: str, row: dict[str, Any]) -> Release:
-    tx_id = spare_id(hold, f"expired:{hashlib.sha256(hold.encode()).hexdigest()[:16]}")
+    tx_id = repeated_expiry_id(hold)
     release = legs.release(hold, source=row["source"], target=row["target"], currency=row["currency"])
     request = requests.encode([release], tx_id, REPEATED_EXPIRY_MEMO)
     return Release(

@@ -14,12 +14,13 @@ import attrs
 
 from bankd import errors
 from bankd.client import Leg, Transaction, TransactionRequest, legs
+from bankd.client.rules.repair_ids import spare_id
 from bankd.errors import Code
 from bankd.sql.core import requests, resending
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.repair.expiries import Expiries, Release
-from bankd.sql.core.repair.run import Question, Run, spare_id
+from bankd.sql.core.repair.run import Question, Run
 from bankd.sql.core.sender import Sender
 from bankd.types import BALANCE_MAX, LEGS_MAX, LegKind
 
@@ -195,6 +196,7 @@ class _Replayer:
     async def _record(self, paid: dict[Entry, Transaction]) -> None:
         if not self._run.is_dry:
             stored = {self.left[entry.tx_id]: payment for entry, payment in paid.items() if entry.state == State.LOST}
+            await self._expiries.record_ends(stored)  # First, so that a run after a crash repeats it.
             await resending.record(self._lost, stored)
         self._note(list(paid))
 

@@ -10,7 +10,7 @@ from bankd.sql.core import marks
 from bankd.sql.core.marks import Mark
 from bankd.sql.core.results import Action, RepairStep
 from bankd.sql.core.sender import Sender
-from bankd.types import ID_PREFIX_BYTES_MAX, Report
+from bankd.types import Report
 
 
 class Question(Exception):
@@ -46,9 +46,3 @@ class Run:
     def own_account(self, legs: Iterable[Leg | Transfer]) -> str | None:
         """Return the first account of these legs that is the tenant's. It is None if the caller is no tenant."""
         return next((name for leg in legs for name in (leg.source, leg.target) if name.startswith(self.prefixes)), None)
-
-
-def spare_id(tx_id: str, ending: str) -> str:
-    """Return an id for a write of the repair itself. It keeps a tenant's id prefix."""
-    stem = tx_id.encode()[:ID_PREFIX_BYTES_MAX].decode(errors="ignore")
-    return f"{stem}:{ending}"
