@@ -128,12 +128,12 @@ class Fault:
     def __init__(self, id_, title, text):
         self.id, self.title, self.text = id_, title, text
         self.tests = re.findall(r"`([\w/]+\.py)::(\w+)(?:\[(\w+)\])?`", text)
-        self.judges = names_after("judges?", text)
+        self.judges = names_after("checkers?", text)
         self.bugs = names_after("planted bugs?", text)
 
 
 def names_after(words, text):
-    """Of "judges `disks`, `refills`" the names."""
+    """Of "checkers `disks`, `refills`" the names."""
     lists = re.findall(rf"\b{words} ((?:`[\w-]+`(?:, )?)+)", text)
     return [name for names in lists for name in re.findall(r"`([\w-]+)`", names)]
 

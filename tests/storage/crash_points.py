@@ -35,8 +35,6 @@ DATA_DIR = Path("n1")
 TORN = tuple(part for at in (1, 20, 57, 300, 511) for part in (slice(at), slice(at, None)))
 PIECE_BYTES = 500  # of a snapshot that is received
 
-Survival = tuple[bool | slice, ...]
-
 
 # What a node remembers
 

@@ -117,8 +117,9 @@ class ClusterSection:
     )
     manual_begin: bool = setting(
         kinds.FLAG,
-        "Whether only `bankd begin` begins the bank. A node without data then waits for that command, or to be added or "
-        "replaced. Set it on every node in production, so that lost or unmounted volumes never become a second, empty bank.",
+        "Whether only `bankd begin` bootstraps the bank. A node without data then waits for that command, or to be "
+        "added or replaced. Set it on every node in production, so that lost or unmounted volumes never become a second, "
+        "empty bank.",
         default="false",
     )
 

@@ -391,7 +391,7 @@ class Network:
             end.break_off()
 
     def cut(self, host: str) -> None:
-        """Break every wire of a host, and refuse new ones until it is mended."""
+        """Break every wire of a host, and refuse new ones until it is fixed."""
         self._refusing.add(host)
         self.reset(host)
 

@@ -22,7 +22,7 @@ from tests.faults.in_process.harness.verdict import judge
 from tests.faults.in_process.harness.workload import Workload
 from tests.faults.in_process.harness.world import PATIENT, World, run
 
-SECONDS = 25  # of faults; then all is mended
+SECONDS = 25  # of faults; then all is fixed
 REST_S = 5.0
 CLIENTS = 4
 DRIFT_PPM_MAX = 100_000

@@ -1,4 +1,4 @@
-"""A cluster of processes grows, is mended and shrinks while clients move money and nodes are killed."""
+"""A cluster of processes grows, is fixed and shrinks while clients move money and nodes are killed."""
 
 import pytest
 

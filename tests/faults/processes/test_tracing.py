@@ -10,7 +10,7 @@ from opentelemetry.trace import format_trace_id
 from bankd.local import LocalCluster
 from tests import ROOT
 from tests.faults.processes.harness.clusters import N1, SETTINGS
-from tests.project.compatibility.program import released as released
+from tests.project.compatibility.program import release_0_1_0 as release_0_1_0
 from tests.waiting import whole_log
 from tests.wire.tracing.collector import collecting
 from tests.wire.tracing.recorded import spans as spans
@@ -57,17 +57,17 @@ def cluster(tmp_path, monkeypatch):
         yield cluster
 
 
-def test_released_client_pays_through_a_node_that_traces(cluster, released):
+def test_released_client_pays_through_a_node_that_traces(cluster, release_0_1_0):
     cluster.start()
-    done = released.run("-c", PAY, cluster.endpoints[0])
+    done = release_0_1_0.run("-c", PAY, cluster.endpoints[0])
     assert (done.stdout, done.stderr) == ("1\n", "")
 
 
 @pytest.mark.parametrize("node_is_released", [True, False])
-def test_client_that_traces_pays_through_a_node_of_either_version(spans, cluster, released, node_is_released):
+def test_client_that_traces_pays_through_a_node_of_either_version(spans, cluster, release_0_1_0, node_is_released):
     node = cluster.nodes[N1]
     if node_is_released:
-        node.prefix = released.prefix
+        node.prefix = release_0_1_0.prefix
     cluster.start()
     with spans.tracer.start_as_current_span("rent") as rent, cluster.client() as client:
         client.create_account("a", initial_balance=10)

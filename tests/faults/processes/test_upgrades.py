@@ -37,8 +37,8 @@ from tests.faults.processes.harness.verdict import check_digests
 from tests.faults.processes.installing import install
 from tests.project.compatibility.program import TODAY
 from tests.project.compatibility.program import early as early
-from tests.project.compatibility.program import latest as latest
-from tests.project.compatibility.program import released as released
+from tests.project.compatibility.program import release_0_1_0 as release_0_1_0
+from tests.project.compatibility.program import release_0_2_0 as release_0_2_0
 from tests.server.gateway.harness.calls import Bank, refused, transfer_request
 from tests.waiting import GIVE_UP_S, wait_for_line, wait_until
 
@@ -83,12 +83,12 @@ def paying(cluster, name, version):
 
 
 @pytest.fixture
-def cluster(tmp_path, released):
+def cluster(tmp_path, release_0_1_0):
     """Of the released version, and not started."""
     with LocalCluster(tmp_path / "cluster", name="main", settings={**SETTINGS, "storage": STORAGE}) as cluster:
         (cluster.directory / "data").symlink_to(".")  # the page has data/n1
         for node in cluster.nodes.values():
-            node.prefix = released.prefix
+            node.prefix = release_0_1_0.prefix
         yield cluster
 
 
@@ -107,7 +107,7 @@ class Operator:
     The new programs are on the PATH, the old ones in their folder.
     """
 
-    def __init__(self, cluster, released):
+    def __init__(self, cluster, release_0_1_0):
         self.cluster = cluster
         self._groups = []  # of processes, one for each command
         home = cluster.directory / "home"
@@ -116,7 +116,7 @@ class Operator:
             "HOME": str(home),
             "BANKCTL_ENDPOINTS": ",".join(cluster.endpoints),
         }
-        install(released, home / "bank-old" / ".venv" / "bin")
+        install(release_0_1_0, home / "bank-old" / ".venv" / "bin")
 
     def type(self, command):
         """Return what it prints, and its exit code."""
@@ -154,19 +154,19 @@ class Operator:
 
 
 @pytest.fixture
-def operator(cluster, released):
-    operator = Operator(cluster, released)
+def operator(cluster, release_0_1_0):
+    operator = Operator(cluster, release_0_1_0)
     yield operator
     operator.leave()
 
 
 @pytest.mark.nightly
 @pytest.mark.faults
-def test_page_on_upgrades_can_be_followed_while_clients_of_both_versions_pay(cluster, operator, released):
+def test_page_on_upgrades_can_be_followed_while_clients_of_both_versions_pay(cluster, operator, release_0_1_0):
     cluster.start()
     with cluster.client() as client:
         open_accounts(client)
-        with paying(cluster, "old", released), paying(cluster, "new", TODAY):
+        with paying(cluster, "old", release_0_1_0), paying(cluster, "new", TODAY):
             operator.follow("Prepare")
             for node in cluster.nodes:
                 if node != "n1":
@@ -212,10 +212,10 @@ def replace(cluster, node_id, version):
 
 
 @pytest.mark.faults
-def test_cluster_is_upgraded_and_taken_back_without_a_call_that_fails_or_contradicts_another(cluster, released):
+def test_cluster_is_upgraded_and_taken_back_without_a_call_that_fails_or_contradicts_another(cluster, release_0_1_0):
     with judged(cluster, seed=50, has_traders=False) as load:
-        with paying(cluster, "old", released):
-            for version in (TODAY, released):
+        with paying(cluster, "old", release_0_1_0):
+            for version in (TODAY, release_0_1_0):
                 for node_id in cluster.nodes:
                     replace(cluster, node_id, version)
         # Watchers ask one node alone, so theirs fail while it is down.
@@ -255,19 +255,19 @@ def test_cluster_of_version_6_is_upgraded_under_load_and_can_go_back_until_the_r
 
 @pytest.mark.nightly
 @pytest.mark.faults
-def test_cluster_of_0_2_0_decides_transactions_alike_during_its_upgrade_and_then_takes_chains(cluster, latest):
+def test_cluster_of_0_2_0_decides_transactions_alike_during_its_upgrade_and_then_takes_chains(cluster, release_0_2_0):
     """Only the new program has a fast path for transactions, so the digests compare it with the released rules."""
     spending = {
         "ends": [legs.open("gift", spend_until=date(2020, 1, 1)), legs.transfer("acct0", "gift", 5)],
         "chain": legs.spend(["gift", "acct0"], "acct1", 3),
     }
     for node in cluster.nodes.values():
-        node.prefix = latest.prefix
+        node.prefix = release_0_2_0.prefix
     cluster.start()
     with cluster.client() as client:
         open_accounts(client)
-        with paying(cluster, "old", latest):
-            for version, node_id in ((TODAY, N1), (latest, N1), *[(TODAY, name) for name in cluster.nodes]):
+        with paying(cluster, "old", release_0_2_0):
+            for version, node_id in ((TODAY, N1), (release_0_2_0, N1), *[(TODAY, name) for name in cluster.nodes]):
                 replace(cluster, node_id, version)
                 make_leader(client, node_id)
                 card = client.hold("acct0", "acct1", 5)
@@ -290,9 +290,9 @@ def test_cluster_of_0_2_0_decides_transactions_alike_during_its_upgrade_and_then
 
 @pytest.mark.faults
 @pytest.mark.parametrize("old", ["gateway", "node"])
-def test_old_gateway_loses_a_memo_and_a_new_one_refuses_it_if_the_node_is_old(tmp_path, released, old):
+def test_old_gateway_loses_a_memo_and_a_new_one_refuses_it_if_the_node_is_old(tmp_path, release_0_1_0, old):
     with LocalCluster(tmp_path / "cluster", nodes=1) as cluster:
-        (cluster.gateway if old == "gateway" else cluster.nodes[N1]).prefix = released.prefix
+        (cluster.gateway if old == "gateway" else cluster.nodes[N1]).prefix = release_0_1_0.prefix
         cluster.start()
         cluster.start_gateway()
         with grpc.insecure_channel(cluster.gateway_address) as channel, cluster.client() as client:

@@ -46,7 +46,7 @@ def balances(cluster):
         return {account.account: account.balance for account in bank.iter_accounts()}
 
 
-@pytest.fixture(params=["released", "early"])
+@pytest.fixture(params=["release_0_1_0", "early"])
 def old(request):
     return request.getfixturevalue(request.param)
 

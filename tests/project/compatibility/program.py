@@ -64,9 +64,9 @@ TODAY = Program(ROOT)
 
 
 @pytest.fixture(scope="session")
-def released(tmp_path_factory):
-    """The released program, unpacked once for all tests of a process."""
-    return unpack(tmp_path_factory.mktemp("released"))
+def release_0_1_0(tmp_path_factory):
+    """Release 0.1.0, unpacked once for all tests of a process."""
+    return unpack(tmp_path_factory.mktemp("release_0_1_0"))
 
 
 @pytest.fixture(scope="session")
@@ -76,9 +76,9 @@ def early(tmp_path_factory):
 
 
 @pytest.fixture(scope="session")
-def latest(tmp_path_factory):
+def release_0_2_0(tmp_path_factory):
     """Release 0.2.0, which writes cluster version 9."""
-    return unpack(tmp_path_factory.mktemp("latest"), COMMIT_0_2_0)
+    return unpack(tmp_path_factory.mktemp("release_0_2_0"), COMMIT_0_2_0)
 
 
 @pytest.fixture(scope="session")

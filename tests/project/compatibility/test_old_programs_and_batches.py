@@ -11,7 +11,7 @@ from bankd.local import LocalCluster
 from tests.bankctl.commands.club import LIST, ONCE, PAYEES, got
 from tests.bankctl.harness import bankctl
 from tests.project.compatibility.program import early as early
-from tests.project.compatibility.program import latest as latest
+from tests.project.compatibility.program import release_0_2_0 as release_0_2_0
 from tests.project.compatibility.program import release_0_8_0 as release_0_8_0
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
@@ -39,7 +39,7 @@ def test_batch_id_continues_a_run_of_0_8_0_and_refuses_its_edited_file(release_0
             assert got(bank) == [180_00, 470_00, 35_00]
 
 
-@pytest.mark.parametrize("release", ["early", "latest"])
+@pytest.mark.parametrize("release", ["early", "release_0_2_0"])
 def test_node_of_0_2_0_records_a_list_and_an_earlier_one_is_named(request, release, tmp_path):
     with LocalCluster(tmp_path, nodes=1) as cluster:
         [node] = cluster.nodes.values()

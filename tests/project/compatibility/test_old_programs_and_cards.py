@@ -12,7 +12,7 @@ from bankd.types import LegKind
 from tests.contract.node_js import PACKAGE, make
 from tests.project.compatibility.old_clients import bankctl
 from tests.project.compatibility.program import TODAY
-from tests.project.compatibility.program import latest as latest
+from tests.project.compatibility.program import release_0_2_0 as release_0_2_0
 from tests.project.compatibility.program import release_0_3_0 as release_0_3_0
 from tests.project.compatibility.program import release_0_4_0 as release_0_4_0
 
@@ -65,7 +65,7 @@ def place_holds(bank):
     bank.hold("ann", "card", 450, tx_id="stay")
 
 
-@pytest.mark.parametrize("release", ["latest", "release_0_3_0", "release_0_4_0"])
+@pytest.mark.parametrize("release", ["release_0_2_0", "release_0_3_0", "release_0_4_0"])
 def test_old_client_reads_captures_watches_and_exports_and_its_audit_refuses_to_judge(cluster, release, request):
     old = request.getfixturevalue(release)
     cluster.start()

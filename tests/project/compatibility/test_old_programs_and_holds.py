@@ -16,7 +16,7 @@ from bankd.local import LocalCluster
 from tests.project.compatibility.old_clients import CLIENT, WATCH, balances, bankctl
 from tests.project.compatibility.old_clients import old as old
 from tests.project.compatibility.program import early as early
-from tests.project.compatibility.program import released as released
+from tests.project.compatibility.program import release_0_1_0 as release_0_1_0
 from tests.project.compatibility.write_data import DATA
 from tests.waiting import wait_until
 

@@ -14,8 +14,8 @@ from bankd.types import NO_END, SPEND_UNTIL_MIN
 from tests.core.ledger.legs import chain, hold, update
 from tests.project.compatibility.old_clients import CLIENT, WATCH, balances, bankctl
 from tests.project.compatibility.program import early as early
-from tests.project.compatibility.program import latest as latest
-from tests.project.compatibility.program import released as released
+from tests.project.compatibility.program import release_0_1_0 as release_0_1_0
+from tests.project.compatibility.program import release_0_2_0 as release_0_2_0
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]
 
@@ -57,7 +57,7 @@ with open_bank(sys.argv[1]) as bank:
 """
 
 
-@pytest.fixture(params=["released", "early", "latest"])
+@pytest.fixture(params=["release_0_1_0", "early", "release_0_2_0"])
 def old(request):
     return request.getfixturevalue(request.param)
 
@@ -92,7 +92,7 @@ def test_old_client_takes_only_what_a_chain_moved_for_payments_and_spends_no_end
     assert ran.stdout.split() == [*["COMMITTED_LIMIT_EXCEEDED"] * 2, "5000", "2000"], ran.stderr
 
 
-@pytest.mark.parametrize("old", ["early", "latest"], indirect=True)
+@pytest.mark.parametrize("old", ["early", "release_0_2_0"], indirect=True)
 def test_old_programs_watch_and_export_what_a_chain_moved(cluster, old):
     with cluster.client() as bank:
         assert not bank.try_transfer("ended", "shop", 1, tx_id="last").ok
@@ -106,8 +106,8 @@ def test_old_programs_watch_and_export_what_a_chain_moved(cluster, old):
     assert [one for one in paid if one[0].startswith("job")] == [("job#2", "10.00"), ("job#3", "20.00")]
 
 
-def test_client_of_0_2_0_reads_and_reverses_a_chain_and_its_update_keeps_an_end(cluster, latest):
-    ran = latest.run("-c", TRANSACTIONS, cluster.endpoints[0])
+def test_client_of_0_2_0_reads_and_reverses_a_chain_and_its_update_keeps_an_end(cluster, release_0_2_0):
+    ran = release_0_2_0.run("-c", TRANSACTIONS, cluster.endpoints[0])
     assert ran.stdout.splitlines() == [
         "[('empty', 0), ('transfer', 1000), ('transfer', 2000), ('empty', 0)]",
         "[0, 500, 0]",
@@ -118,8 +118,8 @@ def test_client_of_0_2_0_reads_and_reverses_a_chain_and_its_update_keeps_an_end(
     ], ran.stderr
 
 
-def test_folder_of_0_2_0_takes_the_new_fields_after_an_upgrade(tmp_path, latest):
-    ran = latest.run("-c", OPEN_FOLDER, tmp_path / "bank")
+def test_folder_of_0_2_0_takes_the_new_fields_after_an_upgrade(tmp_path, release_0_2_0):
+    ran = release_0_2_0.run("-c", OPEN_FOLDER, tmp_path / "bank")
     assert ran.returncode == 0, ran.stderr
     ending = [update("ann", spend_until=SPEND_UNTIL_MIN)]
     with open_bank(tmp_path / "bank") as bank:

@@ -17,7 +17,7 @@ from bankd.types import TransferStatus
 from tests.project.compatibility.old_clients import CLIENT, balances, bankctl
 from tests.project.compatibility.old_clients import old as old
 from tests.project.compatibility.program import early as early
-from tests.project.compatibility.program import released as released
+from tests.project.compatibility.program import release_0_1_0 as release_0_1_0
 from tests.server.gateway.harness.calls import Bank, transfer_request
 
 pytestmark = [pytest.mark.processes, pytest.mark.tools]

@@ -8,7 +8,7 @@ import pytest
 from bankd.core.versions import REVERSALS_SINCE
 from tests.client.fake_server import FakeServer
 from tests.project.compatibility.program import TODAY
-from tests.project.compatibility.program import released as released
+from tests.project.compatibility.program import release_0_1_0 as release_0_1_0
 from tests.project.pages import blocks, shell_lines, understand
 
 # Runs each line of its input as a command of bankctl, and prints exit code, stdout and stderr.
@@ -54,16 +54,16 @@ unknown command
 
 
 @pytest.mark.slow
-def test_commands_in_the_released_pages_are_understood(released):
-    lines = shell_lines([released.sources / "README.md", *(released.sources / "docs").glob("*.md")])
+def test_commands_in_the_released_pages_are_understood(release_0_1_0):
+    lines = shell_lines([release_0_1_0.sources / "README.md", *(release_0_1_0.sources / "docs").glob("*.md")])
     assert len(lines) > 30
     for line in lines:
         understand(line)
 
 
 @pytest.mark.slow
-def test_python_of_the_released_readme_runs(released, capsys):
-    snippets = blocks(released.sources / "README.md", "python")
+def test_python_of_the_released_readme_runs(release_0_1_0, capsys):
+    snippets = blocks(release_0_1_0.sources / "README.md", "python")
     with FakeServer() as server:
         server.bank.open_account("bob", 0)
         for snippet in snippets:
@@ -76,8 +76,8 @@ def test_python_of_the_released_readme_runs(released, capsys):
 
 @pytest.mark.tools
 @pytest.mark.parametrize("form", ["json", "csv"])
-def test_scripts_find_in_the_output_of_bankctl_what_they_found_there(released, form):
-    was, now = (output_of(version, form) for version in (released, TODAY))
+def test_scripts_find_in_the_output_of_bankctl_what_they_found_there(release_0_1_0, form):
+    was, now = (output_of(version, form) for version in (release_0_1_0, TODAY))
     for command, old, new in zip(COMMANDS.splitlines(), was, now, strict=True):
         assert missing(old, new) == [], command
 

@@ -46,7 +46,7 @@ class BankOrder:
         for tx_id, transaction in together.items():
             if tx_id not in self._places:
                 await self._read_places(transaction)
-                self._places.setdefault(tx_id, 0)  # Only a refusal can be in the history of no account.
+                self._places.setdefault(tx_id, 0)  # Only a refusal can be missing from every account's history.
         first = min(together, key=self._places.__getitem__)
         return first, together.pop(first)
 

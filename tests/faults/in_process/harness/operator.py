@@ -53,7 +53,7 @@ class Operator:
             await kind(now)
 
     async def settle(self):
-        """All is mended: finish what is half done, and tell the world who is a member,
+        """All is fixed: finish what is half done, and tell the world who is a member,
         of whom something is expected.
         """
         with trio.fail_after(SETTLED_S):

@@ -53,7 +53,7 @@ async def _see_progress(world):
             while not isinstance(await client.open(f"progress-{attempt}", timeout_s=ELECTION_TIMEOUT_S), Opened):
                 attempt += 1
             return
-    raise AssertionError("V1: no write was acknowledged within ten election timeouts of the mending")
+    raise AssertionError("V1: no write was acknowledged within ten election timeouts of the last fault")
 
 
 async def _see_agreement(world):

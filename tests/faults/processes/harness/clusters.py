@@ -113,7 +113,7 @@ def open_accounts(client):
 def judged(cluster, *, seed, has_traders=True):
     """Start a cluster, put it under load, and, once the block has done its harm, hold it to its promises.
 
-    The block begins when all is healthy, and mends what it breaks, except that nodes that have ended are started here.
+    The block begins when all is healthy, and fixes what it breaks, except that nodes that have ended are started here.
     """
     cluster.start()
     with under_load(cluster, seed=seed, has_traders=has_traders) as load:

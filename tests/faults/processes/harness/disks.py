@@ -54,7 +54,7 @@ class JournalledDisk:
         """What an operator does: unmount, check, mount again. No process may use it."""
         subprocess.run(["umount", self.path], check=True)
         found = subprocess.run(["e2fsck", "-f", "-y", self.image], capture_output=True, text=True)
-        assert found.returncode in (0, 1), found.stdout  # 1: faults were found and mended
+        assert found.returncode in (0, 1), found.stdout  # 1: faults were found and fixed
         self.mount()
 
 
