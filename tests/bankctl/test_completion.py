@@ -106,6 +106,7 @@ def complete_in_bash(tmp_path, *words):
     return ran.stdout.split("\n")[:-1]
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_bash_completes_words_flags_and_values(tmp_path):
     assert complete_in_bash(tmp_path, "acc") == ["account"]

@@ -143,6 +143,7 @@ def test_the_program_in_its_readme_pays_once_though_it_is_run_twice(gateway_addr
         assert run_example("example", folder, gateway_address) == "COMMITTED_OK 3000n\n"
 
 
+@pytest.mark.nightly
 @pytest.mark.processes
 @pytest.mark.usefixtures("typescript")
 def test_it_makes_transactions_and_the_checkout_in_its_readme_pays_once(tmp_path):
@@ -275,6 +276,7 @@ def test_it_works_with_the_oldest_dependencies_that_it_allows(tmp_path):
         other.result()
 
 
+@pytest.mark.nightly
 @pytest.mark.usefixtures("typescript")
 def test_its_package_can_be_installed_and_holds_all_that_it_needs(tmp_path):
     run("npm", "pack", "--pack-destination", str(tmp_path))

@@ -207,6 +207,7 @@ def test_host_with_no_protocol_in_common_is_named(folder):
         wait_until(lambda: bank.try_transfer("ann", "bob", 1, tx_id="once").error is None)
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_release_that_cannot_share_and_a_host_keep_each_other_out(tmp_path):
     release, folder = unpack(tmp_path / "release", COMMIT_0_2_0), tmp_path / "bank"

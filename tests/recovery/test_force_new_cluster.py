@@ -313,6 +313,7 @@ def case(config):
     return Case(check_survivor(config), on_disk, files_in(path))
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_power_lost_at_every_operation_leaves_the_old_directory_or_the_new_one(case):
     found = []

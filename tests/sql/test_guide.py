@@ -202,6 +202,7 @@ def test_django_shop_has_each_paid_order_after_both_kinds_of_restore(tmp_path):
     ]
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.processes
 @pytest.mark.usefixtures("project")

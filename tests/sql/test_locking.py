@@ -204,6 +204,7 @@ with bank, ThreadPoolExecutor(4) as threads:
 """
 
 
+@pytest.mark.nightly
 @on("blocking-psycopg")
 def test_buyers_beside_a_process_of_release_0_7_0_each_pay_the_present_owner(app, site, tmp_path, release_0_7_0):  # noqa: F811
     app.query("INSERT INTO notes VALUES ('bob')")

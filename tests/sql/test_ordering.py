@@ -85,6 +85,7 @@ def test_entries_that_name_each_other_or_themselves_are_refused_and_free_their_k
     assert balances_of(ledger)["bob"] == 10
 
 
+@pytest.mark.nightly
 @once
 @pytest.mark.seeds
 def test_no_queue_lets_a_refund_overtake_and_the_other_entries_of_a_key_keep_their_order(app, ledger):

@@ -105,6 +105,7 @@ unittest.main()
 """
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_hypothesis_finds_the_smallest_double_payment_without_pytest(tmp_path):
     report = subprocess.run([sys.executable, "-c", PAYS_TWICE], cwd=tmp_path, capture_output=True, text=True).stderr

@@ -51,6 +51,7 @@ def test_schemathesis_finds_no_server_error_and_no_answer_outside_the_document(s
     assert f"Tested: {sum(map(len, document()['paths'].values()))}" in printed, printed
 
 
+@pytest.mark.nightly
 def test_a_generated_client_pays(server, tmp_path, monkeypatch):
     (tmp_path / "generator.yaml").write_text("post_hooks: []")
     flags = ("--meta", "none", "--output-path", "generated", "--config", "generator.yaml", "--fail-on-warning")

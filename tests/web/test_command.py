@@ -189,6 +189,7 @@ def test_cut_requests_and_upgrade_headers_leave_no_traceback_or_advice_in_the_lo
         assert proxied.call("/v1/currencies", headers={"Connection": "Upgrade", "Upgrade": protocol})[0] == 200
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.processes
 def test_workers_serve_tls_and_end_with_their_parent(tmp_path):

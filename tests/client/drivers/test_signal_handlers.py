@@ -119,6 +119,7 @@ def embedded(request, tmp_path):
     return bank
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 @pytest.mark.filterwarnings("ignore::ResourceWarning")  # for a socket that was made at the moment of the exception
 def test_handler_may_raise_or_pay_and_close_in_the_first_call_of_an_embedded_bank(embedded):

@@ -230,6 +230,7 @@ def test_list_of_held_payments_refuses_an_invalid_condition_even_without_holds(b
         bank.list_payments(state="held", leg_amount=-1)
 
 
+@pytest.mark.nightly
 @pytest.mark.slow
 def test_longest_transaction_and_many_holds_are_read_whole(shop):
     shop.submit([legs.hold("ann", "shop", 1)] * 1000, tx_id="wide")

@@ -53,6 +53,7 @@ def test_no_promise_breaks_while_nodes_come_and_go():  # R06 to R14, N10
     assert sum(outcome.changes for outcome in outcomes) > len(CHANGING), "hardly any node came or went"
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_a_seed_is_the_same_run_in_every_process_and_check_history_reads_its_history(tmp_path, capsys):
     history = tmp_path / "history"

@@ -21,6 +21,7 @@ def knows_all(client, address):
     return all(member.state == "alive" for member in client.cluster.members(address).members)
 
 
+@pytest.mark.nightly
 def test_dashboard_shows_the_end_of_a_leader_and_its_return(page, tmp_path):
     with LocalCluster(tmp_path, name="main", settings=SETTINGS, dashboard=True) as cluster:
         cluster.start()

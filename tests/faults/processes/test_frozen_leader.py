@@ -34,6 +34,7 @@ def read_with_a_new_client(url):
         return bank.get_balance("a")
 
 
+@pytest.mark.nightly
 def test_short_calls_succeed_again_while_the_old_leader_stays_frozen(tmp_path):
     with LocalCluster(tmp_path / "cluster", name="main") as cluster, ExitStack() as stack:
         cluster.start()

@@ -93,6 +93,7 @@ with Session() as session:
 """
 
 
+@pytest.mark.nightly
 def test_retry_is_no_conflict_although_only_one_release_names_the_handler(tmp_path, release_0_8_0):
     old = release_0_8_0
     for program, steps in (old, BEFORE_THE_LABEL), (TODAY, WITH_THE_LABEL), (old, ROLLED_BACK), (TODAY, UPGRADED_AGAIN):

@@ -65,6 +65,7 @@ def place_holds(bank):
     bank.hold("ann", "card", 450, tx_id="stay")
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("release", ["release_0_2_0", "release_0_3_0", "release_0_4_0"])
 def test_old_client_reads_captures_watches_and_exports_and_its_audit_refuses_to_judge(cluster, release, request):
     old = request.getfixturevalue(release)

@@ -50,6 +50,7 @@ def test_the_package_installs_from_a_git_url_and_runs_the_tour(tmp_path):
     assert "every balance is right" in run(tmp_path, programs / "bankd", "demo", "--tour")
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 @pytest.mark.processes
 def test_an_installed_wheel_gives_its_fixtures_to_an_application_under_every_async_plugin(tmp_path, wheel):

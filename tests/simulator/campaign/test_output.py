@@ -30,6 +30,7 @@ def ran(directory, *words, stdout=subprocess.PIPE):
     return subprocess.run(command, cwd=directory, env=environment, stdout=stdout, stderr=subprocess.PIPE, text=True)
 
 
+@pytest.mark.nightly
 @pytest.mark.tools
 def test_violation_is_8_and_its_files_are_saved_when_the_reader_of_stdout_has_left(tmp_path):
     reading, writing = os.pipe()

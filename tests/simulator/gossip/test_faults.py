@@ -108,6 +108,7 @@ def test_members_that_reach_each_other_only_through_others_stay_alive() -> None:
     assert noticed.marked_dead == []
 
 
+@pytest.mark.nightly
 def test_both_halves_of_a_long_split_join_again() -> None:
     half = tuple(n(number) for number in range(1, 11))
     world, noticed = lived_through(plan(Split(20 * S, 600 * S, half), size=20, seconds=620))

@@ -22,5 +22,6 @@ def test_dead_member_is_noticed_within_a_few_suspicions() -> None:
     assert max(last for _, last in (die(lab) for _ in range(10))) <= 20
 
 
+@pytest.mark.nightly
 def test_a_pause_of_two_seconds_in_each_minute_marks_no_member_dead() -> None:
     assert deaths_in_an_hour_of_pauses(Lab(5, 1, MeshOptions()), 2 * S) == 0

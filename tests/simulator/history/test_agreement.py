@@ -134,6 +134,7 @@ def test_most_right_histories_are_decided_by_the_proposal_alone() -> None:
 LOADED = Shape(accounts=300, entry_writes=64, opening=20_000, reads=12, lost=0.002, retried=0.02)
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 @pytest.mark.parametrize(("seed", "rows", "operations"), [(1, 1, 200_000), (2, 40, 400_000), (3, 40, 400_000)])
 def test_a_million_operations_with_unknown_outcomes_are_right(seed: int, rows: int, operations: int) -> None:

@@ -119,6 +119,7 @@ def any_record(draw: st.DrawFn) -> Record:
     return Record(draw(clients), operation, call_ns, return_ns, draw(results_of(operation)), draw(st.none() | indexes))
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 @given(st.lists(any_record(), min_size=1, max_size=4))
 @settings(deadline=None, max_examples=100)

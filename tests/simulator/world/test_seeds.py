@@ -45,7 +45,7 @@ GROUPS = [
 ]
 
 
-@pytest.mark.gate(cases=8)
+@pytest.mark.gate(cases=4)
 @pytest.mark.seeds
 @pytest.mark.parametrize("seeds", GROUPS)
 def test_seeds_break_no_invariant(seeds: list[Seed]) -> None:

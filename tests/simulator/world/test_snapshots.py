@@ -39,6 +39,7 @@ def test_a_snapshot_that_one_leader_began_to_send_is_finished_by_the_next_under_
     assert [offset for _, _, offset in sent] == [200 * number for number in range(len(sent))]
 
 
+@pytest.mark.nightly
 def test_a_receiver_that_loses_power_between_its_snapshot_and_the_log_after_it_starts_from_the_snapshot() -> None:
     at_ns = watched(busy(AWAY)).times("SnapshotReceived", N3)[0]
     notes = watched(busy(AWAY, Crash(at_ns - 1, S, N3, power=True)))

@@ -70,6 +70,7 @@ def test_older_seeds_draw_no_chains():
     assert not any(map(has_spending, range(FIRST_SEED - 200, FIRST_SEED)))
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 def test_a_drawn_run_meets_the_outcomes_of_chains_and_ends_and_can_be_kept_as_text():
     plan = draw(FIRST_SEED + 68, safety_ns=5 * S)

@@ -215,6 +215,7 @@ def test_tenant_gets_the_order_of_one_log_entry_across_its_prefixes(app, tmp_pat
     assert in_order(app) == [sale.tx_id for sale in sales]
 
 
+@pytest.mark.nightly
 @pytest.mark.seeds
 @once
 def test_repair_that_is_killed_at_any_point_ends_the_same(app, ledger):

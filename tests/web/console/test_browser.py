@@ -107,6 +107,7 @@ def test_tenant_finds_its_refusal_by_keyboard_and_nothing_of_others(tab, home):
     tab.wait("body", "Sign in to the console")
 
 
+@pytest.mark.nightly
 def test_a_figure_with_nine_decimals_stays_on_one_line(tab, home):
     sign_in(tab, "reader")
     tab.browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", DESKTOP | {"width": 1280})

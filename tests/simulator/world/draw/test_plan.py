@@ -32,6 +32,7 @@ def test_every_kind_of_fault_is_drawn_and_missing_in_some_runs():
     assert sum(plan.is_upgraded for plan in plans()[:200]) == 0, "older reports name these seeds"
 
 
+@pytest.mark.nightly
 def test_runs_differ_in_size_load_and_snapshots():
     assert {len(plan.founders) for plan in plans()} == {3, 4, 5, 6, 7}
     assert {plan.clients for plan in plans()} == {1, 2, 4, 8, 30, 100}
@@ -39,6 +40,7 @@ def test_runs_differ_in_size_load_and_snapshots():
     assert len({(plan.faults, plan.operations) for plan in plans()}) == len(plans())
 
 
+@pytest.mark.nightly
 def test_product_promises_to_survive_every_plan():
     for plan in plans():
         timeout_ns = plan.product.election_timeout_ns
@@ -49,6 +51,7 @@ def test_product_promises_to_survive_every_plan():
         assert all(fault.at_ns < plan.safety_ns for fault in plan.faults), plan.seed
 
 
+@pytest.mark.nightly
 def test_directory_is_replaced_only_after_all_nodes_have_met_its_node_in_a_later_start():
     for plan in plans():
         copies = [fault for fault in plan.faults if isinstance(fault, OlderCopy)]
