@@ -1,13 +1,17 @@
 """One stray node stops no client of a sound cluster, and no client pays in another bank."""
 
+from unittest.mock import Mock, patch
+
 import pytest
 
 from bankd.client.core import calls, cluster_calls
 from bankd.client.core.client import ClientCore
 from bankd.client.toolkit.options import GLANCE, ClientOptions
 from bankd.errors import Code, OutcomeUnknown, Refusal
+from bankd.server.gateway.service import TOKEN_PROBE, BankGateway
 from bankd.types import LINEARIZABLE, Stale
 from bankd.wire.frames import FrameKind
+from bankd.wire.methods import Method
 from tests.client.table import NO_LEADER, Table
 
 MEMBERS = ("n1:1", "n2:1", "n3:1")
@@ -150,13 +154,21 @@ def test_forked_child_does_not_wait_for_a_call_of_its_parent(monkeypatch):
     assert known.claim("of the child", 8)
 
 
+def forwarded(body):
+    """Return the call that a gateway makes for a GetBalance."""
+    with patch.object(BankGateway, "_forward", lambda _, call, *__: call):
+        return BankGateway(Mock()).begin(Method.GET_BALANCE, body, 5, print)
+
+
 @pytest.mark.parametrize(
     ("call", "paid"),
     [
         (cluster_calls.node_status(), ["n3"]),
         (calls.get_balance("a", Stale()), []),
+        (forwarded(TOKEN_PROBE), ["n3"]),
+        (forwarded(calls.get_balance("a", Stale()).body), []),
     ],
-    ids=["status", "stale read"],
+    ids=["status", "stale read", "token probe", "stale read at a gateway"],
 )
 def test_only_an_answer_to_the_program_binds_it_to_a_node_without_a_leader(call, paid):
     table = Table.of(*MEMBERS)

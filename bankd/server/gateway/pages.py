@@ -12,6 +12,7 @@ from bankd.base.text.address import split_address
 from bankd.errors import Code, Refusal
 from bankd.server.auth.roles import Rights, Role
 from bankd.server.gateway.connections import CallerConnections
+from bankd.server.gateway.service import TOKEN_PROBE
 from bankd.server.grpc.certificate import ServerCertificate
 from bankd.server.grpc.health import HealthService
 from bankd.server.grpc.metrics import gateway_metrics
@@ -19,8 +20,6 @@ from bankd.server.grpc.rpc_handlers import RpcHandlers
 from bankd.server.monitoring.metrics import certificate_metrics, metrics_page
 from bankd.server.monitoring.pages import Page, Request, Response, text_response
 from bankd.server.monitoring.server import HttpServer
-from bankd.types import OPENING_ACCOUNT, Stale
-from bankd.wire.client_codec import encode_get_balance
 from bankd.wire.methods import Method
 from bankd.wire.tls.chain import Certificate, why_expired
 from bankd.wire.tls.names import CertificateName
@@ -52,8 +51,7 @@ class Visitors:
         While no node answers, the last answer about this token still counts. A certificate gives no rights, because the
         gateway could not show it to a node.
         """
-        question = encode_get_balance(OPENING_ACCOUNT, Stale())
-        answer = await self._connections.ask(Method.GET_BALANCE, question, ASK_S_MAX, token)
+        answer = await self._connections.ask(Method.GET_BALANCE, TOKEN_PROBE, ASK_S_MAX, token)
         code = answer.code if isinstance(answer, Refusal) else Code.OK
         if code not in _BY_CODE:
             return self._known.get(token)

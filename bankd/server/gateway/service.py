@@ -37,9 +37,10 @@ from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from bankd.pb import ledger_pb2
 from bankd.server.grpc.backend import Answer, Forget, nothing, opening_unknown, our_fault, request_id_field
 from bankd.server.grpc.errors import to_refusal
+from bankd.types import OPENING_ACCOUNT, Stale
 from bankd.wire.bundles import transaction_answers, transfer_answers
 from bankd.wire.call_table import RPCS
-from bankd.wire.client_codec import decode_submit_transfers, encode_submit_transfers
+from bankd.wire.client_codec import decode_submit_transfers, encode_get_balance, encode_submit_transfers
 from bankd.wire.frames import REQUEST_BYTES_MAX
 from bankd.wire.methods import NO_FEATURES, Feature, Method, transaction_features
 from bankd.wire.page_token import split_suffix
@@ -47,6 +48,8 @@ from bankd.wire.reads import Read
 from bankd.wire.requests import Write, decode_request
 from bankd.wire.transactions import version_of_legs
 
+# The GetBalance with which the gateway tries a token. Nobody uses the balance, so it ties the gateway to no lone node.
+TOKEN_PROBE: Final = encode_get_balance(OPENING_ACCOUNT, Stale())
 HISTORY_CALLS: Final = frozenset({Method.LIST_TRANSFERS, Method.LIST_CHANGES})
 
 _log = logging.getLogger("bankd.gateway.service")
@@ -139,8 +142,9 @@ class BankGateway:
                 answer(request)
                 return nothing
             case Read(query=query):
+                is_probe, features = body is TOKEN_PROBE, RPCS[method].needed_features(query)
                 body = _with_suffix_apart(method, body) if method in HISTORY_CALLS else body
-                read = ClientCall(method, body, bytes, features=RPCS[method].needed_features(query))
+                read = ClientCall(method, body, bytes, features=features, binds=not is_probe)
                 return self._forward(read, timeout_s, answer)
             case Write(command=SubmitTransfers() as columns) if method is Method.TRANSFER:
                 row = TransferRow(
