@@ -7,6 +7,7 @@ from bankd.core.ledger.commands import SubmitTransactions, Transaction
 from bankd.core.ledger.queries import ListTransfers
 from bankd.core.ledger.reads import history
 from bankd.storage.replica import history_search
+from bankd.storage.replica.history_reads import HistoryFiles, read_history
 from bankd.types import NO_FLOOR
 from tests.books.export.banks import Books
 from tests.core.ledger.legs import hold, open_, pay
@@ -41,3 +42,17 @@ def test_sifted_page_of_a_tenant_tells_nothing_about_other_legs(spilled, hint, f
     assert found in pages[0]
     is_sifted = "totals" in hint or not spilled  # The marks of reversals in files are those of the whole bank.
     assert (sum(map(len, pages)) <= 3) == is_sifted
+
+
+@pytest.mark.parametrize(
+    ("hint", "gives_way", "pauses"),
+    [({"totals": (7,)}, True, True), ({"totals": (7,)}, False, False), ({}, True, False)],
+)
+def test_only_sifting_pauses_and_only_for_writes(hint, gives_way, pauses):
+    books = Books(spilled=True)
+    steps = [open_("a", floor=NO_FLOOR), open_("b"), *[pay("a", "b", 7)] * 40]
+    books.add([SubmitTransactions([Transaction("t", steps)])])
+    stored = books.ledger.files
+    files = HistoryFiles(stored.store, stored.written.files, gives_way=gives_way)
+    work = read_history(files, books.ledger.ledger.read(ListTransfers(None, **hint)))
+    assert ("pause" in [step() if step else "pause" for step in work]) == pauses

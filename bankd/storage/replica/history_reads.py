@@ -67,6 +67,7 @@ IDS_STEP: Final = 256  # looked up in the id index
 STORED_BYTES_MAX: Final = 256 << 10  # the limit for the undecoded blocks in one answer
 PAGE_BLOCKS_STEP: Final = 32  # Most pages then need one step. A scan takes BLOCKS_STEP, because other reads wait.
 BLOCKS_MAX: Final = 1_000  # for one part of a page: an account's transfers may each be in another block
+SIFTING_PAUSES: Final = 12  # After a step that sifts, so that most writes meet none. Other reads go on meanwhile.
 NEAR_ROWS: Final = 128  # For rows that are this close, decoding their whole block is quicker.
 ROWS_PER_BLOCK: Final = 10  # looking at this many rows takes as long as reading one block
 
@@ -90,6 +91,7 @@ class HistoryFiles:
     listed: tuple[HistoryFile, ...]  # of both kinds
     references: ReferenceIndex = attrs.field(factory=ReferenceIndex)
     reversed_ids: ReversedIds = attrs.field(factory=ReversedIds)
+    gives_way: bool = False  # to writes, which compete with a reading thread for the interpreter's lock
     files: tuple[HistoryFile, ...] = attrs.field(  # of transfers
         init=False, default=attrs.Factory(lambda own: of_kind(own.listed, RowKind.TRANSFERS), takes_self=True)
     )
@@ -372,6 +374,8 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
     part = yield from io_step(partial(_SpilledPart, files, wanted))
     while not part.is_done:
         yield from io_step(part.read_some)
+        if files.gives_way and wanted.plan.sifts:
+            yield from [None] * SIFTING_PAUSES
     read = part.result()
     if wanted.after is None:
         return read

@@ -39,7 +39,7 @@ class InlineReads:
         began_s = self._now_s()
         if last_index != self._last_index:
             self._last_index, self._writing_until_s = last_index, began_s + WRITING_S
-        is_writing = began_s < self._writing_until_s
+        self._jobs.is_writing = is_writing = began_s < self._writing_until_s
         if is_writing and self._share_used_until_s > began_s + BURST_S:
             return tuple(wanted)
         others = [read for read in wanted if not self._try(read, lambda: self._now_s() < began_s + TURN_S_MAX)]

@@ -23,6 +23,7 @@ class FakeJobs:
     """Each read takes 1.5 ms."""
 
     is_cached: bool = True
+    is_writing: bool = False
     tries: int = 0
     now_s: float = 0.0
 
@@ -50,6 +51,7 @@ def test_readers_without_a_pause_get_only_a_share_while_the_log_grows(log_grows,
         reads.take(["page"], index * log_grows)
         jobs.now_s += 0.0001
     assert jobs.tries * 0.0015 / jobs.now_s == pytest.approx(share, abs=0.03)
+    assert jobs.is_writing == log_grows
 
 
 def test_files_that_are_not_cached_are_seldom_tried_until_they_are_cached_again():
