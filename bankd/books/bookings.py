@@ -57,13 +57,16 @@ class Books:
 
         def on_page(page: TransfersPage) -> None:
             if page.next_page_token and page.transfers:
-                self.report(stage, min(max((page.transfers[-1].time_ns - period.since_ns) // DAY_NS, 0), days), days)
+                last = page.transfers[-1]
+                day = last.value_date if by_value_date and last.value_date else period.day_of(last.time_ns)
+                self.report(stage, min(max((day - period.first_day).days, 0), days), days)
+
+        def is_wanted(row: Transfer) -> bool:
+            return only is None or bool(row.reverses) or not row.reference or tidy(row.reference) in only
 
         mode = AtLeast(LogIndex(self.index))
         reader = StatementReader(self.client, self.found, period, mode, lambda: self.timeout_s, on_page=on_page)
-        if only is not None:
-            reader.keeps = lambda row: bool(row.reverses) or not row.reference or tidy(row.reference) in only
-        return await self.bookings_of(await reader.payments(self.index, by_value_date=by_value_date))
+        return await self.bookings_of(await reader.payments(self.index, is_wanted, by_value_date=by_value_date))
 
     async def bookings_of(self, paid: Sequence[tuple[Transfer, date]]) -> list[Booking]:
         """Return payments of the account, each given with its day, with the references that they inherit."""

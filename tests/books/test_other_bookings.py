@@ -37,3 +37,12 @@ def test_progress_is_reported_for_each_further_page_and_each_search(bank, monkey
     told = []
     reconcile(bank, "giro", [("x", 1)], since="2027-05-29", until="2027-06-08", report=lambda *step: told.append(step))
     assert told == [("days of the period", 3, 10), ("references that the period lacks", 0, 1)]
+
+
+def test_progress_follows_the_value_dates_of_backdated_payments(bank, monkeypatch):
+    monkeypatch.setattr("bankd.client.toolkit.statement_reader.PAGE_RECORDS_MAX", 1)
+    paid = [legs.transfer("giro", "ann", 5, value_date=f"2026-11-{day}") for day in (11, 21, 25)]
+    bank.submit([legs.open("giro", floor=NO_FLOOR), legs.open("ann"), *paid])
+    told = []
+    reconcile(bank, "giro", [], "2026-11", report=lambda *step: told.append(step))
+    assert told[:2] == [("days of the period", 10, 30), ("days of the period", 20, 30)]

@@ -79,7 +79,9 @@ def opened(folder, archive, **options):
 
 @pytest.mark.faults
 @pytest.mark.processes
-@pytest.mark.parametrize(("archive", "kills"), [pytest.param("in_folder", 50, marks=pytest.mark.nightly), ("on_s3", 4)], indirect=["archive"])
+@pytest.mark.parametrize(
+    ("archive", "kills"), [pytest.param("in_folder", 50, marks=pytest.mark.nightly), ("on_s3", 4)], indirect=["archive"]
+)
 def test_a_payment_outlives_its_machine_once_the_wait_has_returned(folder, archive, kills):
     paid, command = [], [sys.executable, "-c", KILLED, folder, archive]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:

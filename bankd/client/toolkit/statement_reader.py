@@ -22,6 +22,8 @@ from bankd.types import ReadMode, TransferStatus
 
 _PAID: Final = (TransferStatus.COMMITTED_OK,)
 
+_Filter = Callable[[Transfer], bool]
+
 
 @attrs.define(eq=False)
 class StatementReader:
@@ -38,7 +40,6 @@ class StatementReader:
     _page_s: Callable[[], float | None]
     _lines_max: int | None = None
     _on_page: Callable[[TransfersPage], None] = lambda _: None
-    keeps: Callable[[Transfer], bool] = lambda _: True  # Set it only for `payments`: balances need all rows.
     _lines: int = 0
     _token: str = ""
     _balance: int = 0
@@ -93,14 +94,14 @@ class StatementReader:
         late = (account.account,) if account.initial_balance and not is_opened else ()
         return attrs.evolve(self._statement(opening, lines, index), by="value-date", late_openings=late)
 
-    async def payments(self, index: int, *, by_value_date: bool) -> list[tuple[Transfer, date]]:
-        """Return only the transfers of the statement as of a log index, each with its day."""
+    async def payments(self, index: int, is_wanted: _Filter, *, by_value_date: bool) -> list[tuple[Transfer, date]]:
+        """Return only the wanted transfers of the statement as of a log index, each with its day."""
         period, day_of = self._period, lru_cache(maxsize=1)(self._period.day_of)
         if not by_value_date:
-            rows = await self._transfers([Conditions(since=period.since_ns, until=period.until_ns)], index)
+            rows = await self._transfers([Conditions(since=period.since_ns, until=period.until_ns)], index, is_wanted)
             return [(row, day_of(row.time_ns)) for row in rows]
         first, last = period.first_day, period.last_day
-        dated = [(row, row.value_date or day_of(row.time_ns)) for row in await self._dated_transfers(index)]
+        dated = [(row, row.value_date or day_of(row.time_ns)) for row in await self._dated_transfers(index, is_wanted)]
         return sorted([pair for pair in dated if first <= pair[1] <= last], key=itemgetter(1))
 
     async def _find_closing(self) -> int | None:
@@ -112,7 +113,7 @@ class StatementReader:
         closed, last_day = await run(self._client, call, self._page_s()), self._period.day_of(until_ns - 1)
         return next((period.index for period in closed if period.last_day >= last_day), None)
 
-    async def _dated_transfers(self, index: int) -> list[Transfer]:
+    async def _dated_transfers(self, index: int, is_wanted: _Filter = lambda _: True) -> list[Transfer]:
         """Return what was recorded in the period, before it but dated later, and after it but dated earlier."""
         since_ns, until_ns = self._period.since_ns, self._period.until_ns
         queries = [
@@ -121,15 +122,15 @@ class StatementReader:
         ]
         if until_ns is not None:
             queries.append(Conditions(since=until_ns, value_date_max=self._period.last_day))
-        return await self._transfers(queries, index)
+        return await self._transfers(queries, index, is_wanted)
 
-    async def _transfers(self, queries: Iterable[Conditions], index: int) -> list[Transfer]:
+    async def _transfers(self, queries: Iterable[Conditions], index: int, is_wanted: _Filter) -> list[Transfer]:
         transfers: list[Transfer] = []
         for query in queries:
             query.update({"statuses": _PAID, "until_index": index, "at_least": index})
-            transfers += filter(self.keeps, (await self._next_page(**query)).transfers)
+            transfers += filter(is_wanted, (await self._next_page(**query)).transfers)
             while self._token:
-                transfers += filter(self.keeps, (await self._next_page(**query)).transfers)
+                transfers += filter(is_wanted, (await self._next_page(**query)).transfers)
         return transfers
 
     async def _page_by_time(self) -> TransfersPage:

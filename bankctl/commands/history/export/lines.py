@@ -257,7 +257,7 @@ class ChangeFeed:
         No page ends within a transaction.
         """
         begin, end = int(position.partition("_")[0]), self._context.last_index(read=self._read)
-        count, more = 0, True
+        more = True
         held: list[Change] = []
         last_index = (
             end if until_ns is None or not self._context.printer.host.stderr.isatty() else int(self.find(until_ns))
@@ -276,9 +276,8 @@ class ChangeFeed:
                 whole = start_of_transaction(held, len(held) - 1) if last and last.leg < last.legs else len(held)
                 yield held[:whole]
                 del held[:whole]
-                count += len(changes)
                 if changes:
-                    progress.reach(changes[-1].index - begin, last_index - begin, f"{count} changes, log entries")
+                    progress.reach(changes[-1].index - begin, last_index - begin, "log entries")
 
     def _first_behind(self, position: str) -> Sequence[Change]:
         """Return the next change, if there is one. A page may be empty although there are more."""
