@@ -164,7 +164,9 @@ def _amounts(least: str | None, most: str | None, currency: Currency) -> tuple[i
 
 
 def _in_currency(page: TransfersPage, currency: Currency) -> TransfersPage:
-    return attrs.evolve(page, transfers=tuple([row for row in page.transfers if row.currency == currency.code]))
+    """The header of a transaction has no currency, which must not pass for a default one without a code."""
+    rows = [row for row in page.transfers if row.currency == currency.code and row.kind is not LegKind.TRANSACTION]
+    return attrs.evolve(page, transfers=tuple(rows))
 
 
 def _pages(

@@ -102,6 +102,9 @@ def test_the_amounts_of_a_search_are_those_of_one_currency(ask, server):
     assert found("--label job=7") == ["default", "yen"]
     assert found("--amount-min 500 --currency JPY") == found("yen1 --amount-min 500") == ["yen"]
     assert found("--amount-min 5.00 --currency default") == ["default"]
+    bankctl("submit", "--tx-id=split", *["--leg=transfer yen1 yen2 1"] * 2, "--endpoints", server.address)
+    assert found("--kind transaction") == ["split"]
+    assert found("--kind transaction --currency default") == []
     assert found("acct1 --amount-min 500") == []
     ran = ask("history --amount-min 500")
     assert (ran.exit, "add --currency" in ran.err) == (Exit.USAGE, True)
