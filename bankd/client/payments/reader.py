@@ -22,9 +22,10 @@ the captures and refunds that inherit its text. `read_with_followers` finds thos
 The methods that make lines read nothing. Call `read` first, or a line silently lacks legs and texts.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import chain
+from typing import Final
 
 from bankd.client.core.records import transaction_of
 from bankd.client.payments.late_captures import find_late_captures
@@ -35,10 +36,13 @@ from bankd.client.payments.row_cache import Ids, RowCache, one_per_transaction, 
 from bankd.client.results import Transfer
 from bankd.client.rules.lines import ShownTexts, captures_of, fast_line, is_unrefunded_charge, make_lines
 from bankd.client.rules.party import WHOLE_BANK, Party
-from bankd.client.rules.refund_label import legs_in_doubt, paid_to_payers
+from bankd.client.rules.refund_label import LABEL, TO_PAYER, legs_in_doubt, paid_to_payers
 from bankd.client.rules.rows import transaction_id
 from bankd.client.rules.totals import has_moved
+from bankd.client.toolkit.argument_types import Conditions
 from bankd.types import HOLD_PARTS_MAX, HoldState, LegKind
+
+SEARCHED_LEGS_MIN: Final = 20  # For fewer legs, a call each costs less than a full page of a search.
 
 
 class PaymentReader(RowCache):
@@ -80,7 +84,7 @@ class PaymentReader(RowCache):
         if self._with_hold_headers:
             await self._read_other_legs(self._known(named_hold_ids(legs)))  # 6
         if in_doubt := [leg for row in refunded for leg in legs_in_doubt(self._rows_of_all([row]))]:  # 7
-            await self.read_refunds(in_doubt)
+            await self.read_refunds(await self._search_labelled(in_doubt))
             await self._read_other_legs([refund for leg in in_doubt for refund in self.refunds_of(leg)])
 
     async def read_with_followers(self, rows: Sequence[Transfer], since_ns: int = 0) -> None:
@@ -93,6 +97,25 @@ class PaymentReader(RowCache):
             refunded = [leg for leg in self._rows_of_all([*rows, *captures]) if leg.reversed]
             await self.read_refunds(refunded)
             await self.read([refund for leg in refunded for refund in self.refunds_of(leg)])
+
+    async def _search_labelled(self, legs: Sequence[Transfer]) -> Sequence[Transfer]:
+        """Find the labelled refunds of many legs with one search. Return the legs that still need a call each."""
+        if len(legs) < SEARCHED_LEGS_MIN or (readable := await self._node.read_prefixes()) is None:
+            return legs
+        by_account = defaultdict[str | None, list[Transfer]](list)
+        for leg in legs:  # A tenant cannot list the whole bank.
+            by_account[next((name for name in (leg.source, leg.target) if name.startswith(readable)), None)].append(leg)
+        left = []
+        for account, own in by_account.items():
+            if len(own) < SEARCHED_LEGS_MIN:
+                left += own
+                continue
+            labelled = Conditions(labels={LABEL: TO_PAYER}, since=min(leg.time_ns for leg in own))
+            page, ids = await self._node.list_rows(account, labelled), {leg.tx_id for leg in own}
+            await self.read_rows([row.tx_id for row in page.transfers if row.reverses in ids])
+            if page.next_page_token:
+                left += own
+        return left
 
     async def _read_late_captures(self, legs: Sequence[Transfer], since_ns: int) -> None:
         holds = [leg for leg in legs if self._may_have_late_captures(leg) and leg.tx_id not in self._late_captures]

@@ -5,11 +5,14 @@ amount, or a payer and an amount. The line of the whole bank has the name "",
 and a name that ends with a colon is a prefix.
 """
 
+from datetime import timedelta
 from typing import NamedTuple
+from unittest.mock import AsyncMock
 
 import pytest
 
 from bankd.client import NO_FLOOR, legs
+from bankd.client.payments.node_reads import NodeReads
 from tests.client.payments.random_payments import CART, code_of
 
 PAID, PARTLY, WHOLLY = ("paid", 0), "partly refunded", "refunded"
@@ -246,3 +249,23 @@ def test_refund_has_the_label_where_a_line_needs_it_and_a_retry_copies_it(bank, 
         refund = bank.reverse_transaction("order", amount=5, payer="ann", pro_rata=True, tx_id="refund", labels=labels)
         assert refund.labels == recorded
     assert (bank.get_payment("refund").labels, bank.get_balance("shop").balance) == (labels or {"order": "7"}, 59_95)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("prefixes", [(), ("ann",)], ids=["admin", "tenant"])
+def test_many_refunds_in_doubt_need_no_call_each(bank, monkeypatch, prefixes):
+    open_accounts(bank, "card", "ann", "shop")
+    for number in range(30):
+        bank.submit([legs.transfer(*move) for move in LARGER_TOP_UP], tx_id=f"o{number}")
+    until = bank.get_transaction("o29").time_ns + 1
+    bank.clock.advance(timedelta(seconds=1))
+    for number in range(30):
+        if number % 2:
+            bank.reverse_transaction(f"o{number}", amount=5, payer="ann", pro_rata=True)
+        else:
+            bank.reverse(f"o{number}#2", 5)
+    calls, run = [], NodeReads.run
+    monkeypatch.setattr(NodeReads, "run", lambda node, call: calls.append(call) or run(node, call))
+    monkeypatch.setattr(NodeReads, "read_prefixes", AsyncMock(return_value=prefixes))
+    lines = {line.tx_id: line.refunded for line in bank.list_payments("ann", until=until)}
+    assert (lines, len(calls) < 10) == ({f"o{number}": number % 2 * 5 for number in range(30)}, True)
