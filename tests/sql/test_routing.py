@@ -11,6 +11,7 @@ from django.db import models
 from django.test import override_settings
 from django.test.utils import isolate_apps
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
 
 from bankd.sql import django as for_django
@@ -24,6 +25,15 @@ TEXT = sa.text("SELECT price FROM fares")
 
 class Base(DeclarativeBase):
     pass
+
+
+class Zero(sa.sql.expression.FunctionElement):
+    """Only two dialects can compile this."""
+
+    inherit_cache = True
+
+
+compiles(Zero, "sqlite", "postgresql")(lambda *_, **__: "0")
 
 
 class Fare(Base):
@@ -173,6 +183,7 @@ def test_statement_that_does_more_than_read_an_unused_table_stays_off_the_replic
     with outbox_with(bank, own, lambda _: other).begin("k") as session:
         session.execute(notes.insert().values(note="a"))
         assert session.scalar(sa.select(Fare.price).with_for_update()) is None
+        assert session.scalar(sa.select(Fare.price).where(Fare.price > Zero())) is None
         assert session.scalar(sa.select(Fare).from_statement(sa.text("SELECT * FROM fares"))) is None
         joined = sa.select(Fare.price, notes.c.note).select_from(notes).outerjoin(Fare, sa.true())
         assert session.execute(joined).all() == [(None, "a")]

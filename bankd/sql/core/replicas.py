@@ -129,7 +129,10 @@ def _only_reads_its_tables(clause: Any) -> bool:
         return False
     if any(isinstance(part, sa.UpdateBase | sa.TextClause) for part in visitors.iterate(clause)):
         return False
-    return " FOR UPDATE" not in str(clause)
+    try:
+        return " FOR UPDATE" not in str(clause)
+    except sa.exc.CompileError:  # It has a construct that only some dialects know, and that may stand for anything.
+        return False
 
 
 def _options_of(clause: Any) -> Mapping[str, Any]:
