@@ -75,6 +75,15 @@ def cancelled(tx_id: str) -> TransferRefused:
     return TransferRefused(failure("CANCELLED", f"{tx_id} was cancelled", client_tx_id=tx_id).refusal)
 
 
+def dismissed(tx_id: str) -> TransferRefused:
+    """Return the cancellation of an entry that was paid in another way. No sender runs a handler for it."""
+    return TransferRefused(failure("CANCELLED", f"{tx_id} was cancelled", client_tx_id=tx_id, dismissed="true").refusal)
+
+
+def is_dismissal(error: BankError) -> bool:
+    return "dismissed" in error.metadata
+
+
 def _label_for(error: BankError) -> str:
     """Return an error without its message. If it does not fit into a label, leave out its longest metadata."""
     metadata = sorted(error.metadata.items(), key=lambda item: len(item[1]))

@@ -324,11 +324,24 @@ def test_wrong_arguments_are_refused(app, ledger):
             call()
 
 
-def test_entry_keeps_its_handler_if_its_dismissal_fails(app, ledger):
+DOWN = errors.Unavailable(errors.Refusal(errors.Code.UNAVAILABLE, "NO_LEADER", "no leader", retryable=True))
+
+
+@pytest.mark.parametrize("failure", [DOWN, MemoryError])
+def test_entry_keeps_its_handler_if_its_dismissal_fails(app, ledger, failure):
     lose_two_sales(app)
     recall(app)
     app.outbox.repair()
-    down = errors.Unavailable(errors.Refusal(errors.Code.UNAVAILABLE, "NO_LEADER", "no leader", retryable=True))
-    with patch("bankd.sql.core.bank.Bank.try_submit", side_effect=down), pytest.raises(Pending):
+    with patch("bankd.sql.core.bank.Bank.try_submit", side_effect=failure), pytest.raises((Pending, MemoryError)):
         app.outbox.dismiss("b:on_done")
     assert (app.outbox.repair(send_new=True).ok, app.outbox.check().ok, "b:on_done" in app.notes()) == (True,) * 3
+
+
+def test_dismissal_that_only_the_bank_has_got_runs_no_handler(app, ledger):
+    lose_two_sales(app)
+    recall(app)
+    app.outbox.repair()
+    notes = app.notes()
+    with lost_by_database(app):
+        app.outbox.dismiss("b:on_done")
+    assert ("record b:on_done" in lines(app.outbox.repair()), app.notes()) == (True, notes)

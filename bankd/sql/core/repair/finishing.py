@@ -8,8 +8,6 @@ Such an entry can lack its keys, so a new order could overtake it. That is why t
 
 from typing import Any
 
-import attrs
-
 from bankd.errors import BankError
 from bankd.sql.core import marks, requests, unhandled, worker
 from bankd.sql.core.entries import Entry, State
@@ -127,23 +125,4 @@ async def dismiss(sender: Sender[Any], tx_id: str) -> bool:
         async with entries.transaction() as session:
             mark = await marks.read(entries.database, session, tx_id)
         entry = await entries.find(tx_id) if mark == Mark.ASKED else None
-        if entry is None or entry.state != State.PENDING:
-            return False
-        async with entries.limited_transaction() as session:
-            await entries.set_outcome(session, entry, State.PENDING, "")  # It waits for no handler any more.
-            await entries.set_content(session, entry, attrs.evolve(entry, handler=""))
-    try:
-        is_cancelled = await sender.cancel(tx_id)
-    except Pending:  # The operator may still choose to pay it.
-        await _restore_handler(sender, entry)
-        raise
-    if not is_cancelled:
-        await _restore_handler(sender, entry)
-    return is_cancelled
-
-
-async def _restore_handler(sender: Sender[Any], entry: Entry) -> None:
-    with sender.as_pending(entry.tx_id):
-        if (now := await sender.entries.find(entry.tx_id)) is not None and now.state == State.PENDING:
-            async with sender.entries.limited_transaction() as session:
-                await sender.entries.set_content(session, now, attrs.evolve(now, handler=entry.handler))
+    return entry is not None and entry.state == State.PENDING and await sender.cancel(tx_id, is_dismissal=True)
