@@ -7,6 +7,7 @@ gives its `id`. A report gets the `chart`. The name and the docstring of a funct
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final, TypeVar, get_type_hints
+from uuid import uuid4
 
 import attrs
 
@@ -16,7 +17,16 @@ from bankd.client import NEVER, AtMost, BankClient, Leg, Limit, Prefix, Transact
 from bankd.client.rules.rows import header_of
 from bankd.client.rules.totals import add_up
 from bankd.client.toolkit.reads import plan_reverse
-from bankd.errors import BankError, Code, HoldNotFound, InvalidArgument, NotATransfer, Refusal, TransferNotFound
+from bankd.errors import (
+    BankError,
+    Code,
+    HoldNotFound,
+    InvalidArgument,
+    NotAllowed,
+    NotATransfer,
+    Refusal,
+    TransferNotFound,
+)
 from bankd.values.json_result import Json
 from bankd.web.api import answers, inputs
 from bankd.web.charts import visible_chart
@@ -297,11 +307,20 @@ async def dry_run(bank: BankClient, given: inputs.NewDryRun) -> Json:
 async def plan_refund(bank: BankClient, given: inputs.NewRefundPlan) -> object:
     """See what a reversal would pay, and record nothing.
 
-    The body is that of a reversal, and so is the problem if the reversal would be refused. It needs no key. If your
-    token may use only certain ids, give the `tx_id`.
+    The body is that of a reversal, and so is the problem if the reversal would be refused. It needs no key.
     """
     arguments, is_one_transfer = await _refund_arguments(bank, given)
-    return await (plan_reverse(bank, **arguments) if is_one_transfer else bank.plan_refund(**arguments))
+
+    async def plan() -> object:
+        return await (plan_reverse(bank, **arguments) if is_one_transfer else bank.plan_refund(**arguments))
+
+    try:
+        return await plan()
+    except NotAllowed as denial:  # Only the bank knows the prefix that the caller's ids must have.
+        if "tx_id" in given or not (prefix := denial.metadata.get("id_prefix")):
+            raise
+    arguments["tx_id"] = f"{prefix}{uuid4()}"
+    return await plan()
 
 
 @_operation("POST /v1/reversals", answers.Transfer)
