@@ -69,6 +69,8 @@ class Adviser:
             why = f"only {self._amount(error.left, wanted)} of it are left to refund" if error.left else str(error)
             return f"{why}; {SEE_GUIDE}", {}
         except BankError as error:
+            if error.reason == "PERMISSION_DENIED" and wanted.payer and wanted.amount and wanted.has_only_amount:
+                return self._on_payer_alone(wanted) + self.reminder(), {}  # A hidden leg rules out `pro_rata`.
             if error.reason != "PRICE_UNCLEAR":
                 return SEE_GUIDE, {}
             return self._on_unclear_price(attrs.evolve(wanted, pro_rata=True)) or SEE_GUIDE, {}
@@ -158,7 +160,9 @@ class Adviser:
         part, unit = select(self.original, refund), self._unit(refund)
         legs = [leg for leg in paid_by(part.payers, part.paid[::-1]) if leg.currency == unit.currency]
         legs = [leg for leg in legs if leg.reversed < leg.amount]
-        if len(legs) == 1:
+        if not legs:
+            return "nothing of this payer is left to refund"
+        if len(legs) == 1 and refund.amount <= legs[0].amount - legs[0].reversed:
             needs_label = refund_label.is_wanted(part, [(legs[0], refund.amount)], None)
             labels = {refund_label.LABEL: refund_label.TO_PAYER} if needs_label else {}
             call = self.call_for_leg(legs[0], refund.amount, labels)

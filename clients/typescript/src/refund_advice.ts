@@ -45,6 +45,8 @@ function onCall(original: RecordedTransaction, given: RefundOptions, wanted: Ref
     return `${advice}, and payer with the account that gets the amount${noteOfPayers(original, wanted)}`;
   }
   const rests = planOf(original, wanted);
+  // A hidden leg rules out `proRata`.
+  if (rests instanceof BankError && rests.reason === 'PERMISSION_DENIED' && given.amount !== undefined) return onPayerAlone(original, given, given);
   if (rests instanceof BankError) return (rests.reason === 'PRICE_UNCLEAR' && onUnclearPrice(original, given, wanted)) || SEE_GUIDE;
   const others = otherPayers(original, wanted, rests);
   const choices = others.length === 0 ? advice : `${onPayerAlone(original, given, wanted)}; or ${advice}, but that also refunds ${listed(others)}`;
@@ -57,7 +59,8 @@ function onPayerAlone(original: RecordedTransaction, given: RefundOptions, wante
   if (own && Array.isArray(ownRests) && otherPayers(original, own, ownRests).length === 0) return `to refund this payer alone, ${added(given, own)}`;
   const part = select(original, wanted);
   const rests = paidBy(part.namedPayers!, restsOf(part).reverse()).filter(({ currency }) => currency === (wanted.currency ?? currency));
-  if (rests.length !== 1) {
+  if (rests.length === 0) return 'nothing of this payer is left to refund';
+  if (rests.length > 1 || wanted.amount! > rests[0]!.amount) {
     const choices = rests.map(({ txId, amount, currency }) => `up to ${money(amount, currency)} of ${txId}`);
     return `to refund this payer alone, reverse an amount of single legs: ${listed(choices)}`;
   }

@@ -71,6 +71,14 @@ async def use(admin, ann, shop):
     refund = await shop.reverse_transaction("cleared", amount=2, payer=ANN)
     assert [(leg.target, leg.amount) for leg in refund.legs] == [("credit:ann:d", 2)]
 
+    fee = [legs.transfer("credit:abe:a", "shop", 9), legs.transfer("shop", "clearing", 1)]
+    await admin.submit([*fee, legs.transfer("credit:abe:a", "clearing", 2)], tx_id="taxed")
+    with pytest.raises(errors.InvalidArgument, match=r"at the cost of shop, call reverse\('taxed#1', 4"):
+        await shop.reverse_transaction("taxed", amount=4, payer="credit:abe:a")
+    with pytest.raises(errors.InvalidArgument) as refused:
+        await shop.reverse_transaction("taxed", amount=10, payer="credit:abe:a")
+    assert "call reverse" not in str(refused.value)
+
     await ann.reserve(ANN, "shop", 20, tx_id="job")
     with pytest.raises(errors.NotAllowed):
         await ann.settle("job", 0)
