@@ -89,7 +89,9 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
         if prefix == context.id_prefix:
             raise other_list(name, paid.time_ns)
         raise other_prefix(name, paid.time_ns, prefix)
-    warnings = [*filter(None, [describe(found), describe_unchecked(plan, found, recent, was_thorough=is_strict)])]
+    warnings = [
+        *filter(None, [describe(found, ledger), describe_unchecked(plan, found, recent, was_thorough=is_strict)])
+    ]
     details = [
         f"line {row.payment.line} looks like {row.twins[0].tx_id} of {rfc3339(row.twins[0].time_ns)[:DAY_CHARS]}"
         for row in (found.rows if context.printer.verbose else ())
@@ -137,12 +139,13 @@ def unexpected_totals(plan: Plan, expected: Sequence[str]) -> Iterator[str]:
         yield f"the file has a total of {money(totals[currency], currency)}, which no --expect-total names"
 
 
-def describe(found: Lookalikes) -> str | None:
+def describe(found: Lookalikes, ledger: Lookups) -> str | None:
     if not found.rows:
         return None
     days = sorted({rfc3339(time_ns)[:DAY_CHARS] for time_ns in {one.time_ns for one in found.payments}})
     when = f"on {words(days)}" if len(days) <= SHOWN_MAX else f"from {days[0]} to {days[-1]}"
-    ids = [one.tx_id for one in found.payments[:SHOWN_MAX]]
+    shown = [ledger.payment(one.tx_id) or one for one in found.payments[:SHOWN_MAX]]  # A listed row lacks its refunds.
+    ids = [f"{one.tx_id} (refunded since)" if one.reversed == one.amount else one.tx_id for one in shown]
     ids += [f"{more} more (-v lists the rows)"] if (more := len(found.payments) - len(ids)) else []
     count = f"{len(found.rows)} of {rows_in_words(len(found.row_ids))} {'looks' if len(found.rows) == 1 else 'look'}"
     return (

@@ -122,6 +122,12 @@ def test_each_currency_needs_its_total(send, bank):
 # Look-alikes
 
 
+def test_warning_says_which_lookalikes_were_refunded(send, bank):
+    bank.reverse(bank.transfer("firm", "ann", 20_00, tx_id="early"))
+    bank.reverse(bank.transfer("firm", "ben", 19_00, tx_id="late"), 1)
+    assert "under early (refunded since) and late (" in send(PLAIN).err
+
+
 def test_lookalikes_are_a_warning_that_nothing_hides(send, bank):
     first = bank.transfer("firm", "ann", 20_00, tx_id="early")
     bank.transfer("firm", "ben", 19_01)
