@@ -60,6 +60,8 @@ async def search(visit: Visit) -> Values:
         await results.read_as_words(rest, day)
         if day is not None:
             await results.read_as_words(text, None)  # In "Black Friday", the day is a word of the memo.
+        if not any(part.found.rows for part in results.parts):
+            await results.read_as_name_and_words(rest, day)
     return {
         "text": text,
         "parts": [part for part in results.parts if part.found.rows],
@@ -131,20 +133,36 @@ class _Results:
         words = text.split()
         for word, rest in [(words[0], words[1:]), (words[-1], words[:-1])] if words[1:] else ():
             name, amount = word.removesuffix(":"), " ".join(rest)
-            if is_known_sign(name) or not self._is_amount(amount):
-                continue
-            named = await self._with_whole_name(name, ROWS)
-            owners = _owners(named, name)
-            for owner in owners:
-                query = {"prefix" if owner.endswith(":") else "id": owner, "amount": amount}
-                await self._payments(f"of this amount for {owner}", query, day, TOTALS_SHARE / len(owners))
-            if named.next:
-                others = attrs.evolve(named, rows=[])
-                heading = f"Further accounts with the name {name}, whose payments were not searched"
-                self.parts.append(Part(heading, "accounts", {"name": f"{name}:"}, others))
-            if owners:
+            query = {"amount": amount}
+            if (
+                not is_known_sign(name)
+                and self._is_amount(amount)
+                and await self._of_customer(name, "of this amount", query, day)
+            ):
                 return True
         return False
+
+    async def read_as_name_and_words(self, text: str, day: date | None) -> None:
+        """Search `ann rent` and `ann today` in Ann's accounts."""
+        name, _, words = " ".join(text.split()).partition(" ")
+        if name and (words or day) and not self._is_amount(text) and not self._is_amount(words):
+            with suppress(ValueError, InvalidArgument):  # `read_as_words` has noted why.
+                await self._of_customer(
+                    name.removesuffix(":"), "with these words" if words else "made", {"words": words}, day
+                )
+
+    async def _of_customer(self, name: str, words: str, wanted: Mapping[str, str], day: date | None) -> bool:
+        """Search the accounts with this name. Return whether there are any."""
+        named = await self._with_whole_name(name, ROWS)
+        owners = _owners(named, name)
+        for owner in owners:
+            query = {"prefix" if owner.endswith(":") else "id": owner, **wanted}
+            await self._payments(f"{words} for {owner}", query, day, TOTALS_SHARE / len(owners))
+        if named.next:
+            others = attrs.evolve(named, rows=[])
+            heading = f"Further accounts with the name {name}, whose payments were not searched"
+            self.parts.append(Part(heading, "accounts", {"name": f"{name}:"}, others))
+        return bool(owners)
 
     def _is_amount(self, text: str) -> bool:
         try:

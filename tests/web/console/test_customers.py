@@ -198,6 +198,8 @@ def test_many_ids_that_end_with_a_name_do_not_hide_the_id_that_begins_with_it(we
         ("42 21.60", ["credit-42-paid"]),
         ("credit:42: 21.60", ["credit-42-paid"]),
         ("ann 21.61", []),
+        ("credit:42: today", ["credit-42-paid"]),
+        ("credit:42: nonsense", []),
         ("4 18.00", ["sale"]),  # The customer's line shows 18.00, but no leg and no single account does.
         ("fees 2.00", ["sale"]),
     ],
