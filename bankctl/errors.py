@@ -269,3 +269,8 @@ def failure_of_ending(error: BaseException, reached: Reached | None) -> Failure:
             assert isinstance(error, OSError)
             failure = failure_of_file(FileUnusable(f"{error.filename} cannot be used: {error.strerror}"))
     return reached.added_to(failure) if reached else failure
+
+
+def opened_later(error: errors.AccountNotFound) -> CommandFailed:
+    """Return the failure for an account that exists, but did not at the time in question."""
+    return CommandFailed(attrs.evolve(failure_of(error), hint="for payments that were dated back, add --by value-date"))

@@ -336,6 +336,13 @@ _FROM_SEVERAL: Final = (
     ),
     *_NOTES,
 )
+
+
+def _for_holds(flags: tuple[Flag, ...]) -> list[Flag]:
+    summary = "a day that is kept with it; reports count the capture, which needs its own"
+    return [attrs.evolve(flag, summary=summary) if flag is VALUE_DATE else flag for flag in flags]
+
+
 SPEND: Final = Command(
     ("spend",),
     "pay from several accounts, one after the other",
@@ -374,7 +381,7 @@ HOLD_WRITES: Final = (
             "hold create ann fuel 150.00 --up-to --expires-in 15m",
         ),
         PAYMENT,
-        (attrs.evolve(TX_ID, summary="id of this hold (default: a new one)"), *HOW_TO_HOLD, *_NOTES),
+        (attrs.evolve(TX_ID, summary="id of this hold (default: a new one)"), *HOW_TO_HOLD, *_for_holds(_NOTES)),
         about=HOLD_ABOUT,
     ),
     Command(
@@ -413,7 +420,7 @@ HOLD_WRITES: Final = (
             "hold reserve --from gift --from ann shop 97.00 --expires-in 1h",
         ),
         PAYMENT[1:],
-        (*_FROM_SEVERAL, HOW_TO_HOLD[0]),
+        (*_for_holds(_FROM_SEVERAL), HOW_TO_HOLD[0]),
         about=RESERVE_ABOUT,
     ),
     Command(

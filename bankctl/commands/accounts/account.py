@@ -9,7 +9,7 @@ import attrs
 
 from bankctl.commands.books.period import check_whole_days
 from bankctl.commands.payments.legs import read_balances, read_end, read_limits
-from bankctl.errors import CommandFailed, usage
+from bankctl.errors import CommandFailed, opened_later, usage
 from bankctl.ledger.causes import LOOK_S
 from bankctl.ledger.currencies import Currencies
 from bankctl.ledger.lookups import Lookups
@@ -42,7 +42,7 @@ from bankd.base.text.times import local_time, rfc3339
 from bankd.client import Account, Balance, BalanceSum
 from bankd.client.toolkit.answers import late_openings_warning, read_name
 from bankd.client.toolkit.periods import Period
-from bankd.errors import BankError, Exit
+from bankd.errors import AccountNotFound, BankError, Exit
 from bankd.types import NO_CEILING, TIME_NS_MAX, AccountState, AtLeast, Linearizable, ReadMode
 
 if TYPE_CHECKING:
@@ -251,9 +251,17 @@ def balance(
     if moment is None:
         found = bank.get_balance(account, read=read, timeout_s=context.left_s())
     else:
-        found = bank.get_balance_at(
-            account, time=before_ns, index=at_index, by=by, timezone=timezone, read=read, timeout_s=context.left_s()
-        )
+        try:
+            found = bank.get_balance_at(
+                account, time=before_ns, index=at_index, by=by, timezone=timezone, read=read, timeout_s=context.left_s()
+            )
+        except AccountNotFound as error:
+            if is_dated or before_ns is None:
+                raise
+            bank.get_balance(
+                account, read=read, timeout_s=context.left_s()
+            )  # It raises if the id is unknown today, too.
+            raise opened_later(error) from None
     name = read_name(found.read)
     age_ms = None if isinstance(found.read, Linearizable | AtLeast) else found.age_ms
     row: Row = {"account": account, "balance": found.balance, "index": found.index, "read": name, "age_ms": age_ms}

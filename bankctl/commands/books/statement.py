@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from bankctl.commands.books.period import for_people, period_of_flags
-from bankctl.errors import CommandFailed, failure_of, refusal, usage
+from bankctl.errors import opened_later, refusal, usage
 from bankctl.ledger.outcomes import optional_columns, row_of
 from bankctl.ledger.rows import HOLD, leg_columns, needs_wide
 from bankctl.printing.columns import EXACT_TEXT, INT, MONEY, TEXT, TIME, WORD, Column, Row, currency_values
@@ -87,8 +87,7 @@ def by_time(context: CommandContext, reader: StatementReader, account: Account, 
     try:
         first = run_blocking(reader.first_part())
     except AccountNotFound as error:  # The account exists, so it was opened after the period.
-        hint = "for payments that were dated back, add --by value-date"
-        raise CommandFailed(attrs.evolve(failure_of(error), hint=hint)) from None
+        raise opened_later(error) from None
 
     def all_lines() -> Iterator[StatementLine]:
         yield from first.lines

@@ -211,3 +211,18 @@ def test_an_amount_needs_no_currency_if_only_one_has_accounts(tmp_path):
         bank.transfer("ann", "shop", 500000, currency="USD", tx_id="small")
     found = bankctl("--data", str(tmp_path / "bank"), "history", "--amount-min", "1", "-o", "json").out
     assert ("large" in found, "small" in found) == (True, False)
+
+
+def test_past_balance_names_the_flag_for_payments_that_were_dated_back(ask):
+    ask("account create young")
+    assert "add --by value-date" in ask("balance young --at 2020-01-01").err
+    assert "add --by value-date" not in ask("balance nobody --at 2020-01-01").err
+
+
+def test_export_warns_if_its_older_lines_lack_the_code_of_their_currency(ask, server, tmp_path):
+    server.bank.version = CLUSTER_VERSION_NEWEST
+    export = f"export {tmp_path / 'all.csv'} --wide"
+    assert "warning" not in ask(export).err + ask(export).err
+    ask("currency add EUR --default")
+    assert "lack the code EUR" in ask(export).err
+    assert "warning" not in ask(f"{export} --force").err + ask(export).err

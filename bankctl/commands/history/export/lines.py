@@ -78,6 +78,10 @@ def export_lines(
                 context.printer.warn(f"--since is ignored: {file} exists, and is continued after its last line")
             if until_ns is not None and export_file.last_line and source.checked_ns >= until_ns:
                 context.printer.warn(f"--until is ignored: {file} has later changes already, and they stay")
+            if code := source.lacking_code:
+                context.printer.warn(
+                    f"the older lines of {file} lack the code {code}, so a sum by currency misses them ({NEW_FILE})"
+                )
             if wide and not lines.is_wide:
                 context.printer.warn(f"--wide is ignored: {file} exists, and keeps its columns")
             if full.has_mark and not lines.has_mark:
@@ -189,6 +193,7 @@ class ChangeFeed:
 
     def __init__(self, context: CommandContext, account: str | None, read: ReadMode) -> None:
         self.checked_ns = 0  # the time of the line that was checked last
+        self.lacking_code = ""  # of the default currency, if a checked line was written before it had one
         self._context = context
         self._account = account
         self._read = read
@@ -230,12 +235,18 @@ class ChangeFeed:
             earlier = [{**row, **dict.fromkeys([column.key for column in OF_WATERFALLS])} for row in rows]
             rows += earlier + [{**row, "asked": None} for row in earlier]
         rows += [{**row, **dict.fromkeys([column.key for column in OF_SPENDING])} for row in rows]
-        expected = [lines.encode([one]).replace(b"'", b"") for row in rows for one in (row, {**row, **NO_CODE})]
-        if line.replace(b"'", b"") not in expected:
+
+        def is_line(row: Row) -> bool:
+            return lines.encode([row]).replace(b"'", b"") == line.replace(b"'", b"")
+
+        is_same = any(map(is_line, rows))
+        if not is_same and not any(is_line({**row, **NO_CODE}) for row in rows):
             raise NotContinuable(
                 "a line of it was changed, was undone when a backup was restored, is from another bank, "
                 "or was exported with another --account"
             )
+        if not is_same and lines.is_wide:
+            self.lacking_code = self._default_code
         self.checked_ns = found[0].time_ns
         return found[0].position
 
