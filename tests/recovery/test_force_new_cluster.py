@@ -14,7 +14,14 @@ from bankd.base.config import Config
 from bankd.base.terminal.terminal import NotConfirmed
 from bankd.cli.main import main
 from bankd.core.raft.messages import Configuration, Entry, EntryType
-from bankd.errors import DataDirUnusable, DiskFailed, DiskFull, FileUnusable, LogDamaged
+from bankd.errors import (
+    DataDirUnusable,
+    DiskFailed,
+    DiskFull,
+    FileUnusable,
+    LogDamaged,
+    MustRefill,
+)
 from bankd.recovery.force_new_cluster import Survivor, SurvivorUnusable, check_survivor, create_cluster, run
 from bankd.recovery.verify import verify
 from bankd.storage.files.disk import OsDisk
@@ -117,6 +124,13 @@ def test_two_survivors_never_begin_the_same_cluster(tmp_path):
         identity = verify(Path(config.node.data_dir)).identity
         ids.add(identity.cluster_id)
     assert len(ids) == 2
+
+
+@pytest.mark.faults
+def test_old_copy_that_knows_too_few_voters_advises_recover_before_a_restore(config):
+    run(config, give_up="main", dry_run=False)
+    with pytest.raises(LogDamaged, match=r"if other nodes have a leader, .* `bankd recover`. Otherwise .* restore"):
+        open_disk(config, OsDisk(), lambda: 1, MustRefill("it is an older copy", state_is_void=True))
 
 
 @pytest.mark.faults
