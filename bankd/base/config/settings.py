@@ -122,6 +122,12 @@ class ClusterSection:
         "empty bank.",
         default="false",
     )
+    lead_at_once: bool = setting(
+        kinds.FLAG,
+        "Whether a single node without cluster.join skips the election timeout at its start. Remove it before you add "
+        "a node: the wait lets the others stop an old copy or an empty disk from becoming a second bank.",
+        default="false",
+    )
 
 
 @attrs.frozen

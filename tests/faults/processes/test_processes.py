@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from bankd.errors import Exit
+from bankd.errors import Exit, Unavailable
 from bankd.local import LocalCluster, Process
 from bankd.server.node.peers.links import RETRY_S_MAX
 from tests.faults.processes.harness.clusters import N1, N2, status_of
@@ -79,8 +79,19 @@ def test_systemd_hears_that_a_node_has_started_works_and_stops(cluster, tmp_path
         assert node.wait() == Exit.OK
 
 
-def test_single_node_leads_without_waiting_for_an_election_timeout(tmp_path):
+def test_single_node_gives_peers_that_it_has_forgotten_an_election_timeout_to_object(tmp_path):
     settings = {"raft": 'election_timeout = "60s"', "storage": 'min_free = "0B"'}
+    with LocalCluster(tmp_path, nodes=1, settings=settings) as cluster:
+        [node] = cluster.nodes.values()
+        node.start()
+        with cluster.client(timeout_s=30) as bank:
+            bank.cluster.node_status()
+            with pytest.raises(Unavailable):
+                bank.create_account("ann", timeout_s=1)
+
+
+def test_single_node_may_lead_without_waiting_for_an_election_timeout(tmp_path):
+    settings = {"cluster": "lead_at_once = true", "raft": 'election_timeout = "60s"', "storage": 'min_free = "0B"'}
     with LocalCluster(tmp_path, nodes=1, settings=settings) as cluster:
         cluster.start()
         with cluster.client(timeout_s=20) as bank:

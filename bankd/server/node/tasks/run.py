@@ -88,7 +88,7 @@ async def run_tasks(
                     accepting.start_soon(
                         partial(trio.serve_listeners, acceptor.serve, listeners, handler_nursery=handlers)
                     )
-                    if environment.owns_process:  # A program that embeds a node does this itself.
+                    if config.cluster.lead_at_once and not config.cluster.join:
                         node.replica.raft.campaign_if_alone()
                         node.loop.wake()
                     on_started(node)
