@@ -43,10 +43,11 @@ def _origin(catalog: Catalog, number: int) -> Work[Origin | None]:
 
 def _continues(origin: Origin, numbers: Collection[int]) -> bool:
     """Return whether a timeline began with all writes that one of these had by then."""
-    for then in [then for then in origin.earlier if then.timeline in numbers]:
+    # A timeline that was passed over for want of a base has the last write of the new bank, which proves nothing.
+    for then in [then for then in origin.earlier if then.timeline in numbers and then.lacks_no_write]:
         # After a restore, `lacks_no_write` may only mean that a person has given those writes up.
         is_same_bank = generation_of(then.index) == generation_of(origin.start.index) and not then.differs
-        is_after_gap = is_same_bank and then.lacks_no_write and not then.is_inherited and origin.reason == "gap"
+        is_after_gap = is_same_bank and not then.is_inherited and origin.reason == "gap"
         if then.last_write == origin.start.last_write or is_after_gap:
             return True
     return False

@@ -129,6 +129,8 @@ def test_a_restore_from_a_file_gives_up_only_what_the_archive_had_before(story):
     a_prune_after_a_rewind="""
         run a; run a; restore b; run b; restore c a; run c; lose [12]/(base|log|CURRENT); can_restore a -> no""",
     a_prune_and_a_lost_base="run a; restore b; run b; lose 1/(base|log|CURRENT); lose 2/base; can_restore a -> no",
+    a_write_whose_base_never_came="""
+        run a; restore b; pay b; open b; close b; lose 2/(base|log|CURRENT); restore c; run c; can_restore b -> no""",
     an_older_archive="""
         run a; save_archive; restore b; run b; can_restore a -> yes; put_archive_back; can_restore a -> no""",
 )
