@@ -1,5 +1,8 @@
 """No restore gives up payments in silence, and no kill brings back those that a person has given up."""
 
+from datetime import UTC, datetime, timedelta
+from unittest.mock import patch
+
 import pytest
 
 from bankd.backup import Archive
@@ -67,3 +70,15 @@ def test_rewound_folder_opens_with_a_warning_if_its_base_is_late(rewound, in_fol
     with opened(rewound, in_folder):
         is_open = True
     assert "the next restore would undo that" in caplog.text
+
+
+def test_prune_keeps_the_moments_between_two_timelines(folder, in_folder, tmp_path):
+    run(folder, in_folder)
+    cutoff = datetime.now(UTC)
+    (archive := Archive(in_folder)).restore(tmp_path / "second")
+    run(tmp_path / "second", in_folder)
+    with patch("time.time_ns", return_value=int(cutoff.timestamp() * 1e9)):
+        archive.prune(keep=timedelta(microseconds=1))
+    assert archive.restore(tmp_path / "third", until=cutoff).timeline == 1
+    archive.prune(keep=timedelta(microseconds=1))
+    assert not any(tmp_path.glob("archive/timelines/000001/base/*"))

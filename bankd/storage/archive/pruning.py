@@ -46,11 +46,14 @@ def plan_prune(catalog: Catalog, timelines: Sequence[Timeline], keep_ns: int, no
     if newest is None or newest.start is None:
         return []
     cutoff_ns = min(now_ns, (yield from _newest_entry_ns(catalog, newest))) - keep_ns
-    deletions = []
+    # The moments between two timelines are restored from the end of the first.
+    begun = [one for one in timelines if one.start and one.start.time_ns <= cutoff_ns and not one.is_replaced]
+    at_cutoff, deletions = max(begun, key=lambda one: one.end.time_ns, default=None), []
     for timeline in timelines:
         if timeline in spared:
             continue
-        if supersedes(newest, timeline) and _ended_by_ns(timeline, newest) < cutoff_ns:
+        is_over = supersedes(newest, timeline) and _ended_by_ns(timeline, newest) < cutoff_ns
+        if is_over and timeline is not at_cutoff:
             deletion = yield from plan_drop(catalog, timeline)
             # The listing may take minutes, in which the timeline's bank may have come back.
             if (yield from catalog.timeline(timeline.number)) == timeline:
