@@ -161,7 +161,7 @@ class Adviser:
         legs = [leg for leg in paid_by(part.payers, part.paid[::-1]) if leg.currency == unit.currency]
         legs = [leg for leg in legs if leg.reversed < leg.amount]
         if not legs:
-            return "nothing of this payer is left to refund"
+            return "each leg of this payer that the caller can see is refunded"
         if len(legs) == 1 and refund.amount <= legs[0].amount - legs[0].reversed:
             needs_label = refund_label.is_wanted(part, [(legs[0], refund.amount)], None)
             labels = {refund_label.LABEL: refund_label.TO_PAYER} if needs_label else {}

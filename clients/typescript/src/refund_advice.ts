@@ -59,7 +59,7 @@ function onPayerAlone(original: RecordedTransaction, given: RefundOptions, wante
   if (own && Array.isArray(ownRests) && otherPayers(original, own, ownRests).length === 0) return `to refund this payer alone, ${added(given, own)}`;
   const part = select(original, wanted);
   const rests = paidBy(part.namedPayers!, restsOf(part).reverse()).filter(({ currency }) => currency === (wanted.currency ?? currency));
-  if (rests.length === 0) return 'nothing of this payer is left to refund';
+  if (rests.length === 0) return 'each leg of this payer that the caller can see is refunded';
   if (rests.length > 1 || wanted.amount! > rests[0]!.amount) {
     const choices = rests.map(({ txId, amount, currency }) => `up to ${money(amount, currency)} of ${txId}`);
     return `to refund this payer alone, reverse an amount of single legs: ${listed(choices)}`;
