@@ -148,6 +148,8 @@ def test_settlement_of_holds_that_have_expired_keeps_its_id_for_the_refund(app, 
         (calls.settle("h", 0), 0, True),
         (calls.settle("h", 85, beyond_hold=True), 85, True),
         ([legs.capture("h", 30, final=False, **PAIR)], 30, False),
+        ([legs.capture("h", 80, final=False, **PAIR)], 80, True),
+        ([legs.release("h", 80, **PAIR)], 0, True),
     ],
 )
 def test_hold_that_a_lost_payment_had_ended_is_not_charged_again(app, ledger, restore, first, paid, is_ended):
@@ -159,6 +161,32 @@ def test_hold_that_a_lost_payment_had_ended_is_not_charged_again(app, ledger, re
         with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
             bank.settle("h", 7, beyond_hold=True)
         assert balances_of(bank)["bob"] == paid + (0 if is_ended else 7)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("amount", [80, None])
+def test_pending_capture_that_a_lost_payment_needs_does_without_its_expired_hold(app, ledger, restore, amount):
+    ledger.submit(HOLD, tx_id="h")
+    pay_unrecorded(app, ledger, {"bill": [legs.capture("h", amount, **PAIR)]})
+    app.pay("payout", move("bob", "cy", 70))
+    bank = restore(2, HOLD)
+    assert lines(app.outbox.repair()) == ["send bill", "resend payout", "record bill"]
+    assert (balances_of(bank), app.notes()) == ({"ann": 20, "bob": 10, "cy": 70}, ["bill", "payout"])
+    with pytest.raises(errors.HoldNotOpen):
+        bank.settle("h", 7, beyond_hold=True)
+
+
+@pytest.mark.slow
+def test_question_names_an_expired_hold_and_an_expired_credit(app, ledger, restore):
+    ledger.submit(HOLD, tx_id="h")
+    app.pay("debt", move("ann", "cy", 90, force=True))
+    app.pay("bill", [legs.capture("h", 50, **PAIR)])
+    app.pay("spent", move("cy", "bob", 5))
+    bank = restore(2, HOLD)
+    assert "its hold has expired: lend" in str(app.outbox.repair())
+    bank.transfer("cy", "ann", 40)
+    bank.update_account("cy", spend_until=bank.clock.now - DAY)
+    assert "move the account's spend_until" in str(app.outbox.repair())
 
 
 def test_repeated_expiry_allows_a_late_charge_and_hides_no_missing_handler(app, ledger, restore):

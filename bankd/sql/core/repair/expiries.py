@@ -22,7 +22,6 @@ import attrs
 from bankd.client import Hold, Leg, Transaction, TransactionRequest, legs
 from bankd.client.rules.repair_ids import lost_end_id, repeated_expiry_id, spare_id
 from bankd.client.rules.rows import REPEATED_EXPIRY_MEMO, has_expired
-from bankd.errors import Code
 from bankd.sql.core import requests
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import FORMAT, to_json
@@ -52,6 +51,13 @@ class _Life:
     survivor: Hold | None  # the hold as the bank has it
     due_ns: float  # infinite if it never expires
     is_ended: bool = False  # by a capture or a release
+    taken: int = 0  # by captures and releases, less extensions
+    emptied_by: str = ""  # the payment whose amount took the last of what the survivor had
+
+    @property
+    def left(self) -> int:
+        """What the survivor would still hold after the lost payments."""
+        return 0 if self.survivor is None else (self.survivor.held or self.survivor.expired) - self.taken
 
 
 @attrs.define(eq=False)
@@ -67,13 +73,20 @@ class Expiries:
     async def read(self) -> None:
         for position, entry in enumerate(self._lost):
             for _, hold, leg in _legs_of_holds(entry):
-                if hold not in self._lives:
-                    survivor = await self._bank.get_hold(hold)
-                    due_ns = 0 if survivor is None else survivor.expires_ns or math.inf
-                    self._lives[hold] = _Life(leg, position, survivor, due_ns)
-                _apply(self._lives[hold], leg, entry.bank_ns)
+                life = await self._life(hold, leg, position)
+                _apply(life, leg, entry.bank_ns)
+                life.taken += -leg.amount if leg.kind is LegKind.EXTEND else leg.amount
+                if life.survivor is not None and life.left <= 0:
+                    life.emptied_by = life.emptied_by or entry.tx_id
                 self._now_ns = self._now_ns or await _time_of(self._bank, entry)
             self._run.report("reading the lost payments", position + 1, len(self._lost))
+
+    async def _life(self, hold: str, leg: Leg, position: int) -> _Life:
+        if hold not in self._lives:
+            survivor = await self._bank.get_hold(hold)
+            due_ns = 0 if survivor is None else survivor.expires_ns or math.inf
+            self._lives[hold] = _Life(leg, position, survivor, due_ns)
+        return self._lives[hold]
 
     async def releases(self, senders: Sequence[Sender[Any]]) -> dict[str, list[Entry]]:
         """Return the releases that follow each lost payment, by its id. Those under "" come before all payments."""
@@ -113,31 +126,42 @@ class Expiries:
             self._lives[hold].survivor = await self._bank.get_hold(hold)
 
     async def adapted(self, entry: Entry) -> Entry:
-        """Return a lost payment with legs that do without its expired holds."""
+        """Return a lost payment, or a pending one that it needs, with legs that do without its expired holds."""
+        lives = {number: await self._life(hold, leg, 0) for number, hold, leg in _legs_of_holds(entry)}
+        if lives:
+            self._now_ns = self._now_ns or await _time_of(self._bank, entry)
         expired = [number for number, hold, leg in _legs_of_holds(entry) if self._is_replaced(hold, leg)]
         if not expired:
             return entry
         if (payment := await self._bank.get_transaction(entry.tx_id)) is not None:  # A run before a crash has sent it.
             return as_resent(entry, payment)
-        steps, amounts = list(requests.decode(entry).legs), json.loads(entry.outcome)
+        steps = list(requests.decode(entry).legs)
+        if entry.state != State.PENDING:
+            amounts = dict(enumerate(json.loads(entry.outcome)))
+        elif any(lives[number].is_ended or lives[number].left <= 0 for number in expired):
+            return entry  # A lost payment had ended that hold.
+        else:
+            amounts = {number: lives[number].left for number in expired}
         accounts = {number: self._run.own_account([steps[number]]) or steps[number].source for number in expired}
         return _without_holds(entry, accounts, amounts)
 
     async def record_ends(self, resent: Iterable[Entry]) -> None:
-        """Note in the bank each expired hold that one of these payments had ended while it was open."""
+        """Note in the bank each expired hold that one of these payments had ended while it was open.
+
+        Raises NotAllowed if a hold lacks a tenant's id prefix.
+        """
         notes = []
         for entry in resent:
             steps = [(hold, leg) for _, hold, leg in _legs_of_holds(entry) if self._is_replaced(hold, leg)]
             # The first time of a payment is unknown after a second restore, but these legs needed an open hold.
             were_open = {hold for hold, leg in steps if "beyond_hold" not in leg.values}
             for hold, leg in steps:
-                if _is_final(leg) and (hold in were_open or self._lives[hold].is_ended):
+                life = self._lives[hold]
+                if (_is_final(leg) or life.emptied_by == entry.tx_id) and (hold in were_open or life.is_ended):
                     check = legs.check(self._run.own_account([leg]) or leg.source, balance_max=BALANCE_MAX)
                     notes.append(TransactionRequest([check], lost_end_id(hold), "a hold had ended before a restore"))
         for result in await self._bank.submit_many(notes) if notes else ():
-            # A tenant may end a hold that has the id prefix of another. It cannot note that.
-            if result.error is not None and result.error.code is not Code.PERMISSION_DENIED:
-                requests.decided(result)
+            requests.decided(result)
 
     def _is_replaced(self, hold: str, leg: Leg) -> bool:
         life = self._lives[hold]
@@ -176,10 +200,10 @@ def as_resent(entry: Entry, payment: Transaction) -> Entry:
         if leg.kind is not LegKind.HOLD and number in rows
         if rows[number].beyond_hold or rows[number].kind is LegKind.CHECK
     }
-    return _without_holds(entry, accounts, [row.amount for row in payment.legs])
+    return _without_holds(entry, accounts, {number: row.amount for number, row in rows.items()})
 
 
-def _without_holds(entry: Entry, accounts: dict[int, str], amounts: Sequence[int]) -> Entry:
+def _without_holds(entry: Entry, accounts: dict[int, str], amounts: dict[int, int]) -> Entry:
     """Replace the legs whose numbers are in `accounts`. A check names that account."""
     fields = json.loads(entry.request)
     for number, account in accounts.items():

@@ -40,7 +40,10 @@ async def finish(run: Run, sender: Sender[Any], approved: set[str]) -> list[str]
         elif mark is None or (run.is_dry and mark == Mark.DECIDED):
             detail = "it is pending, and the background process will send it"
             if hold := await expired_hold_of(sender.bank, entry):
-                detail += f", but the hold {hold} has expired; after its refusal, capture with beyond_hold what is owed"
+                detail += (
+                    f", but the hold {hold} has expired; after its refusal, let your program make its next attempt, "
+                    "and only if it has none, capture with beyond_hold what is owed"
+                )
             run.note("leave", tx_id, detail)
         elif run.is_dry and (mark == Mark.APPROVED or tx_id in approved):
             run.note("send", tx_id)

@@ -28,12 +28,12 @@ from bankd.types import BALANCE_MAX, LEGS_MAX, LegKind
 REPEATS_EACH_MAX: Final = 10
 REPEATS_MIN: Final = 20_000
 
-_FIXES: Final = {
+_FIXES: Final = {  # A subclass comes before its base.
+    errors.AccountExpired: "move the account's spend_until with update_account until the repair is over",
     errors.VelocityExceeded: "the payments of several days now count in one: raise the limit with update_account",
     errors.CeilingExceeded: "raise the ceiling with update_account",
     errors.InsufficientFunds: "repeat the lost writes that no outbox has made, or pass the bank's other outboxes",
     errors.InvalidAccount: "open the account with create_account",
-    errors.AccountExpired: "move the account's spend_until with update_account",
 }
 
 
@@ -82,6 +82,7 @@ class _Replayer:
         self._plan = _Plan(self._bank, REPEATS_MIN + REPEATS_EACH_MAX * len(lost))
         self._dry_run = self._plan.dry_run if run.is_dry else self._bank.dry_run
         self._expiries = Expiries(run, self._bank, lost)
+        self._pending: dict[str, Entry] = {}  # those that a lost payment may need, as they are stored
         self._groups = deque[list[Entry]]()
         self._next_id = next(iter(self.left), "")  # of the first step of this round
 
@@ -140,10 +141,14 @@ class _Replayer:
         await self._expiries.read_again(stored)
         group = [await self._expiries.adapted(entry) for entry in stored if entry.request]
         later = [entry for entry in islice(chain.from_iterable(self._groups), resending.BATCH_LEGS) if entry.request]
-        order, differences = await resending.rehearse(self._senders, self._dry_run, group, later)
+        order, differences = await resending.rehearse(self._senders, self._dry_run, group, later, self._adapted_pending)
         for entry, result in differences.items():
-            raise _question(entry, result)
+            raise _question(entry, result, lacks_hold=entry != self.left[entry.tx_id])
         return order
+
+    async def _adapted_pending(self, entry: Entry) -> Entry:
+        self._pending[entry.tx_id] = entry
+        return await self._expiries.adapted(entry)
 
     async def _send(self, order: list[Entry]) -> None:
         if self._run.is_dry:
@@ -196,7 +201,8 @@ class _Replayer:
     async def _record(self, paid: dict[Entry, Transaction]) -> None:
         if not self._run.is_dry:
             stored = {self.left[entry.tx_id]: payment for entry, payment in paid.items() if entry.state == State.LOST}
-            await self._expiries.record_ends(stored)  # First, so that a run after a crash repeats it.
+            pending = [self._pending[entry.tx_id] for entry in paid if entry.state == State.PENDING]
+            await self._expiries.record_ends([*stored, *pending])  # First, so that a run after a crash repeats it.
             await resending.record(self._lost, stored)
         self._note(list(paid))
 
@@ -220,9 +226,11 @@ def _renamed(leg: Leg, old_id: str, new_id: str) -> Leg:
     return attrs.evolve(leg, values=values)
 
 
-def _question(entry: Entry, result: Transaction, *, is_recorded: bool = False) -> Question:
+def _question(entry: Entry, result: Transaction, *, is_recorded: bool = False, lacks_hold: bool = False) -> Question:
     cause, dismiss = resending.difference(entry, result), f"dismiss({entry.tx_id!r})"
     fix = next((fix for kind, fix in _FIXES.items() if isinstance(result.error, kind)), "fix the cause")
+    if lacks_hold and type(result.error) is errors.InsufficientFunds:
+        fix = "its hold has expired: lend the payer what is missing, to take it back with force after the repair"
     if result.ok:
         fix = "its accounts have more or less money than then: repeat lost writes, or replace an expired hold or credit"
     if entry.state == State.PENDING:
