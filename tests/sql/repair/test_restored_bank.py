@@ -164,14 +164,32 @@ def test_hold_that_a_lost_payment_had_ended_is_not_charged_again(app, ledger, re
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("amount", [80, None])
-def test_pending_capture_that_a_lost_payment_needs_does_without_its_expired_hold(app, ledger, restore, amount):
+def test_pending_capture_of_an_expired_hold_is_named_and_not_paid_on_a_guess(app, ledger, restore):
     ledger.submit(HOLD, tx_id="h")
-    pay_unrecorded(app, ledger, {"bill": [legs.capture("h", amount, **PAIR)]})
+    pay_unrecorded(app, ledger, {"bill": [legs.capture("h", 80, **PAIR)]})
     app.pay("payout", move("bob", "cy", 70))
     bank = restore(2, HOLD)
-    assert lines(app.outbox.repair()) == ["send bill", "resend payout", "record bill"]
-    assert (balances_of(bank), app.notes()) == ({"ann": 20, "bob": 10, "cy": 70}, ["bill", "payout"])
+    assert ("may have paid the pending bill" in str(app.outbox.repair()), balances_of(bank)["ann"]) == (True, 100)
+    loan = bank.transfer("ann", "bob", 80)  # The rest follows the manual.
+    assert lines(app.outbox.repair()) == ["resend payout", "leave bill"]
+    bank.reverse(loan, force=True)
+    app.outbox.flush()
+    app.pay("bill-2", calls.settle("h", 80, beyond_hold=True))
+    assert balances_of(bank) == balances_of(ledger)
+
+
+@pytest.mark.slow
+def test_pending_capture_that_was_refunded_does_without_its_expired_hold(app, ledger, restore):
+    ledger.submit(HOLD, tx_id="h")
+    divisors = [0]
+    app.on("done", "flaky", lambda session, tx, data: 1 / divisors[-1])
+    with pytest.raises(Pending):
+        app.pay("bill", [legs.capture("h", 80, **PAIR)], then="flaky")
+    app.pay("refund", calls.reverse_transaction("bill", amount=70), then=None)
+    bank = restore(2, HOLD)
+    divisors.append(1)
+    assert lines(app.outbox.repair()) == ["send bill", "resend refund", "record bill"]
+    assert balances_of(bank) == {"ann": 90, "bob": 10, "cy": 0}
     with pytest.raises(errors.HoldNotOpen):
         bank.settle("h", 7, beyond_hold=True)
 

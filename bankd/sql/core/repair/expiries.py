@@ -126,9 +126,9 @@ class Expiries:
             self._lives[hold].survivor = await self._bank.get_hold(hold)
 
     async def adapted(self, entry: Entry) -> Entry:
-        """Return a lost payment, or a pending one that it needs, with legs that do without its expired holds."""
-        lives = {number: await self._life(hold, leg, 0) for number, hold, leg in _legs_of_holds(entry)}
-        if lives:
+        """Return an entry that the lost bank has paid, with legs that do without its expired holds."""
+        for _, hold, leg in _legs_of_holds(entry):
+            await self._life(hold, leg, 0)
             self._now_ns = self._now_ns or await _time_of(self._bank, entry)
         expired = [number for number, hold, leg in _legs_of_holds(entry) if self._is_replaced(hold, leg)]
         if not expired:
@@ -136,12 +136,10 @@ class Expiries:
         if (payment := await self._bank.get_transaction(entry.tx_id)) is not None:  # A run before a crash has sent it.
             return as_resent(entry, payment)
         steps = list(requests.decode(entry).legs)
-        if entry.state != State.PENDING:
-            amounts = dict(enumerate(json.loads(entry.outcome)))
-        elif any(lives[number].is_ended or lives[number].left <= 0 for number in expired):
-            return entry  # A lost payment had ended that hold.
-        else:
-            amounts = {number: lives[number].left for number in expired}
+        is_pending = entry.state == State.PENDING
+        if is_pending and any(steps[one].kind is LegKind.CAPTURE and "rest" in steps[one].values for one in expired):
+            return entry  # No store knows what the rest was.
+        amounts = [] if is_pending else json.loads(entry.outcome)
         accounts = {number: self._run.own_account([steps[number]]) or steps[number].source for number in expired}
         return _without_holds(entry, accounts, amounts)
 
@@ -200,10 +198,10 @@ def as_resent(entry: Entry, payment: Transaction) -> Entry:
         if leg.kind is not LegKind.HOLD and number in rows
         if rows[number].beyond_hold or rows[number].kind is LegKind.CHECK
     }
-    return _without_holds(entry, accounts, {number: row.amount for number, row in rows.items()})
+    return _without_holds(entry, accounts, [row.amount for row in payment.legs])
 
 
-def _without_holds(entry: Entry, accounts: dict[int, str], amounts: dict[int, int]) -> Entry:
+def _without_holds(entry: Entry, accounts: dict[int, str], amounts: Sequence[int]) -> Entry:
     """Replace the legs whose numbers are in `accounts`. A check names that account."""
     fields = json.loads(entry.request)
     for number, account in accounts.items():

@@ -7,6 +7,7 @@ holds (expiries.py). Each round takes the next groups, and sends them right afte
 import secrets
 from collections import deque
 from collections.abc import Sequence
+from functools import cached_property
 from itertools import chain, groupby, islice, takewhile
 from typing import Any, Final
 
@@ -19,7 +20,7 @@ from bankd.errors import Code
 from bankd.sql.core import requests, resending
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.entries import Entry, State
-from bankd.sql.core.repair.expiries import Expiries, Release
+from bankd.sql.core.repair.expiries import Expiries, Release, expired_hold_of
 from bankd.sql.core.repair.run import Question, Run
 from bankd.sql.core.sender import Sender
 from bankd.types import BALANCE_MAX, LEGS_MAX, LegKind
@@ -143,12 +144,28 @@ class _Replayer:
         later = [entry for entry in islice(chain.from_iterable(self._groups), resending.BATCH_LEGS) if entry.request]
         order, differences = await resending.rehearse(self._senders, self._dry_run, group, later, self._adapted_pending)
         for entry, result in differences.items():
-            raise _question(entry, result, lacks_hold=entry != self.left[entry.tx_id])
+            question = _question(entry, result, lacks_hold=entry != self.left[entry.tx_id])
+            is_about_money = result.ok or isinstance(result.error, errors.InsufficientFunds | errors.InvalidReversal)
+            note = await self._note_of_pending() if is_about_money else ""
+            raise Question(entry.tx_id, f"{question}{note}", question.answer)
         return order
 
     async def _adapted_pending(self, entry: Entry) -> Entry:
+        """Only a lost refund proves that a pending entry was paid. Without that proof, it must not pass its hold."""
         self._pending[entry.tx_id] = entry
-        return await self._expiries.adapted(entry)
+        return await self._expiries.adapted(entry) if entry.tx_id in self._refunded_ids else entry
+
+    @cached_property
+    def _refunded_ids(self) -> set[str]:
+        return {tx_id for entry in self._lost if entry.request for tx_id in requests.named_ids(entry, ("reverses",))}
+
+    async def _note_of_pending(self) -> str:
+        for entry in self._pending.values():
+            if hold := await expired_hold_of(self._bank, entry):
+                return (
+                    f"; the lost bank may have paid the pending {entry.tx_id} before it, whose hold {hold} has expired"
+                )
+        return ""
 
     async def _send(self, order: list[Entry]) -> None:
         if self._run.is_dry:
