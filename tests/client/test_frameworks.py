@@ -60,6 +60,7 @@ def real_results(bank):
     yield from (request := TransferRequest("ann", "shop", 1), bank.dry_run([request]), bank.cluster.node_status())
     yield books.balance_sheet(bank, books.Chart({"Assets": ["ann"], "Income": ["shop"]}), "2026-11")
     yield books.reconcile(bank, "shop", [("r", 31)], "2026-11")
+    yield bank.plan_refund(next(bank.iter_transfers(reference="r")))
     yield from (plan := bank.plan_undo(reference="r"), bank.undo(plan))
     bank.close_period("2026-09")
     yield from bank.list_closed_periods()
