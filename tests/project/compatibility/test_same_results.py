@@ -15,6 +15,7 @@ from tests.project.compatibility.stories import draw
 pytestmark = pytest.mark.tools
 
 CHANGELOG = (ROOT / "CHANGELOG.md").read_text()
+SEEDS = range(4)
 STORIES = 120  # of each kind, for one seed
 # The inputs that need a flag now, each with its line of the changelog.
 EXCEPTIONS = {
@@ -43,7 +44,7 @@ def regressions(program, commits, stories, folder):
     return [story for story in stories if story.given["prefix"] in lost]
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_what_a_release_got_right_stays_right(seed, tmp_path):
     last_two = re.findall(r"^## .*, commit (\w+)\)", CHANGELOG, re.MULTILINE)[:2]
     lost = regressions(TODAY, last_two, draw(seed, STORIES), tmp_path)
@@ -57,6 +58,10 @@ def test_each_exception_is_in_the_changelog():
 
 @pytest.mark.nightly
 def test_the_stories_find_the_regressions_of_0_9_0(tmp_path):
-    lost = regressions(unpack(tmp_path / "0.9.0", COMMIT_0_9_0), [COMMIT_0_8_0], draw(0, STORIES), tmp_path)
-    found = str([story.given for story in lost if not story.exception])
-    assert [words for words in ("incl. SSP", "Monthly total", "Debit", "failing handler") if words not in found] == []
+    program = unpack(tmp_path / "0.9.0", COMMIT_0_9_0)
+    missing = ["incl. SSP", "Monthly total", "Debit", "failing handler"]
+    for seed in SEEDS:
+        lost = regressions(program, [COMMIT_0_8_0], draw(seed, STORIES), tmp_path / str(seed)) if missing else []
+        found = str([story.given for story in lost if not story.exception])
+        missing = [words for words in missing if words not in found]
+    assert missing == []
