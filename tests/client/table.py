@@ -114,10 +114,12 @@ class Table:
         self.say_hello(connection, **hello)
         return connection
 
-    def say_hello(self, connection, *, node_id=None, leader=("", ""), members=(), cluster_id=0, features=0, bank=0):
+    def say_hello(
+        self, connection, *, node_id=None, leader=("", ""), members=(), cluster_id=0, features=0, bank=0, cluster="main"
+    ):
         hello = Hello(
             PeerRole.PEER,
-            cluster="main",
+            cluster=cluster,
             cluster_id=ClusterId(cluster_id),
             node_id=NodeId(node_id or connection.address.partition(":")[0]),
             features=features,

@@ -77,9 +77,10 @@ def test_client_waits_for_an_election_beside_an_old_machine_of_its_bank():
     assert (serve(table, row, 7, old=RESTORED, n2=ELECTING, n3=ELECTING), row.error.retryable) == ([], True)
 
 
-def test_client_waits_for_a_restart_beside_another_bank_at_the_address_of_a_dead_member():
+@pytest.mark.parametrize("other", [STAGING, STAGING | {"cluster": "staging"}], ids=["same name", "other name"])
+def test_client_waits_for_a_restart_beside_another_bank_at_the_address_of_a_dead_member(other):
     row = (table := used(*MEMBERS)).transfer(timeout_s=6)
-    assert (serve(table, row, 7, n3=STAGING, n2=ELECTING), row.error.retryable) == ([], True)
+    assert (serve(table, row, 7, n3=other, n2=ELECTING), row.error.retryable) == ([], True)
 
 
 def test_error_at_the_deadline_names_the_other_bank():

@@ -10,7 +10,8 @@ A *round* tries each known node once (endpoints.py). When all have failed, the f
 
 A node *refuses* the client if a retry cannot help, as with a wrong token or another cluster. But another bank may
 only have taken an old address. It counts as a node that is down if that address is stray (known_cluster.py), or if more
-nodes of the client's own bank answer. So the client outlasts an election.
+nodes of the client's own bank answer. As many are enough, unless it is this bank with another cluster id. So the client
+outlasts an election, also if it has not learned the new address of a member yet.
 """
 
 from collections.abc import Set
@@ -91,7 +92,7 @@ class Rounds:
         # Only another number shows that it is not this bank, restored or recovered, beside an old machine.
         strangers = {address for address, one in self._other_banks.items() if OTHER_BANK_NUMBER in one.message}
         others = sum(address not in strangers or self._known.was_own(address) for address in self._other_banks)
-        wins_tie = bool(own) and len(strangers) == len(self._other_banks)
+        wins_tie = bool(own) and not any(OTHER_CLUSTER_ID in one.message for one in self._other_banks.values())
         return failure.reason in _OF_OTHER_BANKS and len(own) + wins_tie > others
 
     def note_token(self, failure: Refusal | None) -> None:
