@@ -179,6 +179,16 @@ def test_pending_capture_of_an_expired_hold_is_named_and_not_paid_on_a_guess(app
 
 
 @pytest.mark.slow
+def test_pending_capture_of_an_open_hold_is_sent_for_a_lost_payment(app, ledger, restore):
+    ledger.submit(HOLD, tx_id="h")
+    pay_unrecorded(app, ledger, {"bill": [legs.capture("h", 80, **PAIR)]})
+    app.pay("payout", move("bob", "cy", 70))
+    bank = restore(0, HOLD)
+    assert lines(app.outbox.repair()) == ["send bill", "resend payout", "record bill"]
+    assert balances_of(bank) == balances_of(ledger)
+
+
+@pytest.mark.slow
 def test_pending_capture_that_was_refunded_does_without_its_expired_hold(app, ledger, restore):
     ledger.submit(HOLD, tx_id="h")
     divisors = [0]

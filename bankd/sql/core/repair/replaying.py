@@ -146,21 +146,31 @@ class _Replayer:
         for entry, result in differences.items():
             question = _question(entry, result, lacks_hold=entry != self.left[entry.tx_id])
             is_about_money = result.ok or isinstance(result.error, errors.InsufficientFunds | errors.InvalidReversal)
-            note = await self._note_of_pending() if is_about_money else ""
+            note = await self._note_of_pending(entry) if is_about_money else ""
             raise Question(entry.tx_id, f"{question}{note}", question.answer)
         return order
 
     async def _adapted_pending(self, entry: Entry) -> Entry:
         """Only a lost refund proves that a pending entry was paid. Without that proof, it must not pass its hold."""
         self._pending[entry.tx_id] = entry
-        return await self._expiries.adapted(entry) if entry.tx_id in self._refunded_ids else entry
+        adapted = await self._expiries.adapted(entry)  # This also reads its holds, which `record_ends` needs.
+        return adapted if self._is_refunded(entry) else entry
+
+    def _is_refunded(self, entry: Entry) -> bool:
+        count = len(_legs_of(entry))
+        leg_ids = [f"{entry.tx_id}#{number}" for number in range(1, count + 1)] if count > 1 else [entry.tx_id]
+        return not self._refunded_ids.isdisjoint(leg_ids)
 
     @cached_property
     def _refunded_ids(self) -> set[str]:
-        return {tx_id for entry in self._lost if entry.request for tx_id in requests.named_ids(entry, ("reverses",))}
+        return {leg.values.get("reverses", "") for entry in self._lost if entry.request for leg in _legs_of(entry)}
 
-    async def _note_of_pending(self) -> str:
+    async def _note_of_pending(self, lost: Entry) -> str:
+        """Name an unsent capture of an expired hold that shares an account with a lost payment."""
         for entry in self._pending.values():
+            is_near = not _accounts_of(entry).isdisjoint(_accounts_of(lost))
+            if not is_near or await self._bank.get_transaction(entry.tx_id) is not None:
+                continue
             if hold := await expired_hold_of(self._bank, entry):
                 return (
                     f"; the lost bank may have paid the pending {entry.tx_id} before it, whose hold {hold} has expired"
@@ -198,8 +208,7 @@ class _Replayer:
         """Whether a tenant's payment names an account whose limits its dry run ignores (K49)."""
         if not self._run.prefixes or isinstance(entry, Release):
             return False
-        accounts = [name for leg in requests.decode(entry).legs for name in (leg.source, leg.target) if name]
-        return {name.startswith(self._run.prefixes) for name in accounts} == {True, False}
+        return {name.startswith(self._run.prefixes) for name in _accounts_of(entry)} == {True, False}
 
     async def _try(self, entry: Entry) -> None:
         """Send a payment under a spare id, with a last leg that always fails. Raise Question if another leg fails."""
@@ -232,6 +241,14 @@ class _Replayer:
             else:
                 is_adapted = entry != self.left.pop(entry.tx_id)
                 self._run.note("resend", entry.tx_id, "its hold has expired" if is_adapted else "")
+
+
+def _legs_of(entry: Entry) -> list[Leg]:
+    return list(requests.decode(entry).legs)
+
+
+def _accounts_of(entry: Entry) -> set[str]:
+    return {name for leg in _legs_of(entry) for name in (leg.source, leg.target) if name}
 
 
 def _renamed(leg: Leg, old_id: str, new_id: str) -> Leg:
