@@ -258,9 +258,8 @@ def balance(
         except AccountNotFound as error:
             if is_dated or before_ns is None:
                 raise
-            bank.get_balance(
-                account, read=read, timeout_s=context.left_s()
-            )  # It raises if the id is unknown today, too.
+            # This raises if the id is unknown today, too.
+            bank.get_balance(account, read=read, timeout_s=context.left_s())
             raise opened_later(error) from None
     name = read_name(found.read)
     age_ms = None if isinstance(found.read, Linearizable | AtLeast) else found.age_ms

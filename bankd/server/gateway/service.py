@@ -48,7 +48,7 @@ from bankd.wire.reads import Read
 from bankd.wire.requests import Write, decode_request
 from bankd.wire.transactions import version_of_legs
 
-# The GetBalance with which the gateway tries a token. Nobody uses the balance, so it ties the gateway to no lone node.
+# The GetBalance with which the gateway tries a token. Its balance is not used, so it ties the gateway to no lone node.
 TOKEN_PROBE: Final = encode_get_balance(OPENING_ACCOUNT, Stale())
 HISTORY_CALLS: Final = frozenset({Method.LIST_TRANSFERS, Method.LIST_CHANGES})
 
