@@ -188,20 +188,77 @@ def test_pending_capture_of_an_open_hold_is_sent_for_a_lost_payment(app, ledger,
     assert balances_of(bank) == balances_of(ledger)
 
 
-@pytest.mark.slow
-def test_pending_capture_that_was_refunded_does_without_its_expired_hold(app, ledger, restore):
+def refund_pending_capture(app, ledger, amount):
+    """The handler of the capture fails until the refund is paid."""
     ledger.submit(HOLD, tx_id="h")
     divisors = [0]
     app.on("done", "flaky", lambda session, tx, data: 1 / divisors[-1])
     with pytest.raises(Pending):
-        app.pay("bill", [legs.capture("h", 80, **PAIR)], then="flaky")
+        app.pay("bill", [legs.capture("h", amount, **PAIR)], then="flaky")
     app.pay("refund", calls.reverse_transaction("bill", amount=70), then=None)
-    bank = restore(2, HOLD)
     divisors.append(1)
+
+
+@pytest.mark.slow
+def test_pending_capture_that_was_refunded_does_without_its_expired_hold(app, ledger, restore):
+    refund_pending_capture(app, ledger, 80)
+    bank = restore(2, HOLD)
     assert lines(app.outbox.repair()) == ["send bill", "resend refund", "record bill"]
     assert balances_of(bank) == {"ann": 90, "bob": 10, "cy": 0}
     with pytest.raises(errors.HoldNotOpen):
         bank.settle("h", 7, beyond_hold=True)
+
+
+@pytest.mark.seeds
+def test_refunded_pending_capture_ends_its_hold_after_a_kill_at_any_point(app, ledger):
+    refund_pending_capture(app, ledger, 80)
+    dump, finished = app.dump(), None
+    for point in count():
+        with open_memory_bank() as app.client:
+            open_accounts(app.client)
+            app.client.submit(HOLD, tx_id="h")
+            app.client.clock.advance(2 * DAY)
+            app.restore(dump)
+            with killed_at(point):
+                finished = app.outbox.repair()
+            app.outbox.flush()
+            assert (app.outbox.repair().ok, balances_of(app.client)) == (True, balances_of(ledger))
+            with pytest.raises(errors.HoldNotOpen):
+                app.client.settle("h", 7, beyond_hold=True)
+        if finished:
+            break
+    assert point > 30
+
+
+@pytest.mark.slow
+def test_refund_of_a_pending_capture_without_an_amount_gets_an_answer_that_works(app, ledger, restore):
+    refund_pending_capture(app, ledger, None)
+    bank = restore(2, HOLD)
+    assert "charge it with a new id, refund the first amounts [70]" in str(app.outbox.repair())
+    follow(app, "dismiss('refund')")
+    assert (lines(app.outbox.repair()), app.outbox.flush()) == (["leave bill"], True)
+    bank.reverse_transaction(bank.settle("h", 80, beyond_hold=True), amount=70)
+    assert balances_of(bank) == balances_of(ledger)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("first", "captured", "is_ended"),
+    [(legs.extend("h", 10, **PAIR), 80, False), (legs.capture("h", 30, final=False, **PAIR), 50, True)],
+)
+def test_second_run_knows_what_the_first_has_resent_for_a_hold(app, ledger, restore, first, captured, is_ended):
+    ledger.submit(HOLD, tx_id="h")
+    ledger.create_account("new")
+    app.pay("first", [first])
+    app.pay("gift", move("ann", "new", 1))
+    app.pay("last", [legs.capture("h", captured, final=False, **PAIR)])
+    bank = restore(2, HOLD)
+    assert repaired(app, bank) == ["resend first", "ask gift", "wait last"]
+    bank.create_account("new")
+    assert repaired(app, bank) == ["resend gift", "resend last"]
+    with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
+        bank.settle("h", 7, beyond_hold=True)
+    assert balances_of(bank)["bob"] == (80 if is_ended else 87)
 
 
 @pytest.mark.slow

@@ -6,7 +6,8 @@
   If a lost payment had ended the hold, one more check says so. `settle` looks for it, and does not charge again.
 
 A payment loses its first time when it is resent. So each release is stored first, as a row of `bankd_checkpoints`. The
-row stays, because a later restore of the bank can lose the release again.
+row stays, because a later restore of the bank can lose the release again. Likewise, an expired hold does not show what
+was resent for it. So if several lost payments name it, a row tells the next run how they had ended it.
 """
 
 import json
@@ -32,6 +33,7 @@ from bankd.sql.core.sender import Sender
 from bankd.types import BALANCE_MAX, EXPIRES_IN_MS_DEFAULT, HoldState, LegKind
 
 _PREFIX: Final = "expired:"  # begins the name of a release's row, and the id of the hold follows
+_END_PREFIX: Final = "ended:"  # the same for the row that says how a hold had ended
 _EXPIRED: Final = (HoldState.DUE, HoldState.EXPIRED)
 
 
@@ -53,6 +55,11 @@ class _Life:
     is_ended: bool = False  # by a capture or a release
     taken: int = 0  # by captures and releases, less extensions
     emptied_by: str = ""  # the payment whose amount took the last of what the survivor had
+    last_id: str = ""  # of the last lost payment that names the hold
+
+    @property
+    def is_expired_in_bank(self) -> bool:
+        return self.survivor is not None and self.survivor.state in _EXPIRED
 
     @property
     def left(self) -> int:
@@ -75,6 +82,7 @@ class Expiries:
             for _, hold, leg in _legs_of_holds(entry):
                 life = await self._life(hold, leg, position)
                 _apply(life, leg, entry.bank_ns)
+                life.last_id = entry.tx_id
                 life.taken += -leg.amount if leg.kind is LegKind.EXTEND else leg.amount
                 if life.survivor is not None and life.left <= 0:
                     life.emptied_by = life.emptied_by or entry.tx_id
@@ -87,6 +95,28 @@ class Expiries:
             due_ns = 0 if survivor is None else survivor.expires_ns or math.inf
             self._lives[hold] = _Life(leg, position, survivor, due_ns)
         return self._lives[hold]
+
+    async def keep_ends(self, senders: Sequence[Sender[Any]]) -> None:
+        """Recall how the expired holds had ended, from a run that saw more of their payments. Store it for the rest."""
+        lost, new = list(self._lost), {hold: life for hold, life in self._lives.items() if life.is_expired_in_bank}
+        for sender in senders if new else ():
+            for hold, text in (await sender.entries.database.rows_named(_END_PREFIX)).items():
+                if hold in new and (row := json.loads(text))["last_id"] == new[hold].last_id:
+                    life = new.pop(hold)
+                    life.is_ended, life.emptied_by = row["is_ended"], row["emptied_by"]
+        for sender in senders:
+            rows = {
+                hold: {"last_id": life.last_id, "is_ended": life.is_ended, "emptied_by": life.emptied_by}
+                for hold, life in new.items()
+                if lost[life.position].tx_id != life.last_id and self._lost[lost[life.position]] is sender
+            }
+            await self._store(sender, _END_PREFIX, rows)
+
+    async def _store(self, sender: Sender[Any], prefix: str, rows: dict[str, Any]) -> None:
+        if rows and not self._run.is_dry:
+            async with sender.entries.transaction() as session:
+                for hold, row in sorted(rows.items()):
+                    await sender.entries.database.put_checkpoint(session, prefix + hold, row)
 
     async def releases(self, senders: Sequence[Sender[Any]]) -> dict[str, list[Entry]]:
         """Return the releases that follow each lost payment, by its id. Those under "" come before all payments."""
@@ -114,10 +144,7 @@ class Expiries:
                 last_before = lost[bisect_left(times, life.due_ns, life.position + 1) - 1]
                 accounts = {"source": life.leg.source, "target": life.leg.target}
                 new[hold] = {"after": last_before.tx_id, "currency": life.leg.values.get("currency", ""), **accounts}
-        if new and not self._run.is_dry:
-            async with sender.entries.transaction() as session:
-                for hold, row in sorted(new.items()):
-                    await database.put_checkpoint(session, _PREFIX + hold, row)
+        await self._store(sender, _PREFIX, new)
         return stored | new
 
     async def read_again(self, entries: Sequence[Entry]) -> None:
@@ -127,20 +154,21 @@ class Expiries:
 
     async def adapted(self, entry: Entry) -> Entry:
         """Return an entry that the lost bank has paid, with legs that do without its expired holds."""
-        for _, hold, leg in _legs_of_holds(entry):
+        expired = {}
+        for number, hold, leg in _legs_of_holds(entry):
             await self._life(hold, leg, 0)
             self._now_ns = self._now_ns or await _time_of(self._bank, entry)
-        expired = [number for number, hold, leg in _legs_of_holds(entry) if self._is_replaced(hold, leg)]
+            if self._is_replaced(hold, leg):
+                expired[number] = leg
         if not expired:
             return entry
         if (payment := await self._bank.get_transaction(entry.tx_id)) is not None:  # A run before a crash has sent it.
             return as_resent(entry, payment)
-        steps = list(requests.decode(entry).legs)
         is_pending = entry.state == State.PENDING
-        if is_pending and any(steps[one].kind is LegKind.CAPTURE and "rest" in steps[one].values for one in expired):
+        if is_pending and any(leg.kind is LegKind.CAPTURE and "rest" in leg.values for leg in expired.values()):
             return entry  # No store knows what the rest was.
         amounts = [] if is_pending else json.loads(entry.outcome)
-        accounts = {number: self._run.own_account([steps[number]]) or steps[number].source for number in expired}
+        accounts = {number: self._run.own_account([leg]) or leg.source for number, leg in expired.items()}
         return _without_holds(entry, accounts, amounts)
 
     async def record_ends(self, resent: Iterable[Entry]) -> None:
@@ -163,7 +191,7 @@ class Expiries:
 
     def _is_replaced(self, hold: str, leg: Leg) -> bool:
         life = self._lives[hold]
-        if leg.kind is LegKind.HOLD or life.survivor is None or life.survivor.state not in _EXPIRED:
+        if leg.kind is LegKind.HOLD or not life.is_expired_in_bank:
             return False
         # If an extension should still reserve the money today, its refusal must become a question.
         return leg.kind is not LegKind.EXTEND or life.is_ended or life.due_ns <= self._now_ns

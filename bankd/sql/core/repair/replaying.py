@@ -20,6 +20,7 @@ from bankd.errors import Code
 from bankd.sql.core import requests, resending
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.entries import Entry, State
+from bankd.sql.core.marks import Mark
 from bankd.sql.core.repair.expiries import Expiries, Release, expired_hold_of
 from bankd.sql.core.repair.run import Question, Run
 from bankd.sql.core.sender import Sender
@@ -106,6 +107,7 @@ class _Replayer:
 
     async def _make_groups(self) -> None:
         await self._expiries.read()
+        await self._expiries.keep_ends(self._senders)
         releases = await self._expiries.releases(self._senders)
         groups = [releases.get("", [])]
         for _, entries in groupby(self._lost, lambda entry: entry.bank_index):
@@ -144,6 +146,7 @@ class _Replayer:
         later = [entry for entry in islice(chain.from_iterable(self._groups), resending.BATCH_LEGS) if entry.request]
         order, differences = await resending.rehearse(self._senders, self._dry_run, group, later, self._adapted_pending)
         for entry, result in differences.items():
+            await self._require_refunded_captures(entry)
             question = _question(entry, result, lacks_hold=entry != self.left[entry.tx_id])
             is_about_money = result.ok or isinstance(result.error, errors.InsufficientFunds | errors.InvalidReversal)
             note = await self._note_of_pending(entry) if is_about_money else ""
@@ -153,17 +156,25 @@ class _Replayer:
     async def _adapted_pending(self, entry: Entry) -> Entry:
         """Only a lost refund proves that a pending entry was paid. Without that proof, it must not pass its hold."""
         self._pending[entry.tx_id] = entry
-        adapted = await self._expiries.adapted(entry)  # This also reads its holds, which `record_ends` needs.
-        return adapted if self._is_refunded(entry) else entry
-
-    def _is_refunded(self, entry: Entry) -> bool:
-        count = len(_legs_of(entry))
-        leg_ids = [f"{entry.tx_id}#{number}" for number in range(1, count + 1)] if count > 1 else [entry.tx_id]
-        return not self._refunded_ids.isdisjoint(leg_ids)
+        return await self._expiries.adapted(entry) if self._refunded_ids & _leg_ids(entry) else entry
 
     @cached_property
     def _refunded_ids(self) -> set[str]:
-        return {leg.values.get("reverses", "") for entry in self._lost if entry.request for leg in _legs_of(entry)}
+        return {leg_id for entry in self._lost if entry.request for leg_id in _refunded_by(entry)}
+
+    async def _require_refunded_captures(self, refund: Entry) -> None:
+        """Raise Question if a lost payment refunds a pending capture that cannot do without its expired hold."""
+        refunded = _refunded_by(refund)
+        for entry in self._pending.values():
+            if not refunded & _leg_ids(entry) or await self._bank.get_transaction(entry.tx_id) is not None:
+                continue
+            if await self._expiries.adapted(entry) == entry and (hold := await expired_hold_of(self._bank, entry)):
+                cause = f"it refunds the pending {entry.tx_id}, which cannot capture the expired hold {hold} again"
+                answer = (
+                    f"call dismiss({refund.tx_id!r}), and make any other legs yourself; {entry.tx_id} will be refused, "
+                    f"so if you or your program charge it with a new id, refund the first amounts {refund.outcome} then"
+                )
+                raise Question(refund.tx_id, cause, answer)
 
     async def _note_of_pending(self, lost: Entry) -> str:
         """Name an unsent capture of an expired hold that shares an account with a lost payment."""
@@ -197,12 +208,22 @@ class _Replayer:
 
     async def _submit(self, entries: Sequence[Entry], paid: dict[Entry, Transaction]) -> None:
         """Send entries together, and add those with their first outcome to `paid`. Raises Question."""
+        for entry in entries:
+            if entry.state == State.PENDING and entry != self._pending[entry.tx_id]:
+                await self._prepare_adapted(self._pending[entry.tx_id])
         sent = await self._bank.submit_many([requests.decode(entry) for entry in entries])
         results = dict(zip(entries, sent, strict=True))
         paid.update({entry: tx for entry, tx in results.items() if not resending.difference(entry, tx)})
         for entry, result in results.items():
             if resending.difference(entry, requests.decided(result)) and not isinstance(entry, Release):
                 raise _question(entry, result, is_recorded=True)  # Another client has written meanwhile.
+
+    async def _prepare_adapted(self, pending: Entry) -> None:
+        """Once the bank has this entry, no later run sends it again, and a worker would get a conflict for its legs."""
+        await self._expiries.record_ends([pending])
+        for sender in self._senders:
+            if sender.name == requests.outbox_of(pending):
+                await self._run.mark(sender, [pending.tx_id], Mark.DECIDED)
 
     def _meets_hidden_limits(self, entry: Entry) -> bool:
         """Whether a tenant's payment names an account whose limits its dry run ignores (K49)."""
@@ -227,8 +248,7 @@ class _Replayer:
     async def _record(self, paid: dict[Entry, Transaction]) -> None:
         if not self._run.is_dry:
             stored = {self.left[entry.tx_id]: payment for entry, payment in paid.items() if entry.state == State.LOST}
-            pending = [self._pending[entry.tx_id] for entry in paid if entry.state == State.PENDING]
-            await self._expiries.record_ends([*stored, *pending])  # First, so that a run after a crash repeats it.
+            await self._expiries.record_ends(stored)  # First, so that a run after a crash repeats it.
             await resending.record(self._lost, stored)
         self._note(list(paid))
 
@@ -245,6 +265,15 @@ class _Replayer:
 
 def _legs_of(entry: Entry) -> list[Leg]:
     return list(requests.decode(entry).legs)
+
+
+def _leg_ids(entry: Entry) -> set[str]:
+    count = len(_legs_of(entry))
+    return {f"{entry.tx_id}#{number}" for number in range(1, count + 1)} if count > 1 else {entry.tx_id}
+
+
+def _refunded_by(entry: Entry) -> set[str]:
+    return {leg.values["reverses"] for leg in _legs_of(entry) if "reverses" in leg.values}
 
 
 def _accounts_of(entry: Entry) -> set[str]:
