@@ -12,6 +12,7 @@ from bankd.server.gateway.service import TOKEN_PROBE, BankGateway
 from bankd.types import LINEARIZABLE, Stale
 from bankd.wire.frames import FrameKind
 from bankd.wire.methods import Method
+from bankd.wire.refusal_codec import encode_refusal
 from tests.client.table import NO_LEADER, Table
 
 MEMBERS = ("n1:1", "n2:1", "n3:1")
@@ -31,6 +32,10 @@ def serve(table, row, seconds=3.0, **nodes):
             hello = nodes.get(name := connection.address.partition(":")[0])
             if hello is None:
                 table.break_off(connection)
+            elif isinstance(hello, Refusal):
+                table.core.connected(connection)
+                table.receive(connection, FrameKind.ERROR, body=encode_refusal(hello))
+                continue
             elif not connection.node_id:
                 table.greet(**hello)
             for frame in table.sent(connection):
@@ -83,6 +88,21 @@ def test_client_waits_for_a_restart_beside_another_bank_at_the_address_of_a_dead
     assert (serve(table, row, 7, n3=other, n2=ELECTING), row.error.retryable) == ([], True)
 
 
+@pytest.mark.parametrize("reason", ["TLS_FAILED", "TLS_REQUIRED", "TLS_NOT_SET_UP"])
+def test_client_waits_beside_a_node_with_other_tls_and_names_it(reason):
+    other = Refusal(Code.FAILED_PRECONDITION, reason, "check the certificates")
+    row = (table := used(*MEMBERS)).transfer(timeout_s=6)
+    serve(table, row, 7, n3=other, n2=ELECTING)
+    assert (row.error.reason, "check the certificates" in str(row.error)) == ("NO_LEADER", True)
+    serve(table, row := table.transfer(), n3=other)
+    assert row.error.reason == reason
+
+
+def test_client_returns_to_the_node_of_its_idle_connection_beside_another_bank():
+    row = (table := used(*MEMBERS)).transfer()
+    assert (serve(table, row, n1=LEADING, n3=STAGING), row.error) == (["n1"], None)
+
+
 def test_error_at_the_deadline_names_the_other_bank():
     row = (table := used("old:1", "n1:1")).transfer(timeout_s=2)
     serve(table, row, old=STAGING)
@@ -95,10 +115,11 @@ def test_error_at_the_deadline_names_the_other_bank():
         (lambda: used(*MEMBERS), {"n1": STAGING, "n2": STAGING, "n3": STAGING}),
         (lambda: used(*MEMBERS), {"n3": RESTORED}),
         (lambda: used(*MEMBERS), {"n1": ELECTING, "n3": RESTORED}),
+        (lambda: used(*MEMBERS), {"n2": ELECTING, "n3": RESTORED | {"cluster": "new"}}),
         (lambda: used("a:1", "b:1", by="a"), {"b": RESTORED}),
         (lambda: paid_by(used("balancer:1", by="balancer"), "n1"), {"balancer": RESTORED}),
     ],
-    ids=["all nodes", "a survivor", "beside an old node", "forwarded ports", "a balancer"],
+    ids=["all nodes", "a survivor", "beside an old node", "a new name", "forwarded ports", "a balancer"],
 )
 def test_client_says_that_its_bank_was_replaced(make_table, nodes):
     row = (table := make_table()).transfer()

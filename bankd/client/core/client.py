@@ -587,6 +587,8 @@ class ClientCore:
     def _finish(self, pending: AnyPending, error: BankError | None = None) -> None:
         if pending.done:
             return
+        if error is not None:
+            error = self._connector.rounds.with_other_bank(error)
         pending.error, pending.done = error, True
         if pending.span is not None:
             pending.span.end(None if error is None else error.refusal)

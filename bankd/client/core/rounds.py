@@ -3,14 +3,14 @@
 A *round* tries each known node once (endpoints.py). When all have failed, the first of these cases decides:
 
     case                                               the waiting calls
-    no node refused the client, and some are excused   wait, and the round tries the excused nodes again
+    some are excused, and at most another bank refuses wait, and the round tries the excused nodes again
     a Hello is late, and a new round cannot help       wait for that Hello
     a node refused the client, or no try is left       fail with `failure`
     otherwise                                          wait for a new round at `retry_at`, without the late nodes
 
 A node *refuses* the client if a retry cannot help, as with a wrong token or another cluster. But another bank may
 only have taken an old address. It counts as a node that is down if that address is stray (known_cluster.py), or if more
-nodes of the client's own bank answer. As many are enough, unless it is this bank with another cluster id. So the client
+nodes of the client's own bank answer. As many are enough, unless it is this bank with another id or name. So the client
 outlasts an election, also if it has not learned the new address of a member yet.
 """
 
@@ -18,12 +18,14 @@ from collections.abc import Set
 from math import inf
 from typing import Final
 
+import attrs
+
 from bankd.client.core.endpoints import Endpoints
 from bankd.client.retry import Backoff
 from bankd.client.toolkit.options import ClientOptions
 from bankd.client.toolkit.tokens import TOKEN_UNUSABLE
-from bankd.errors import Code, Refusal
-from bankd.wire.hello import OTHER_BANK_NUMBER, OTHER_CLUSTER_ID
+from bankd.errors import BankError, Code, Refusal
+from bankd.wire.hello import OTHER_BANK_NUMBER, OTHER_CLUSTER_ID, RENAMED_BANK
 
 # Another bank has other certificates, or none, so its node often fails before it can say who it is.
 _OF_OTHER_BANKS: Final = ("WRONG_CLUSTER", "TLS_FAILED", "TLS_REQUIRED", "TLS_NOT_SET_UP")
@@ -92,7 +94,7 @@ class Rounds:
         # Only another number shows that it is not this bank, restored or recovered, beside an old machine.
         strangers = {address for address, one in self._other_banks.items() if OTHER_BANK_NUMBER in one.message}
         others = sum(address not in strangers or self._known.was_own(address) for address in self._other_banks)
-        wins_tie = bool(own) and not any(OTHER_CLUSTER_ID in one.message for one in self._other_banks.values())
+        wins_tie = bool(own) and not any(map(_may_be_restored, self._other_banks.values()))
         return failure.reason in _OF_OTHER_BANKS and len(own) + wins_tie > others
 
     def note_token(self, failure: Refusal | None) -> None:
@@ -102,7 +104,16 @@ class Rounds:
 
     def retry_excused(self) -> bool:
         """Allow the excused nodes to be tried again in this round. Return whether there are any."""
-        return not self._is_refused and self._endpoints.retry_excused()
+        may_be_outnumbered = self.failure is not None and self.failure.reason in _OF_OTHER_BANKS
+        return (may_be_outnumbered or not self._is_refused) and self._endpoints.retry_excused()
+
+    def with_other_bank(self, error: BankError) -> BankError:
+        """Add to an error for want of a leader what a node has said that counted as down. It may be the cause."""
+        if error.reason == "NO_LEADER":
+            for address, failure in self._other_banks.items():
+                message = f"{error.refusal.message}; {address} refuses this client: {failure.message}"
+                return type(error)(attrs.evolve(error.refusal, message=message))
+        return error
 
     def end(self, late: Set[str], now: float) -> bool:
         """End a round in which every node has failed, or is `late` with its Hello. Return whether calls should wait."""
@@ -120,6 +131,10 @@ class Rounds:
     def _is_new_round_useful(self, late: Set[str]) -> bool:
         has_other_node = any(address not in late for address in self._endpoints.known)
         return has_other_node and not self._is_refused and self._backoff.allows(self._failed_rounds + 1)
+
+
+def _may_be_restored(failure: Refusal) -> bool:
+    return OTHER_CLUSTER_ID in failure.message or RENAMED_BANK in failure.message
 
 
 def _as_down(message: str) -> Refusal:
