@@ -7,8 +7,9 @@ import pytest
 
 from bankd.backup import Archive
 from bankd.embedded import backup
-from bankd.errors import ArchiveDamaged
+from bankd.errors import ArchiveDamaged, ArchiveUnreachable
 from bankd.shipper.core import Shipper
+from bankd.storage.archive.store import StoreBusy
 from tests.shipper.harness import opened, pay, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("patience")]
@@ -70,6 +71,20 @@ def test_rewound_folder_opens_with_a_warning_if_its_base_is_late(rewound, in_fol
     with opened(rewound, in_folder):
         is_open = True
     assert "the next restore would undo that" in caplog.text
+
+
+@pytest.mark.parametrize(("failure", "waits"), [(StoreBusy, True), (ArchiveUnreachable, False)])
+def test_rewound_folder_waits_only_while_the_store_answers(rewound, in_folder, monkeypatch, caplog, failure, waits):
+    def failing(shipper):
+        if shipper.shipment and not is_open and next(tries, None) is not None:
+            raise failure("try again")
+        return (yield from save_base(shipper))
+
+    is_open, save_base, tries = False, Shipper.save_base, iter(range(3 if waits else 8))
+    monkeypatch.setattr(Shipper, "save_base", failing)
+    with opened(rewound, in_folder):
+        is_open = True
+    assert ("the next restore would undo that" not in caplog.text) == waits
 
 
 def test_prune_keeps_the_moments_between_two_timelines(folder, in_folder, tmp_path):

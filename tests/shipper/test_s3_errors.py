@@ -13,7 +13,7 @@ from bankd.storage.archive import s3_store
 from bankd.storage.archive.catalog import Catalog
 from bankd.storage.archive.location import open_store
 from bankd.storage.archive.probe import probe
-from bankd.storage.archive.store import ObjectCold, Patience
+from bankd.storage.archive.store import ObjectCold, Patience, StoreBusy
 from bankd.storage.replica.jobs import run_steps
 from tests import ROOT
 from tests.s3 import BUCKET, KEY_ID, SECRET, client_of, environment_for, with_policy
@@ -47,7 +47,7 @@ def store(on_s3, proxy, use_store):
         (Error(413), ArchiveUnusable, "too large"),
         (Error(403, "QuotaExceeded"), ArchiveUnusable, "bucket is full"),
         (Error(409, "ConditionalRequestConflict"), ArchiveUnreachable, "another put"),
-        (Error(503, "SlowDown"), ArchiveUnreachable, "SlowDown"),
+        (Error(503, "SlowDown"), StoreBusy, "SlowDown"),
     ],
 )
 def test_an_error_that_lasts_names_its_cause_and_no_key(store, proxy, error, kind, words):

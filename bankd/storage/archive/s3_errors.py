@@ -10,6 +10,7 @@ from botocore.parsers import ResponseParserError
 from urllib3.exceptions import HTTPError
 
 from bankd.errors import ArchiveUnreachable, ArchiveUnusable
+from bankd.storage.archive.store import StoreBusy
 
 _KEYS: Final = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
 _EXPIRED: Final = "the temporary key has expired: renew it, or use a role or an AWS_PROFILE that renews itself"
@@ -48,6 +49,7 @@ _OUTAGES: Final = {
     **dict.fromkeys(("RequestTimeout", "IncompleteBody", "IncompleteResponse", "BadDigest"), _NETWORK),
 }
 _PASSING_STATUSES: Final = (408, 409, 429)
+_BUSY_STATUSES: Final = (429, 503)
 _PASSING_ERRORS: Final = (
     exceptions.ConnectionError,
     exceptions.ConnectionClosedError,
@@ -66,7 +68,9 @@ class KeyRefused(ArchiveUnusable):
 def translate(error: Exception, location: str) -> ArchiveUnreachable | ArchiveUnusable:
     code = code_of(error)
     if code not in _REFUSALS and (code in _OUTAGES or _may_pass(error)):
-        return ArchiveUnreachable(f"{location} cannot be reached: {code} ({_OUTAGES.get(code, _NETWORK)})")
+        is_busy = isinstance(error, exceptions.ClientError) and _status_of(error) in _BUSY_STATUSES
+        outage = StoreBusy if is_busy else ArchiveUnreachable
+        return outage(f"{location} cannot be reached: {code} ({_OUTAGES.get(code, _NETWORK)})")
     advice = _KMS if _is_about_kms(error) else _REFUSALS.get(code, _SETTINGS)
     kind = KeyRefused if advice in (_KEYS, _EXPIRED) else ArchiveUnusable
     return kind(f"{location} cannot be used: {code} ({advice})")
@@ -89,9 +93,13 @@ def code_of(error: Any) -> str:
     return type(error).__name__
 
 
+def _status_of(error: Any) -> int:
+    return int(error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 500))
+
+
 def _may_pass(error: Any) -> bool:
     if isinstance(error, exceptions.ClientError):
-        status: int = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 500)
+        status = _status_of(error)
         return status >= 500 or status in _PASSING_STATUSES
     return isinstance(error, _PASSING_ERRORS)
 

@@ -5,7 +5,11 @@ from typing import Protocol
 
 import attrs
 
-from bankd.errors import ArchiveDamaged
+from bankd.errors import ArchiveDamaged, ArchiveUnreachable
+
+
+class StoreBusy(ArchiveUnreachable):
+    """The store answers, and asks for another try."""
 
 
 class ObjectCold(ArchiveDamaged):
