@@ -62,6 +62,7 @@ async def search(visit: Visit) -> Values:
             await results.read_as_words(text, None)  # In "Black Friday", the day is a word of the memo.
         if not any(part.found.rows for part in results.parts):
             await results.read_as_name_and_words(rest, day)
+            await results.read_as_words_and_amount(rest, day)
     return {
         "text": text,
         "parts": [part for part in results.parts if part.found.rows],
@@ -150,6 +151,17 @@ class _Results:
                 await self._of_customer(
                     name.removesuffix(":"), "with these words" if words else "made", {"words": words}, day
                 )
+
+    async def read_as_words_and_amount(self, text: str, day: date | None) -> None:
+        """Search `water 21.60` and `21.60 water` by the memo and the total."""
+        words = text.split()
+        if len(words) < 2 or self._is_amount(text):
+            return
+        for amount, rest in (words[-1], words[:-1]), (words[0], words[1:]):
+            if self._is_amount(amount):
+                with suppress(ValueError, InvalidArgument):  # `read_as_words` has noted why.
+                    query = {"amount": amount, "words": " ".join(rest)}
+                    await self._payments(f"of {amount} with the other words", query, day)
 
     async def _of_customer(self, name: str, words: str, wanted: Mapping[str, str], day: date | None) -> bool:
         """Search the accounts with this name. Return whether there are any."""

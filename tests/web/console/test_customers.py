@@ -138,6 +138,8 @@ def bank(folder):
         ]
         bank.submit([legs.transfer(*leg) for leg in sale], tx_id="sale")
         bank.transfer("credit:4:paid", "cards", 10_00, tx_id="payout")
+        for amount in 33_10, 33_20:
+            bank.transfer("cards", "fees", amount, tx_id=f"water-{amount}", memo="Water May")
         bank.hold("credit:4:paid", "credit:4:promo", 1_00, tx_id="reserve")
         yield bank
 
@@ -208,6 +210,11 @@ def test_a_name_with_an_amount_finds_only_the_payments_of_that_customer(web, tex
     page = web.get("/search", params={"q": text})
     assert [tx_id for tx_id, _ in lines(page)] == found
     assert "could not read" not in text_of(page)
+
+
+@pytest.mark.parametrize("text", ["water 33.10", "33,10 water", "water 33.10 today"])
+def test_words_with_an_amount_find_only_the_payments_that_have_both(web, text):
+    assert [tx_id for tx_id, _ in lines(web.get("/search", params={"q": text}))] == ["water-3310"]
 
 
 @pytest.mark.parametrize("name", ["bob", "@opening"])
