@@ -223,6 +223,10 @@ def _missing_account(rights: Rights, leg: Leg) -> str:
         return "" if rights.has(leg.target) else _missing_target(rights, leg)
     if leg.kind in _OF_ADMINS or rights.has(leg.source):
         return ""
+    if "reverses" in leg.values:
+        return (
+            f"the account {leg.source!r} (ask its owner for this refund, or reverse only legs that paid your accounts)"
+        )
     has_settings = "account_labels" in leg.values or not _OF_MANAGERS.isdisjoint(leg.values)
     may_open = leg.kind is LegKind.OPEN and not has_settings and rights.has(OPENING_ACCOUNT)
     return "" if may_open else f"the account {leg.source!r}"

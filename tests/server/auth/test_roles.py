@@ -156,6 +156,10 @@ def test_each_leg_needs_its_account_and_its_role(asked, may):
 
 
 NEEDS = [
+    (
+        leg("transfer", "rich", "shop-1", reverses="t#2"),
+        "the account 'rich' (ask its owner for this refund, or reverse",
+    ),
     (leg("hold", "rich", "shop-1"), "the account 'rich'"),
     (leg("capture", "rich", "poor"), "the account 'rich' or 'poor'"),
     (leg("capture", "shop-1", "rich"), "the account 'rich', because a final capture of an amount releases the rest"),
