@@ -1,6 +1,7 @@
 """Tenants spend, settle and refund through the client, on nodes that check their rights."""
 
 import pytest
+import trio
 
 from bankd import errors
 from bankd.client import AtMost, BankClient, Prefix, TransactionRequest, legs
@@ -41,6 +42,7 @@ def test_customer_spends_only_its_own_and_the_shop_settles_and_refunds_what_it_s
                 await admin.create_account(f"credit:{account}", initial_balance=balance)
             await admin.create_account("shop")
             await use(admin, ann, shop)
+            await list_many_labelled_refunds(admin, ann)
 
     run(World(Settings(latency_s_max=0.0, disk=AT_ONCE)), scenario)
 
@@ -95,3 +97,19 @@ async def use(admin, ann, shop):
     await admin.create_account("credit:ann:gone", state="closed")
     for target, words in [("abe:gone", "credit:ann:c or credit:abe:gone"), ("ann:gone", "credit:ann:gone")]:
         assert str((await ann.try_transfer("credit:ann:c", f"credit:{target}", 1)).error) == f"{words} was closed"
+
+
+async def list_many_labelled_refunds(admin, ann):
+    """So many refunds are found by one search, which a tenant must limit to its own account."""
+    wallet, refunded = "credit:ann:wallet", {f"o{number}": number % 2 * 5 for number in range(30)}
+    await admin.create_account("card", initial_balance=3000)
+    await admin.create_account(wallet)
+    for tx_id in refunded:
+        last = await admin.submit([legs.transfer("card", wallet, 100), legs.transfer(wallet, "shop", 60)], tx_id=tx_id)
+    await trio.sleep(1)
+    for tx_id, amount in refunded.items():
+        if amount:
+            await admin.reverse_transaction(tx_id, amount=amount, payer=wallet, pro_rata=True)
+        else:
+            await admin.reverse(f"{tx_id}#2", 5)
+    assert {line.tx_id: line.refunded for line in await ann.list_payments(wallet, until=last.time_ns + 1)} == refunded
