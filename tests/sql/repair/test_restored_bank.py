@@ -79,17 +79,39 @@ def test_cancellation_stays_and_refund_of_a_dismissed_payment_is_asked_about(app
     assert (repaired(app, bank), bank.get_transaction("no").ok) == ([], False)
 
 
-def test_two_outboxes_repair_together_after_one_has_begun_alone(app, ledger, restore, tmp_path):
+@pytest.fixture
+def game(app, tmp_path):
     METADATA.create_all(engine := engine_for(app.url.set(database=str(tmp_path / "game.db"))))
     app.callback(engine.dispose)
-    game = Outbox(lambda: app.client, sessionmaker(engine), name="game")
+    return Outbox(lambda: app.client, sessionmaker(engine), name="game")
+
+
+def pay_with(outbox, tx_id, steps):
+    with outbox.begin("k") as session:
+        outbox.add(session, steps, tx_id=tx_id)
+    outbox.send(tx_id)
+
+
+def test_two_outboxes_repair_together_after_one_has_begun_alone(app, ledger, restore, game):
     app.pay("a", 100)
-    with game.begin("k") as session:
-        game.add(session, move("bob", "cy"), tx_id="b")
-    game.send("b")
+    pay_with(game, "b", move("bob", "cy"))
     app.pay("c", move("cy", "ann"))
     assert repaired(app, bank := restore()) == ["resend a", "ask c"]
     assert (repaired(app, bank, game), balances_of(bank)) == (["resend b", "resend c"], balances_of(ledger))
+
+
+@pytest.mark.slow
+def test_hold_that_two_outboxes_had_emptied_ends_after_one_has_begun_alone(app, ledger, restore, game):
+    ledger.submit(HOLD, tx_id="h")
+    pay_with(game, "a", move("ann", "cy", 5))
+    app.pay("b", move("cy", "ann", 5))
+    app.pay("c", [legs.capture("h", 30, final=False, **PAIR)])
+    pay_with(game, "d", [legs.capture("h", 20, final=False, **PAIR)])
+    app.pay("e", [legs.capture("h", 30, final=False, **PAIR)])
+    bank = restore(2, HOLD)
+    assert (app.outbox.repair().ok, app.outbox.repair(game).ok) == (False, True)
+    with pytest.raises(errors.HoldNotOpen):
+        bank.settle("h", 7, beyond_hold=True)
 
 
 def spend_around_an_expiry(app, ledger):
@@ -188,24 +210,25 @@ def test_pending_capture_of_an_open_hold_is_sent_for_a_lost_payment(app, ledger,
     assert balances_of(bank) == balances_of(ledger)
 
 
-def refund_pending_capture(app, ledger, amount):
+def refund_pending_capture(app, ledger, amount, final=True):
     """The handler of the capture fails until the refund is paid."""
     ledger.submit(HOLD, tx_id="h")
     divisors = [0]
     app.on("done", "flaky", lambda session, tx, data: 1 / divisors[-1])
     with pytest.raises(Pending):
-        app.pay("bill", [legs.capture("h", amount, **PAIR)], then="flaky")
+        app.pay("bill", [legs.capture("h", amount, final=final, **PAIR)], then="flaky")
     app.pay("refund", calls.reverse_transaction("bill", amount=70), then=None)
     divisors.append(1)
 
 
 @pytest.mark.slow
-def test_pending_capture_that_was_refunded_does_without_its_expired_hold(app, ledger, restore):
-    refund_pending_capture(app, ledger, 80)
+@pytest.mark.parametrize(("amount", "final", "is_ended"), [(80, True, True), (80, False, True), (75, False, False)])
+def test_pending_capture_that_was_refunded_does_without_its_expired_hold(app, ledger, restore, amount, final, is_ended):
+    refund_pending_capture(app, ledger, amount, final)
     bank = restore(2, HOLD)
     assert lines(app.outbox.repair()) == ["send bill", "resend refund", "record bill"]
-    assert balances_of(bank) == {"ann": 90, "bob": 10, "cy": 0}
-    with pytest.raises(errors.HoldNotOpen):
+    assert balances_of(bank) == {"ann": 170 - amount, "bob": amount - 70, "cy": 0}
+    with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
         bank.settle("h", 7, beyond_hold=True)
 
 
@@ -234,7 +257,7 @@ def test_refunded_pending_capture_ends_its_hold_after_a_kill_at_any_point(app, l
 def test_refund_of_a_pending_capture_without_an_amount_gets_an_answer_that_works(app, ledger, restore):
     refund_pending_capture(app, ledger, None)
     bank = restore(2, HOLD)
-    assert "charge it with a new id, refund the first amounts [70]" in str(app.outbox.repair())
+    assert "in full with a new id, refund the first amounts [70]" in str(app.outbox.repair())
     follow(app, "dismiss('refund')")
     assert (lines(app.outbox.repair()), app.outbox.flush()) == (["leave bill"], True)
     bank.reverse_transaction(bank.settle("h", 80, beyond_hold=True), amount=70)

@@ -55,7 +55,7 @@ class _Life:
     is_ended: bool = False  # by a capture or a release
     taken: int = 0  # by captures and releases, less extensions
     emptied_by: str = ""  # the payment whose amount took the last of what the survivor had
-    last_id: str = ""  # of the last lost payment that names the hold
+    tx_ids: set[str] = attrs.field(factory=set)  # of the lost payments that name the hold
 
     @property
     def is_expired_in_bank(self) -> bool:
@@ -82,8 +82,8 @@ class Expiries:
             for _, hold, leg in _legs_of_holds(entry):
                 life = await self._life(hold, leg, position)
                 _apply(life, leg, entry.bank_ns)
-                life.last_id = entry.tx_id
-                life.taken += -leg.amount if leg.kind is LegKind.EXTEND else leg.amount
+                life.tx_ids.add(entry.tx_id)
+                life.taken += _taken_by(leg)
                 if life.survivor is not None and life.left <= 0:
                     life.emptied_by = life.emptied_by or entry.tx_id
                 self._now_ns = self._now_ns or await _time_of(self._bank, entry)
@@ -97,18 +97,17 @@ class Expiries:
         return self._lives[hold]
 
     async def keep_ends(self, senders: Sequence[Sender[Any]]) -> None:
-        """Recall how the expired holds had ended, from a run that saw more of their payments. Store it for the rest."""
-        lost, new = list(self._lost), {hold: life for hold, life in self._lives.items() if life.is_expired_in_bank}
-        for sender in senders if new else ():
+        """Store how the expired holds had ended. If an earlier run saw more of their payments, its result counts."""
+        lost, expired = list(self._lost), {hold: life for hold, life in self._lives.items() if life.is_expired_in_bank}
+        for sender in senders if expired else ():
             for hold, text in (await sender.entries.database.rows_named(_END_PREFIX)).items():
-                if hold in new and (row := json.loads(text))["last_id"] == new[hold].last_id:
-                    life = new.pop(hold)
-                    life.is_ended, life.emptied_by = row["is_ended"], row["emptied_by"]
+                if (life := expired.get(hold)) and life.tx_ids.issubset((row := json.loads(text))["tx_ids"]):
+                    life.tx_ids, life.is_ended, life.emptied_by = set(row["tx_ids"]), row["is_ended"], row["emptied_by"]
         for sender in senders:
             rows = {
-                hold: {"last_id": life.last_id, "is_ended": life.is_ended, "emptied_by": life.emptied_by}
-                for hold, life in new.items()
-                if lost[life.position].tx_id != life.last_id and self._lost[lost[life.position]] is sender
+                hold: {"tx_ids": sorted(life.tx_ids), "is_ended": life.is_ended, "emptied_by": life.emptied_by}
+                for hold, life in expired.items()
+                if len(life.tx_ids) > 1 and self._lost[lost[life.position]] is sender
             }
             await self._store(sender, _END_PREFIX, rows)
 
@@ -183,7 +182,10 @@ class Expiries:
             were_open = {hold for hold, leg in steps if "beyond_hold" not in leg.values}
             for hold, leg in steps:
                 life = self._lives[hold]
-                if (_is_final(leg) or life.emptied_by == entry.tx_id) and (hold in were_open or life.is_ended):
+                empties = life.emptied_by == entry.tx_id
+                if entry.state == State.PENDING:  # `read` has not counted it.
+                    empties = life.left <= sum(_taken_by(one) for name, one in steps if name == hold)
+                if (_is_final(leg) or empties) and (hold in were_open or life.is_ended):
                     check = legs.check(self._run.own_account([leg]) or leg.source, balance_max=BALANCE_MAX)
                     notes.append(TransactionRequest([check], lost_end_id(hold), "a hold had ended before a restore"))
         for result in await self._bank.submit_many(notes) if notes else ():
@@ -260,6 +262,10 @@ def _apply(life: _Life, leg: Leg, time_ns: int) -> None:
         life.due_ns = max(life.due_ns, time_ns + leg.values.get("expires_in_ms", EXPIRES_IN_MS_DEFAULT) * 10**6)
     elif time_ns < life.due_ns:  # With `beyond_hold`, a capture may have come after the expiry.
         life.is_ended |= _is_final(leg)
+
+
+def _taken_by(leg: Leg) -> int:
+    return -leg.amount if leg.kind is LegKind.EXTEND else leg.amount
 
 
 def _is_final(leg: Leg) -> bool:

@@ -172,7 +172,7 @@ class _Replayer:
                 cause = f"it refunds the pending {entry.tx_id}, which cannot capture the expired hold {hold} again"
                 answer = (
                     f"call dismiss({refund.tx_id!r}), and make any other legs yourself; {entry.tx_id} will be refused, "
-                    f"so if you or your program charge it with a new id, refund the first amounts {refund.outcome} then"
+                    f"so once it is charged in full with a new id, refund the first amounts {refund.outcome}"
                 )
                 raise Question(refund.tx_id, cause, answer)
 
