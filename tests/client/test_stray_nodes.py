@@ -6,6 +6,7 @@ import pytest
 
 from bankd.client.core import calls, cluster_calls
 from bankd.client.core.client import ClientCore
+from bankd.client.core.connection import Connection
 from bankd.client.toolkit.options import GLANCE, ClientOptions
 from bankd.errors import Code, OutcomeUnknown, Refusal
 from bankd.server.gateway.service import TOKEN_PROBE, BankGateway
@@ -103,6 +104,13 @@ def test_client_returns_to_the_node_of_its_idle_connection_beside_another_bank()
     assert (serve(table, row, n1=LEADING, n3=STAGING), row.error) == (["n1"], None)
 
 
+def test_lookup_that_keeps_hanging_does_not_hide_a_refusal():
+    row = (table := used(*MEMBERS)).transfer(timeout_s=60)
+    with patch.object(Connection, "is_resolving", property(lambda one: one.address == "n2:1", Mock()), create=True):
+        serve(table, row, n3=STAGING)
+    assert row.error.reason == "WRONG_CLUSTER"
+
+
 def test_error_at_the_deadline_names_the_other_bank():
     row = (table := used("old:1", "n1:1")).transfer(timeout_s=2)
     serve(table, row, old=STAGING)
@@ -116,10 +124,19 @@ def test_error_at_the_deadline_names_the_other_bank():
         (lambda: used(*MEMBERS), {"n3": RESTORED}),
         (lambda: used(*MEMBERS), {"n1": ELECTING, "n3": RESTORED}),
         (lambda: used(*MEMBERS), {"n2": ELECTING, "n3": RESTORED | {"cluster": "new"}}),
+        (lambda: used(*MEMBERS), {"n1": LEADING, "n2": RESTORED, "n3": RESTORED}),
         (lambda: used("a:1", "b:1", by="a"), {"b": RESTORED}),
         (lambda: paid_by(used("balancer:1", by="balancer"), "n1"), {"balancer": RESTORED}),
     ],
-    ids=["all nodes", "a survivor", "beside an old node", "a new name", "forwarded ports", "a balancer"],
+    ids=[
+        "all nodes",
+        "a survivor",
+        "beside an old node",
+        "a new name",
+        "an old leader",
+        "forwarded ports",
+        "a balancer",
+    ],
 )
 def test_client_says_that_its_bank_was_replaced(make_table, nodes):
     row = (table := make_table()).transfer()

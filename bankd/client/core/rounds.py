@@ -40,6 +40,7 @@ class Rounds:
         self.has_renewed_token = False  # after a refusal, in this round
         self.partly_tried: set[str] = set()  # names of which some addresses have failed since the last Hello
         self._failed_rounds = 0  # in a row
+        self._has_retried_refused = False  # the excused nodes beside another bank, in this round
         self._own_nodes: dict[str, str] = {}  # by each address whose last connection was greeted, and has not failed
         self._other_banks: dict[str, Refusal] = {}  # by each address whose last connection has met one
         self._known = options.known
@@ -56,10 +57,15 @@ class Rounds:
     def _is_refused(self) -> bool:
         return self.failure is not None and not self.failure.retryable
 
+    @property
+    def _may_be_restored(self) -> bool:
+        """Whether one of the other banks is the client's own, with another cluster id or name."""
+        return any(OTHER_CLUSTER_ID in one.message or RENAMED_BANK in one.message for one in self._other_banks.values())
+
     def greeted(self, address: str, node_id: str) -> None:
         """Start the count again, because a node has sent its Hello."""
         self._failed_rounds = 0
-        self.has_renewed_token = False
+        self.has_renewed_token = self._has_retried_refused = False
         self.partly_tried.clear()
         self._own_nodes[address] = node_id
         self._other_banks.pop(address, None)
@@ -94,7 +100,7 @@ class Rounds:
         # Only another number shows that it is not this bank, restored or recovered, beside an old machine.
         strangers = {address for address, one in self._other_banks.items() if OTHER_BANK_NUMBER in one.message}
         others = sum(address not in strangers or self._known.was_own(address) for address in self._other_banks)
-        wins_tie = bool(own) and not any(map(_may_be_restored, self._other_banks.values()))
+        wins_tie = bool(own) and not self._may_be_restored
         return failure.reason in _OF_OTHER_BANKS and len(own) + wins_tie > others
 
     def note_token(self, failure: Refusal | None) -> None:
@@ -104,16 +110,18 @@ class Rounds:
 
     def retry_excused(self) -> bool:
         """Allow the excused nodes to be tried again in this round. Return whether there are any."""
-        may_be_outnumbered = self.failure is not None and self.failure.reason in _OF_OTHER_BANKS
-        return (may_be_outnumbered or not self._is_refused) and self._endpoints.retry_excused()
+        if self.failure is not None and self._is_refused:
+            if self.failure.reason not in _OF_OTHER_BANKS or self._may_be_restored or self._has_retried_refused:
+                return False
+            self._has_retried_refused = True  # A lookup that hangs is excused each time.
+        return self._endpoints.retry_excused()
 
     def with_other_bank(self, error: BankError) -> BankError:
         """Add to an error for want of a leader what a node has said that counted as down. It may be the cause."""
-        if error.reason == "NO_LEADER":
-            for address, failure in self._other_banks.items():
-                message = f"{error.refusal.message}; {address} refuses this client: {failure.message}"
-                return type(error)(attrs.evolve(error.refusal, message=message))
-        return error
+        if error.reason != "NO_LEADER" or not self._other_banks:
+            return error
+        message = f"{error.refusal.message}; {next(iter(self._other_banks.values())).message}"
+        return type(error)(attrs.evolve(error.refusal, message=message))
 
     def end(self, late: Set[str], now: float) -> bool:
         """End a round in which every node has failed, or is `late` with its Hello. Return whether calls should wait."""
@@ -122,7 +130,7 @@ class Rounds:
         if self.failure is not None and not self._is_refused and not late and not self._is_shared_folder:
             self._outages.begin(self.failure.message)  # In a shared folder, this is how the host usually changes.
         self._failed_rounds += 1
-        self.has_renewed_token = False
+        self.has_renewed_token = self._has_retried_refused = False
         self._endpoints.begin_round(without=late)
         wait_s = 0.0 if self.failure is None else self.failure.retry_after_ms / 1000
         self.retry_at = now + self._backoff.delay_s(self._failed_rounds, at_least_s=wait_s)
@@ -131,10 +139,6 @@ class Rounds:
     def _is_new_round_useful(self, late: Set[str]) -> bool:
         has_other_node = any(address not in late for address in self._endpoints.known)
         return has_other_node and not self._is_refused and self._backoff.allows(self._failed_rounds + 1)
-
-
-def _may_be_restored(failure: Refusal) -> bool:
-    return OTHER_CLUSTER_ID in failure.message or RENAMED_BANK in failure.message
 
 
 def _as_down(message: str) -> Refusal:
