@@ -79,6 +79,7 @@ class _Results:
     parts: list[Part] = attrs.field(factory=list)
     unread: list[str] = attrs.field(factory=list)  # why the text could not be searched in a way that it suggests
     _shown: set[str] = attrs.field(factory=set)  # the ids of the payments in `parts`
+    _names_customer: bool = False
 
     async def read_as_name(self, text: str) -> None:
         # If a text is not valid as an id, a prefix or a reference, then nothing has it.
@@ -153,20 +154,23 @@ class _Results:
                 )
 
     async def read_as_words_and_amount(self, text: str, day: date | None) -> None:
-        """Search `water 21.60` and `21.60 water` by the memo and the total."""
-        words = text.split()
-        if len(words) < 2 or self._is_amount(text):
+        """Search `water 21.60` and `21.60 water` by the memo and the total. `ann 21.60` must not find an annual fee."""
+        if self._names_customer or self._is_amount(text):
             return
-        for amount, rest in (words[-1], words[:-1]), (words[0], words[1:]):
-            if self._is_amount(amount):
+        words = text.split()
+        cuts = (words[-2:], words[:-2]), (words[:2], words[2:]), (words[-1:], words[:-1]), (words[:1], words[1:])
+        for amount_words, rest in cuts:  # The currency may be a word of its own.
+            if rest and self._is_amount(amount := " ".join(amount_words)):
                 with suppress(ValueError, InvalidArgument):  # `read_as_words` has noted why.
                     query = {"amount": amount, "words": " ".join(rest)}
                     await self._payments(f"of {amount} with the other words", query, day)
+                return
 
     async def _of_customer(self, name: str, words: str, wanted: Mapping[str, str], day: date | None) -> bool:
         """Search the accounts with this name. Return whether there are any."""
         named = await self._with_whole_name(name, ROWS)
         owners = _owners(named, name)
+        self._names_customer |= bool(owners)
         for owner in owners:
             query = {"prefix" if owner.endswith(":") else "id": owner, **wanted}
             await self._payments(f"{words} for {owner}", query, day, TOTALS_SHARE / len(owners))

@@ -139,7 +139,7 @@ def bank(folder):
         bank.submit([legs.transfer(*leg) for leg in sale], tx_id="sale")
         bank.transfer("credit:4:paid", "cards", 10_00, tx_id="payout")
         for amount in 33_10, 33_20:
-            bank.transfer("cards", "fees", amount, tx_id=f"water-{amount}", memo="Water May")
+            bank.transfer("cards", "fees", amount, tx_id=f"water-{amount}", memo="Annual water")
         bank.hold("credit:4:paid", "credit:4:promo", 1_00, tx_id="reserve")
         yield bank
 
@@ -200,6 +200,7 @@ def test_many_ids_that_end_with_a_name_do_not_hide_the_id_that_begins_with_it(we
         ("42 21.60", ["credit-42-paid"]),
         ("credit:42: 21.60", ["credit-42-paid"]),
         ("ann 21.61", []),
+        ("ann 33.10", []),  # Only the memo of another account's payment has these letters.
         ("credit:42: today", ["credit-42-paid"]),
         ("credit:42: nonsense", []),
         ("4 18.00", ["sale"]),  # The customer's line shows 18.00, but no leg and no single account does.
@@ -212,7 +213,7 @@ def test_a_name_with_an_amount_finds_only_the_payments_of_that_customer(web, tex
     assert "could not read" not in text_of(page)
 
 
-@pytest.mark.parametrize("text", ["water 33.10", "33,10 water", "water 33.10 today"])
+@pytest.mark.parametrize("text", ["water 33.10", "33,10 water", "water 33.10 €", "water 33.10 today"])
 def test_words_with_an_amount_find_only_the_payments_that_have_both(web, text):
     assert [tx_id for tx_id, _ in lines(web.get("/search", params={"q": text}))] == ["water-3310"]
 
