@@ -49,7 +49,7 @@ _OUTAGES: Final = {
     **dict.fromkeys(("RequestTimeout", "IncompleteBody", "IncompleteResponse", "BadDigest"), _NETWORK),
 }
 _PASSING_STATUSES: Final = (408, 409, 429)
-_BUSY_STATUSES: Final = (429, 503)
+_BUSY_STATUSES: Final = (400, 408, 409, 429, 500, 503)  # With 502 or 504, only a proxy answers. 507 is a full store.
 _PASSING_ERRORS: Final = (
     exceptions.ConnectionError,
     exceptions.ConnectionClosedError,
