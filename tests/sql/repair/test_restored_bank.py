@@ -87,7 +87,7 @@ def game(app, tmp_path):
 
 
 def pay_with(outbox, tx_id, steps):
-    with outbox.begin("k") as session:
+    with outbox.begin(tx_id) as session:
         outbox.add(session, steps, tx_id=tx_id)
     outbox.send(tx_id)
 
@@ -103,9 +103,10 @@ def test_two_outboxes_repair_together_after_one_has_begun_alone(app, ledger, res
 @pytest.mark.slow
 def test_hold_that_two_outboxes_had_emptied_ends_after_one_has_begun_alone(app, ledger, restore, game):
     ledger.submit(HOLD, tx_id="h")
+    app.pay("early", [legs.capture("h", 10, final=False, **PAIR)])
     pay_with(game, "a", move("ann", "cy", 5))
     app.pay("b", move("cy", "ann", 5))
-    app.pay("c", [legs.capture("h", 30, final=False, **PAIR)])
+    app.pay("c", [legs.capture("h", 20, final=False, **PAIR)])
     pay_with(game, "d", [legs.capture("h", 20, final=False, **PAIR)])
     app.pay("e", [legs.capture("h", 30, final=False, **PAIR)])
     bank = restore(2, HOLD)
@@ -230,6 +231,19 @@ def test_pending_capture_that_was_refunded_does_without_its_expired_hold(app, le
     assert balances_of(bank) == {"ann": 170 - amount, "bob": amount - 70, "cy": 0}
     with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
         bank.settle("h", 7, beyond_hold=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("days", "is_ended"), [(0, True), (2, False)])
+def test_capture_beyond_a_hold_empties_it_only_before_its_expiry(app, ledger, restore, days, is_ended):
+    refund_pending_capture(app, ledger, 75, final=False)
+    ledger.clock.advance(days * DAY)
+    pay_with(app.outbox, "more", [legs.capture("h", 10, final=False, beyond_hold=True, **PAIR)])
+    bank = restore(3, HOLD)
+    assert app.outbox.repair().ok
+    for one in ledger, bank:
+        with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
+            one.settle("h", 7, beyond_hold=True)
 
 
 @pytest.mark.seeds

@@ -7,14 +7,13 @@
 
 A payment loses its first time when it is resent. So each release is stored first, as a row of `bankd_checkpoints`. The
 row stays, because a later restore of the bank can lose the release again. Likewise, an expired hold does not show what
-was resent for it. So if several lost payments name it, a row tells the next run how they had ended it.
+was resent for it. So a payment that had changed it, and left it open, gets a row for the next run.
 """
 
 import json
-import math
 import secrets
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from typing import Any, Final
 
@@ -22,7 +21,7 @@ import attrs
 
 from bankd.client import Hold, Leg, Transaction, TransactionRequest, legs
 from bankd.client.rules.repair_ids import lost_end_id, repeated_expiry_id, spare_id
-from bankd.client.rules.rows import REPEATED_EXPIRY_MEMO, has_expired
+from bankd.client.rules.rows import REPEATED_EXPIRY_MEMO, has_expired, transaction_id
 from bankd.sql.core import requests
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import FORMAT, to_json
@@ -33,7 +32,8 @@ from bankd.sql.core.sender import Sender
 from bankd.types import BALANCE_MAX, EXPIRES_IN_MS_DEFAULT, HoldState, LegKind
 
 _PREFIX: Final = "expired:"  # begins the name of a release's row, and the id of the hold follows
-_END_PREFIX: Final = "ended:"  # the same for the row that says how a hold had ended
+_CHANGE_PREFIX: Final = "changed:"  # the same for what a payment had done with its holds, and its id follows
+_NEVER_NS: Final = 2**63
 _EXPIRED: Final = (HoldState.DUE, HoldState.EXPIRED)
 
 
@@ -51,20 +51,17 @@ class _Life:
     leg: Leg  # the first that names the hold
     position: int  # of that leg's payment, among the lost ones
     survivor: Hold | None  # the hold as the bank has it
-    due_ns: float  # infinite if it never expires
+    due_ns: int
     is_ended: bool = False  # by a capture or a release
-    taken: int = 0  # by captures and releases, less extensions
-    emptied_by: str = ""  # the payment whose amount took the last of what the survivor had
-    tx_ids: set[str] = attrs.field(factory=set)  # of the lost payments that name the hold
-
-    @property
-    def is_expired_in_bank(self) -> bool:
-        return self.survivor is not None and self.survivor.state in _EXPIRED
+    taken: dict[str, int] = attrs.field(factory=dict)  # by each resent payment: captures and releases, less extensions
 
     @property
     def left(self) -> int:
-        """What the survivor would still hold after the lost payments."""
-        return 0 if self.survivor is None else (self.survivor.held or self.survivor.expired) - self.taken
+        """What the survivor would still hold after the resent payments."""
+        assert self.survivor is not None, "only a survivor's legs are replaced"
+        counted = {transaction_id(row) for row in self.survivor.rows}
+        taken = sum(amount for tx_id, amount in self.taken.items() if tx_id not in counted)
+        return (self.survivor.held or self.survivor.expired) - taken
 
 
 @attrs.define(eq=False)
@@ -75,47 +72,35 @@ class Expiries:
     _bank: Bank
     _lost: Senders
     _lives: dict[str, _Life] = attrs.field(factory=dict)
+    _changes: dict[str, dict[str, Any]] = attrs.field(factory=dict)  # that earlier runs have resent, by hold and id
     _now_ns: int = 0  # by the bank's clock
 
-    async def read(self) -> None:
+    async def read(self, senders: Sequence[Sender[Any]]) -> None:
+        lost_ids = {entry.tx_id for entry in self._lost}
+        for sender in senders if lost_ids else ():
+            for tx_id, row in (await sender.entries.database.rows_named(_CHANGE_PREFIX)).items():
+                for hold, change in () if tx_id in lost_ids else json.loads(row).items():
+                    self._changes.setdefault(hold, {})[tx_id] = change
         for position, entry in enumerate(self._lost):
             for _, hold, leg in _legs_of_holds(entry):
-                life = await self._life(hold, leg, position)
-                _apply(life, leg, entry.bank_ns)
-                life.tx_ids.add(entry.tx_id)
-                life.taken += _taken_by(leg)
-                if life.survivor is not None and life.left <= 0:
-                    life.emptied_by = life.emptied_by or entry.tx_id
+                _apply(await self._life(hold, leg, position), leg, entry.bank_ns)
                 self._now_ns = self._now_ns or await _time_of(self._bank, entry)
             self._run.report("reading the lost payments", position + 1, len(self._lost))
 
     async def _life(self, hold: str, leg: Leg, position: int) -> _Life:
         if hold not in self._lives:
             survivor = await self._bank.get_hold(hold)
-            due_ns = 0 if survivor is None else survivor.expires_ns or math.inf
-            self._lives[hold] = _Life(leg, position, survivor, due_ns)
+            due_ns = 0 if survivor is None else survivor.expires_ns or _NEVER_NS
+            life = self._lives[hold] = _Life(leg, position, survivor, due_ns)
+            for tx_id, change in self._changes.get(hold, {}).items():
+                life.taken[tx_id], life.due_ns = change["taken"], max(life.due_ns, change["due_ns"])
         return self._lives[hold]
-
-    async def keep_ends(self, senders: Sequence[Sender[Any]]) -> None:
-        """Store how the expired holds had ended. If an earlier run saw more of their payments, its result counts."""
-        lost, expired = list(self._lost), {hold: life for hold, life in self._lives.items() if life.is_expired_in_bank}
-        for sender in senders if expired else ():
-            for hold, text in (await sender.entries.database.rows_named(_END_PREFIX)).items():
-                if (life := expired.get(hold)) and life.tx_ids.issubset((row := json.loads(text))["tx_ids"]):
-                    life.tx_ids, life.is_ended, life.emptied_by = set(row["tx_ids"]), row["is_ended"], row["emptied_by"]
-        for sender in senders:
-            rows = {
-                hold: {"tx_ids": sorted(life.tx_ids), "is_ended": life.is_ended, "emptied_by": life.emptied_by}
-                for hold, life in expired.items()
-                if len(life.tx_ids) > 1 and self._lost[lost[life.position]] is sender
-            }
-            await self._store(sender, _END_PREFIX, rows)
 
     async def _store(self, sender: Sender[Any], prefix: str, rows: dict[str, Any]) -> None:
         if rows and not self._run.is_dry:
             async with sender.entries.transaction() as session:
-                for hold, row in sorted(rows.items()):
-                    await sender.entries.database.put_checkpoint(session, prefix + hold, row)
+                for name, row in sorted(rows.items()):
+                    await sender.entries.database.put_checkpoint(session, prefix + name, row)
 
     async def releases(self, senders: Sequence[Sender[Any]]) -> dict[str, list[Entry]]:
         """Return the releases that follow each lost payment, by its id. Those under "" come before all payments."""
@@ -170,30 +155,44 @@ class Expiries:
         accounts = {number: self._run.own_account([leg]) or leg.source for number, leg in expired.items()}
         return _without_holds(entry, accounts, amounts)
 
-    async def record_ends(self, resent: Iterable[Entry]) -> None:
-        """Note in the bank each expired hold that one of these payments had ended while it was open.
+    async def record_changes(self, resent: Senders) -> None:
+        """Note what these payments had done with holds that have expired since: an end in the bank, the rest in a row.
 
         Raises NotAllowed if a hold lacks a tenant's id prefix.
         """
-        notes = []
-        for entry in resent:
-            steps = [(hold, leg) for _, hold, leg in _legs_of_holds(entry) if self._is_replaced(hold, leg)]
-            # The first time of a payment is unknown after a second restore, but these legs needed an open hold.
-            were_open = {hold for hold, leg in steps if "beyond_hold" not in leg.values}
-            for hold, leg in steps:
+        notes, rows = [], dict[Sender[Any], dict[str, Any]]()
+        for entry, sender in resent.items():
+            for hold, steps in self._replaced_while_open(entry).items():
                 life = self._lives[hold]
-                empties = life.emptied_by == entry.tx_id
-                if entry.state == State.PENDING:  # `read` has not counted it.
-                    empties = life.left <= sum(_taken_by(one) for name, one in steps if name == hold)
-                if (_is_final(leg) or empties) and (hold in were_open or life.is_ended):
-                    check = legs.check(self._run.own_account([leg]) or leg.source, balance_max=BALANCE_MAX)
+                life.taken[entry.tx_id] = sum(map(_taken_by, steps))
+                if any(map(_is_final, steps)) or life.left <= 0:
+                    check = legs.check(self._run.own_account(steps) or steps[0].source, balance_max=BALANCE_MAX)
                     notes.append(TransactionRequest([check], lost_end_id(hold), "a hold had ended before a restore"))
+                else:
+                    change = {"taken": life.taken[entry.tx_id], "due_ns": life.due_ns}
+                    rows.setdefault(sender, {}).setdefault(entry.tx_id, {})[hold] = change
+        for sender, changes in rows.items():
+            await self._store(sender, _CHANGE_PREFIX, changes)
         for result in await self._bank.submit_many(notes) if notes else ():
             requests.decided(result)
 
+    def _replaced_while_open(self, entry: Entry) -> dict[str, list[Leg]]:
+        """Return the replaced legs of a payment, by each hold that was open when it was first paid."""
+        by_hold: dict[str, list[Leg]] = {}
+        for _, hold, leg in _legs_of_holds(entry):
+            if self._is_replaced(hold, leg):
+                by_hold.setdefault(hold, []).append(leg)
+        # A pending entry has no first time, and a second restore has lost it. But most legs need an open hold.
+        paid_ns = _NEVER_NS if entry.state == State.PENDING else entry.bank_ns
+        return {
+            hold: steps
+            for hold, steps in by_hold.items()
+            if paid_ns < self._lives[hold].due_ns or any("beyond_hold" not in leg.values for leg in steps)
+        }
+
     def _is_replaced(self, hold: str, leg: Leg) -> bool:
         life = self._lives[hold]
-        if leg.kind is LegKind.HOLD or not life.is_expired_in_bank:
+        if leg.kind is LegKind.HOLD or life.survivor is None or life.survivor.state not in _EXPIRED:
             return False
         # If an extension should still reserve the money today, its refusal must become a question.
         return leg.kind is not LegKind.EXTEND or life.is_ended or life.due_ns <= self._now_ns
@@ -257,7 +256,7 @@ def _legs_of_holds(entry: Entry) -> Iterator[tuple[int, str, Leg]]:
 
 def _apply(life: _Life, leg: Leg, time_ns: int) -> None:
     if leg.values.get("never_expires"):
-        life.due_ns = math.inf
+        life.due_ns = _NEVER_NS
     elif leg.kind is LegKind.HOLD or "expires_in_ms" in leg.values:
         life.due_ns = max(life.due_ns, time_ns + leg.values.get("expires_in_ms", EXPIRES_IN_MS_DEFAULT) * 10**6)
     elif time_ns < life.due_ns:  # With `beyond_hold`, a capture may have come after the expiry.

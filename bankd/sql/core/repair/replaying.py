@@ -106,8 +106,7 @@ class _Replayer:
             raise Question(self._next_id, cause, "call repair with a client that has this permission") from None
 
     async def _make_groups(self) -> None:
-        await self._expiries.read()
-        await self._expiries.keep_ends(self._senders)
+        await self._expiries.read(self._senders)
         releases = await self._expiries.releases(self._senders)
         groups = [releases.get("", [])]
         for _, entries in groupby(self._lost, lambda entry: entry.bank_index):
@@ -220,10 +219,9 @@ class _Replayer:
 
     async def _prepare_adapted(self, pending: Entry) -> None:
         """Once the bank has this entry, no later run sends it again, and a worker would get a conflict for its legs."""
-        await self._expiries.record_ends([pending])
-        for sender in self._senders:
-            if sender.name == requests.outbox_of(pending):
-                await self._run.mark(sender, [pending.tx_id], Mark.DECIDED)
+        sender = next(one for one in self._senders if one.name == requests.outbox_of(pending))
+        await self._expiries.record_changes({pending: sender})
+        await self._run.mark(sender, [pending.tx_id], Mark.DECIDED)
 
     def _meets_hidden_limits(self, entry: Entry) -> bool:
         """Whether a tenant's payment names an account whose limits its dry run ignores (K49)."""
@@ -248,7 +246,8 @@ class _Replayer:
     async def _record(self, paid: dict[Entry, Transaction]) -> None:
         if not self._run.is_dry:
             stored = {self.left[entry.tx_id]: payment for entry, payment in paid.items() if entry.state == State.LOST}
-            await self._expiries.record_ends(stored)  # First, so that a run after a crash repeats it.
+            # This comes first, so that a run after a crash repeats it.
+            await self._expiries.record_changes({entry: self._lost[entry] for entry in stored})
             await resending.record(self._lost, stored)
         self._note(list(paid))
 
