@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { AccountClosedError, AccountExpiredError, AccountFrozenError, BankClient, InsufficientFundsError, InvalidArgumentError, legs, LimitExceededError, NEVER, NO_FLOOR, NotAllowedError } from 'bank-cluster';
 import type { OpenFields, Transaction, TransactionRequest } from 'bank-cluster';
+import { selectOrAdvise } from '../dist/refund_advice.js';
 
 const bank = new BankClient(process.env['BANK_GATEWAY']!, { timeoutMs: 60_000 });
 const [PAST, SOON, LATER] = ['2020-01-01', '2099-01-01', '2100-01-01'].map((day) => new Date(day)) as [Date, Date, Date];
@@ -104,6 +105,16 @@ test('a retry gets its first outcome although the caller may not spend from a ne
   t.mock.method(bank, 'submit', (request: TransactionRequest) => (request.legs.length > 1 ? Promise.reject(denied) : submit(request)));
   assert.equal((await bank.spend(job)).repeated, true);
   await assert.rejects(bank.spend({ ...job, txId: 'h-new' }), denied);
+});
+
+test('a tenant with a hidden leg is told the leg that it can refund', async () => {
+  await Promise.all([grant('tn:ann', 20n), grant('tn:fees', 0n)]);
+  const moves = [['tn:ann', to, 9n], [to, 'tn:fees', 1n], ['tn:ann', 'tn:fees', 2n]] as const;
+  await bank.submit({ txId: 'tn', legs: moves.map(([from, to, amount]) => legs.transfer({ from, to, amount })) });
+  const whole = (await bank.getTransaction('tn'))!;
+  const seen = { ...whole, legs: whole.legs.slice(0, 2) };
+  assert.throws(() => selectOrAdvise(seen, { amount: 4n, payer: 'tn:ann' }), { message: /at the cost of shop.*tn#1/ });
+  assert.throws(() => selectOrAdvise(seen, { amount: 10n, payer: 'tn:ann' }), { message: /up to 9 .*of tn#1/ });
 });
 
 test('among more than a page of accounts, a payment has 100 sources unless they leave little margin', async () => {
