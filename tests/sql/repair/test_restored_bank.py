@@ -172,6 +172,7 @@ def test_settlement_of_holds_that_have_expired_keeps_its_id_for_the_refund(app, 
         (calls.settle("h", 85, beyond_hold=True), 85, True),
         ([legs.capture("h", 30, final=False, **PAIR)], 30, False),
         ([legs.capture("h", 80, final=False, **PAIR)], 80, True),
+        ([legs.capture("h", 30, beyond_hold=True, **PAIR)], 30, True),
         ([legs.release("h", 80, **PAIR)], 0, True),
     ],
 )
@@ -239,8 +240,9 @@ def test_capture_beyond_a_hold_empties_it_only_before_its_expiry(app, ledger, re
     refund_pending_capture(app, ledger, 75, final=False)
     ledger.clock.advance(days * DAY)
     pay_with(app.outbox, "more", [legs.capture("h", 10, final=False, beyond_hold=True, **PAIR)])
-    bank = restore(3, HOLD)
-    assert app.outbox.repair().ok
+    for later in 3, 4:
+        bank = restore(later, HOLD)
+        assert app.outbox.repair().ok
     for one in ledger, bank:
         with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
             one.settle("h", 7, beyond_hold=True)

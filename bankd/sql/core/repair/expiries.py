@@ -7,7 +7,7 @@
 
 A payment loses its first time when it is resent. So each release is stored first, as a row of `bankd_checkpoints`. The
 row stays, because a later restore of the bank can lose the release again. Likewise, an expired hold does not show what
-was resent for it. So a payment that had changed it, and left it open, gets a row for the next run.
+was resent for it. So each payment that had changed it gets a row for later runs.
 """
 
 import json
@@ -79,13 +79,21 @@ class Expiries:
         lost_ids = {entry.tx_id for entry in self._lost}
         for sender in senders if lost_ids else ():
             for tx_id, row in (await sender.entries.database.rows_named(_CHANGE_PREFIX)).items():
-                for hold, change in () if tx_id in lost_ids else json.loads(row).items():
+                for hold, change in json.loads(row)["holds"].items():
+                    if tx_id in lost_ids:  # It counts once it is resent again.
+                        change["taken"] = 0
                     self._changes.setdefault(hold, {})[tx_id] = change
         for position, entry in enumerate(self._lost):
             for _, hold, leg in _legs_of_holds(entry):
-                _apply(await self._life(hold, leg, position), leg, entry.bank_ns)
+                _apply(await self._life(hold, leg, position), leg, self._paid_ns(entry, hold))
                 self._now_ns = self._now_ns or await _time_of(self._bank, entry)
             self._run.report("reading the lost payments", position + 1, len(self._lost))
+
+    def _paid_ns(self, entry: Entry, hold: str) -> int:
+        """Return the first time of a payment. Of one that was resent, a row only says that the hold was open."""
+        if entry.tx_id in self._changes.get(hold, ()):
+            return 0
+        return _NEVER_NS if entry.state == State.PENDING else entry.bank_ns
 
     async def _life(self, hold: str, leg: Leg, position: int) -> _Life:
         if hold not in self._lives:
@@ -156,23 +164,26 @@ class Expiries:
         return _without_holds(entry, accounts, amounts)
 
     async def record_changes(self, resent: Senders) -> None:
-        """Note what these payments had done with holds that have expired since: an end in the bank, the rest in a row.
+        """Store what these payments had done with holds that have expired since, and note each end in the bank.
 
         Raises NotAllowed if a hold lacks a tenant's id prefix.
         """
-        notes, rows = [], dict[Sender[Any], dict[str, Any]]()
+        rows: dict[Sender[Any], dict[str, Any]] = {}
+        by_hold: dict[str, list[Leg]] = {}
         for entry, sender in resent.items():
             for hold, steps in self._replaced_while_open(entry).items():
                 life = self._lives[hold]
                 life.taken[entry.tx_id] = sum(map(_taken_by, steps))
-                if any(map(_is_final, steps)) or life.left <= 0:
-                    check = legs.check(self._run.own_account(steps) or steps[0].source, balance_max=BALANCE_MAX)
-                    notes.append(TransactionRequest([check], lost_end_id(hold), "a hold had ended before a restore"))
-                else:
-                    change = {"taken": life.taken[entry.tx_id], "due_ns": life.due_ns}
-                    rows.setdefault(sender, {}).setdefault(entry.tx_id, {})[hold] = change
+                row = rows.setdefault(sender, {}).setdefault(entry.tx_id, {"holds": {}})
+                row["holds"][hold] = {"taken": life.taken[entry.tx_id], "due_ns": life.due_ns}
+                by_hold.setdefault(hold, []).extend(steps)
         for sender, changes in rows.items():
             await self._store(sender, _CHANGE_PREFIX, changes)
+        notes = []
+        for hold, steps in by_hold.items():
+            if any(map(_is_final, steps)) or self._lives[hold].left <= 0:
+                check = legs.check(self._run.own_account(steps) or steps[0].source, balance_max=BALANCE_MAX)
+                notes.append(TransactionRequest([check], lost_end_id(hold), "a hold had ended before a restore"))
         for result in await self._bank.submit_many(notes) if notes else ():
             requests.decided(result)
 
@@ -182,12 +193,11 @@ class Expiries:
         for _, hold, leg in _legs_of_holds(entry):
             if self._is_replaced(hold, leg):
                 by_hold.setdefault(hold, []).append(leg)
-        # A pending entry has no first time, and a second restore has lost it. But most legs need an open hold.
-        paid_ns = _NEVER_NS if entry.state == State.PENDING else entry.bank_ns
         return {
             hold: steps
             for hold, steps in by_hold.items()
-            if paid_ns < self._lives[hold].due_ns or any("beyond_hold" not in leg.values for leg in steps)
+            if self._paid_ns(entry, hold) < self._lives[hold].due_ns
+            or any("beyond_hold" not in leg.values for leg in steps)
         }
 
     def _is_replaced(self, hold: str, leg: Leg) -> bool:
