@@ -150,6 +150,20 @@ def test_lost_hold_stays_open_only_if_it_would_be_open_today(app, restore, later
     assert (bank.get_balance("ann").held, app.outbox.check().ok) == (held, True)
 
 
+@pytest.mark.slow
+def test_hold_is_released_after_its_resent_payments_if_an_older_backup_lacks_it(app, ledger, restore):
+    app.pay("h", HOLD)
+    app.pay("longer", [legs.extend("h", expires_in=2 * DAY, **PAIR)])
+    app.pay("part", [legs.capture("h", 10, final=False, **PAIR)])
+    open_accounts(first := app.enter_context(open_memory_bank()))
+    first.submit(HOLD, tx_id="h", labels=ledger.get_transaction("h").labels)
+    first.clock.advance(3 * DAY)
+    app.client = first
+    assert app.outbox.repair().ok
+    bank = restore(6)
+    assert repaired(app, bank) == ["resend h", "resend longer", "resend part", "release h"]
+
+
 def test_settlement_of_holds_that_have_expired_keeps_its_id_for_the_refund(app, ledger, restore):
     ledger.submit(holds := [legs.hold("ann", "bob", 40, expires_in=DAY)] * 2, tx_id="h")
     app.pay("longer", [legs.extend("h#1", expires_in=9 * DAY, **PAIR)])

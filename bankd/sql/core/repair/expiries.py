@@ -53,6 +53,7 @@ class _Life:
     survivor: Hold | None  # the hold as the bank has it
     due_ns: int
     is_ended: bool = False  # by a capture or a release
+    open_at: int = 0  # the position of the last payment that met it open; the time of a resent one does not show that
     taken: dict[str, int] = attrs.field(factory=dict)  # by each resent payment: captures and releases, less extensions
 
     @property
@@ -85,7 +86,10 @@ class Expiries:
                     self._changes.setdefault(hold, {})[tx_id] = change
         for position, entry in enumerate(self._lost):
             for _, hold, leg in _legs_of_holds(entry):
-                _apply(await self._life(hold, leg, position), leg, self._paid_ns(entry, hold))
+                life, paid_ns = await self._life(hold, leg, position), self._paid_ns(entry, hold)
+                _apply(life, leg, paid_ns)
+                if paid_ns < life.due_ns:
+                    life.open_at = position
                 self._now_ns = self._now_ns or await _time_of(self._bank, entry)
             self._run.report("reading the lost payments", position + 1, len(self._lost))
 
@@ -133,7 +137,7 @@ class Expiries:
             has_expired = not life.is_ended and life.due_ns <= max(self._now_ns, times[-1])
             is_stored = hold in stored and stored[hold]["after"] in lost_ids
             if is_placed_again and has_expired and not is_stored and self._lost[lost[life.position]] is sender:
-                last_before = lost[bisect_left(times, life.due_ns, life.position + 1) - 1]
+                last_before = lost[bisect_left(times, life.due_ns, life.open_at + 1) - 1]
                 accounts = {"source": life.leg.source, "target": life.leg.target}
                 new[hold] = {"after": last_before.tx_id, "currency": life.leg.values.get("currency", ""), **accounts}
         await self._store(sender, _PREFIX, new)
