@@ -32,7 +32,6 @@ MODULE: Final = "bench.compare.calls_beside_release"
 SLOW_CALLS: Final = 25  # in a round, of calls that take milliseconds
 PAUSE_S: Final = 0.003  # The node's thread has returned to its event loop by then.
 BESIDE_READERS: Final = "beside readers"
-READER_ROUNDS: Final = 3
 
 Works = dict[str, Callable[[], Any]]  # All but BESIDE_READERS return the elapsed time and the CPU time of a call.
 
@@ -70,15 +69,16 @@ def old_bank_works(original: Path, folder: Path, opened: ExitStack) -> Works:
     client = opened.enter_context(bankd.open_bank(f"bank://{address}", timeout_s=history.CALL_S_MAX))
     newest = partial(client.list_transfers, limit=20, newest_first=True)
     newest(history.HOT)
+    one_round = opened.enter_context(readers.started(partial(OldBank, address)))
     wait_until_idle(pid)
 
     def measure(read: Callable[[str], object], accounts: Sequence[str], **options: Callable) -> Figures:
         history.warm(copy)
         return _time_each(lambda serial: read(accounts[serial % len(accounts)]), node_pids=[pid], **options)
 
-    def beside_readers() -> dict[str, list[float]]:
+    def beside_readers() -> dict[str, float]:
         history.warm(copy)
-        return readers.measure(partial(OldBank, address), READER_ROUNDS)
+        return one_round()
 
     work = partial(partial, measure)
     return {
@@ -127,28 +127,28 @@ def serve(folder: Path, old_bank: str) -> None:
             print(json.dumps(works[name]() if name else list(works)), flush=True)
 
 
-def compare(release: Worker, this: Worker, name: str, rounds: int) -> list[str]:
-    """Return the line of one work. A first round warms both programs up."""
+def alternate(release: Worker, this: Worker, name: str, rounds: int) -> list[tuple[Any, Any]]:
+    """Return the old and the new figures of each round. A first round warms both programs up."""
     figures: dict[Worker, list[Figures]] = {release: [], this: []}
     for round_ in range(rounds + 1):
         for worker in (this, release) if round_ % 2 else (release, this):
             figures[worker].append(worker(name))
-    cells = [name]
-    for column in range(2):
-        old, new = [[row[column] for row in figures[worker][1:]] for worker in (release, this)]
-        ratios = [ours / theirs for ours, theirs in zip(new, old, strict=True)]
-        cells += [f"{number(median(old))} to {number(median(new))}", with_spread(ratios)]
-    return cells
+    return list(zip(figures[release], figures[this], strict=True))[1:]
+
+
+def cells(pairs: Sequence[tuple[Any, Any]], figure: int | str) -> list[str]:
+    """Return the two medians of one figure, and its ratio round by round."""
+    before, now = [median(pair[side][figure] for pair in pairs) for side in range(2)]
+    return [f"{number(before)} to {number(now)}", with_spread([new[figure] / old[figure] for old, new in pairs])]
 
 
 def tables(release: Worker, this: Worker, rounds: int) -> Iterator[str]:
-    names = this("")
-    lines = [compare(release, this, name, rounds) for name in names if name != BESIDE_READERS]
+    found = {name: alternate(release, this, name, rounds) for name in this("")}
+    beside = found.pop(BESIDE_READERS, None)
+    lines = [[name, *cells(pairs, 0), *cells(pairs, 1)] for name, pairs in found.items()]
     yield markdown(["one call", "elapsed (us)", "elapsed, ratio", "CPU (us)", "CPU, ratio"], lines)
-    if BESIDE_READERS in names:
-        old, new = release(BESIDE_READERS), this(BESIDE_READERS)
-        lines = [[name, with_spread(old[name]), with_spread(new[name])] for name in old]
-        yield markdown(["", "the release", "this program"], lines)
+    if beside:
+        yield markdown(["", "medians", "ratio"], [[name, *cells(beside, name)] for name in beside[0][0]])
 
 
 def main(argv: Sequence[str] | None = None) -> int:

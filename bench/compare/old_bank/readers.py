@@ -2,8 +2,8 @@
 
 import multiprocessing
 import time
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from multiprocessing.queues import Queue
 from random import Random
 from statistics import median
@@ -22,6 +22,14 @@ Connect = Callable[[], Bank | Database]
 
 def measure(connect: Connect, rounds: int) -> dict[str, list[float]]:
     """Return each figure of each round."""
+    with started(connect) as one_round:
+        figures = [one_round() for _ in range(rounds)]
+    return {name: [one[name] for one in figures] for name in figures[0]}
+
+
+@contextmanager
+def started(connect: Connect) -> Iterator[Callable[[], dict[str, float]]]:
+    """Start the readers, and yield a function that measures one round."""
     context = multiprocessing.get_context("spawn")
     orders, done = context.Queue(), context.Queue()
     readers = [context.Process(target=_read, args=(connect, orders, done, one), daemon=True) for one in range(READERS)]
@@ -53,12 +61,11 @@ def measure(connect: Connect, rounds: int) -> dict[str, list[float]]:
     for _ in readers:
         done.get(timeout=CALL_S_MAX)
     with closing(connect()) as system:
-        figures = [one_round() for _ in range(rounds)]
+        yield one_round
     for _ in readers:
         orders.put(None)
     for reader in readers:
         reader.join()
-    return {name: [one[name] for one in figures] for name in figures[0]}
 
 
 def _read(connect: Connect, orders: Queue, done: Queue, seed: int) -> None:
