@@ -164,6 +164,41 @@ def test_hold_is_released_after_its_resent_payments_if_an_older_backup_lacks_it(
     assert repaired(app, bank) == ["resend h", "resend longer", "resend part", "release h"]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("beyond_hold", [False, True])
+@pytest.mark.parametrize("spending", [move("ann", "cy", 90), move("ann", "cy", up_to=True)], ids=["exact", "up_to"])
+def test_release_comes_between_payments_that_were_resent_together(app, ledger, restore, beyond_hold, spending):
+    app.pay("h", HOLD)
+    app.pay("part", [legs.capture("h", 10, final=False, beyond_hold=beyond_hold, **PAIR)])
+    ledger.clock.advance(2 * DAY)
+    app.pay("spend", spending)
+    open_accounts(first := app.enter_context(open_memory_bank()))
+    first.submit(HOLD, tx_id="h", labels=ledger.get_transaction("h").labels)
+    first.clock.advance(3 * DAY)
+    app.client = first
+    assert app.outbox.repair().ok
+    for days in 6, 9:
+        assert repaired(app, bank := restore(days)) == ["resend h", "resend part", "release h", "resend spend"]
+        assert (balances_of(bank), bank.get_balance("ann").held) == (balances_of(ledger), 0)
+
+
+@pytest.mark.slow
+def test_payments_keep_their_order_around_a_release_and_an_emptied_hold_needs_none(app, ledger, restore):
+    app.pay("h", holds := [legs.hold("ann", "bob", 40, expires_in=DAY)] * 2)
+    app.pay("part", [legs.capture("h#1", 10, final=False, **PAIR), legs.capture("h#2", 40, final=False, **PAIR)])
+    ledger.clock.advance(2 * DAY)
+    app.pay("large", move("ann", "cy", 45))
+    app.pay("small", move("ann", "cy", 5))
+    open_accounts(first := app.enter_context(open_memory_bank()))
+    first.submit(holds, tx_id="h", labels=ledger.get_transaction("h").labels)
+    first.clock.advance(3 * DAY)
+    app.client = first
+    assert app.outbox.repair().ok
+    steps = repaired(app, bank := restore(6))
+    assert steps == ["resend h", "resend part", "release h#1", "resend large", "resend small"]
+    assert (balances_of(bank), bank.get_balance("ann").held) == (balances_of(ledger), 0)
+
+
 def test_settlement_of_holds_that_have_expired_keeps_its_id_for_the_refund(app, ledger, restore):
     ledger.submit(holds := [legs.hold("ann", "bob", 40, expires_in=DAY)] * 2, tx_id="h")
     app.pay("longer", [legs.extend("h#1", expires_in=9 * DAY, **PAIR)])

@@ -143,6 +143,10 @@ class Expiries:
         await self._store(sender, _PREFIX, new)
         return stored | new
 
+    def was_bypassed(self, hold: str) -> bool:
+        """Whether an earlier run has resent a payment without this hold, because it had expired."""
+        return hold in self._changes
+
     async def read_again(self, entries: Sequence[Entry]) -> None:
         """Read the holds of these payments again. One may have expired during the repair."""
         for hold in {hold for entry in entries for _, hold, _ in _legs_of_holds(entry)}:

@@ -144,12 +144,35 @@ class _Replayer:
         group = [await self._expiries.adapted(entry) for entry in stored if entry.request]
         later = [entry for entry in islice(chain.from_iterable(self._groups), resending.BATCH_LEGS) if entry.request]
         order, differences = await resending.rehearse(self._senders, self._dry_run, group, later, self._adapted_pending)
+        if differences and (with_releases := await self._take_releases(group)):
+            return with_releases
         for entry, result in differences.items():
             await self._require_refunded_captures(entry)
             question = _question(entry, result, lacks_hold=entry != self.left[entry.tx_id])
             is_about_money = result.ok or isinstance(result.error, errors.InsufficientFunds | errors.InvalidReversal)
             note = await self._note_of_pending(entry) if is_about_money else ""
             raise Question(entry.tx_id, f"{question}{note}", question.answer)
+        return order
+
+    async def _take_releases(self, group: list[Entry]) -> list[Entry]:
+        """Return an order that works with the next releases among these payments, or an empty one.
+
+        An earlier repair may have sent payments from before and after an expiry in one log entry.
+        """
+        following = self._groups[0] if self._groups else []
+        releases = [one for one in following if isinstance(one, Release) and self._expiries.was_bypassed(one.hold)]
+        if not releases:
+            return []
+        differences = await resending.differences_in(self._dry_run, group)
+        fitting = list(takewhile(lambda entry: entry not in differences, group))
+        likely = [*fitting, *releases, *group[len(fitting) :]]
+        order, _ = await resending.search_order(self._dry_run, likely, resending.ORDERS_MAX)
+        refused = await resending.differences_in(self._dry_run, order)
+        if resending.of_lost(refused):
+            return []
+        order = [entry for entry in order if entry not in refused]  # A refused release keeps its later place.
+        if others := [one for one in self._groups.popleft() if one not in order]:
+            self._groups.appendleft(others)
         return order
 
     async def _adapted_pending(self, entry: Entry) -> Entry:
