@@ -150,16 +150,21 @@ def test_lost_hold_stays_open_only_if_it_would_be_open_today(app, restore, later
     assert (bank.get_balance("ann").held, app.outbox.check().ok) == (held, True)
 
 
+def repair_after_the_expiry(app, ledger, holds):
+    """Restore a backup that has only the payment "h", and repair the bank three days later."""
+    open_accounts(first := app.enter_context(open_memory_bank()))
+    first.submit(holds, tx_id="h", labels=ledger.get_transaction("h").labels)
+    first.clock.advance(3 * DAY)
+    app.client = first
+    return app.outbox.repair()
+
+
 @pytest.mark.slow
 def test_hold_is_released_after_its_resent_payments_if_an_older_backup_lacks_it(app, ledger, restore):
     app.pay("h", HOLD)
     app.pay("longer", [legs.extend("h", expires_in=2 * DAY, **PAIR)])
     app.pay("part", [legs.capture("h", 10, final=False, **PAIR)])
-    open_accounts(first := app.enter_context(open_memory_bank()))
-    first.submit(HOLD, tx_id="h", labels=ledger.get_transaction("h").labels)
-    first.clock.advance(3 * DAY)
-    app.client = first
-    assert app.outbox.repair().ok
+    assert repair_after_the_expiry(app, ledger, HOLD).ok
     bank = restore(6)
     assert repaired(app, bank) == ["resend h", "resend longer", "resend part", "release h"]
 
@@ -172,11 +177,7 @@ def test_release_comes_between_payments_that_were_resent_together(app, ledger, r
     app.pay("part", [legs.capture("h", 10, final=False, beyond_hold=beyond_hold, **PAIR)])
     ledger.clock.advance(2 * DAY)
     app.pay("spend", spending)
-    open_accounts(first := app.enter_context(open_memory_bank()))
-    first.submit(HOLD, tx_id="h", labels=ledger.get_transaction("h").labels)
-    first.clock.advance(3 * DAY)
-    app.client = first
-    assert app.outbox.repair().ok
+    assert repair_after_the_expiry(app, ledger, HOLD).ok
     for days in 6, 9:
         assert repaired(app, bank := restore(days)) == ["resend h", "resend part", "release h", "resend spend"]
         assert (balances_of(bank), bank.get_balance("ann").held) == (balances_of(ledger), 0)
@@ -189,14 +190,42 @@ def test_payments_keep_their_order_around_a_release_and_an_emptied_hold_needs_no
     ledger.clock.advance(2 * DAY)
     app.pay("large", move("ann", "cy", 45))
     app.pay("small", move("ann", "cy", 5))
-    open_accounts(first := app.enter_context(open_memory_bank()))
-    first.submit(holds, tx_id="h", labels=ledger.get_transaction("h").labels)
-    first.clock.advance(3 * DAY)
-    app.client = first
-    assert app.outbox.repair().ok
+    assert repair_after_the_expiry(app, ledger, holds).ok
     steps = repaired(app, bank := restore(6))
     assert steps == ["resend h", "resend part", "release h#1", "resend large", "resend small"]
     assert (balances_of(bank), bank.get_balance("ann").held) == (balances_of(ledger), 0)
+
+
+@pytest.mark.slow
+def test_late_pending_capture_does_not_take_the_place_of_a_release(app, ledger, restore):
+    app.pay("h", HOLD)
+    app.pay("part", [legs.capture("h", 10, final=False, **PAIR)])
+    ledger.clock.advance(2 * DAY)
+    app.pay("spend", move("ann", "cy", 80))
+    assert repair_after_the_expiry(app, ledger, HOLD).ok
+    app.promise("late", [legs.capture("h", 5, **PAIR)])
+    bank = restore(6)
+    assert lines(app.outbox.repair())[:4] == ["resend h", "resend part", "release h", "resend spend"]
+    assert (balances_of(bank), bank.get_transaction("late")) == (balances_of(ledger), None)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("twist", ["", "another pending entry", "much later"])
+def test_pending_capture_goes_before_a_release_if_a_later_payment_needs_it(app, ledger, restore, twist):
+    app.pay("h", HOLD)
+    app.pay("part", [legs.capture("h", 10, final=False, **PAIR)])
+    pay_unrecorded(app, ledger, {"p": [legs.capture("h", 5, **PAIR)]})
+    app.pay("spend", move("ann", "cy", 80))
+    if twist == "another pending entry":
+        pay_unrecorded(app, ledger, {"q": move("cy", "bob", 3)})
+    if twist == "much later":
+        app.enter_context(patch.object(replaying.resending, "BATCH_LEGS", 5))
+        for number in range(15):
+            app.pay(f"other-{number}", [legs.check("cy", balance_min=0)])
+    app.pay("next", move("bob", "cy", ledger.get_balance("bob").balance))
+    assert lines(repair_after_the_expiry(app, ledger, HOLD))[-1] == "ask next"
+    bank = restore(6)
+    assert (app.outbox.repair().ok, balances_of(bank)) == (True, balances_of(ledger))
 
 
 def test_settlement_of_holds_that_have_expired_keeps_its_id_for_the_refund(app, ledger, restore):

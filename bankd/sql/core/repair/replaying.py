@@ -144,8 +144,13 @@ class _Replayer:
         group = [await self._expiries.adapted(entry) for entry in stored if entry.request]
         later = [entry for entry in islice(chain.from_iterable(self._groups), resending.BATCH_LEGS) if entry.request]
         order, differences = await resending.rehearse(self._senders, self._dry_run, group, later, self._adapted_pending)
-        if differences and (with_releases := await self._take_releases(group)):
-            return with_releases
+        needs_more = differences or any(entry.state == State.PENDING for entry in order)
+        released = await self._with_releases(group) if needs_more else []
+        # A pending entry may never have been paid. So it stays out if no lost payment needs it.
+        if released and (differences or await self._all_fit_after(released)):
+            if others := [one for one in self._groups.popleft() if one not in released]:
+                self._groups.appendleft(others)
+            return released
         for entry, result in differences.items():
             await self._require_refunded_captures(entry)
             question = _question(entry, result, lacks_hold=entry != self.left[entry.tx_id])
@@ -154,7 +159,7 @@ class _Replayer:
             raise Question(entry.tx_id, f"{question}{note}", question.answer)
         return order
 
-    async def _take_releases(self, group: list[Entry]) -> list[Entry]:
+    async def _with_releases(self, group: list[Entry]) -> list[Entry]:
         """Return an order that works with the next releases among these payments, or an empty one.
 
         An earlier repair may have sent payments from before and after an expiry in one log entry.
@@ -168,12 +173,11 @@ class _Replayer:
         likely = [*fitting, *releases, *group[len(fitting) :]]
         order, _ = await resending.search_order(self._dry_run, likely, resending.ORDERS_MAX)
         refused = await resending.differences_in(self._dry_run, order)
-        if resending.of_lost(refused):
-            return []
-        order = [entry for entry in order if entry not in refused]  # A refused release keeps its later place.
-        if others := [one for one in self._groups.popleft() if one not in order]:
-            self._groups.appendleft(others)
-        return order
+        return [] if resending.of_lost(refused) else [entry for entry in order if entry not in refused]
+
+    async def _all_fit_after(self, order: list[Entry]) -> bool:
+        entries = [entry for entry in dict.fromkeys(chain(order, *self._groups)) if entry.request]
+        return not resending.of_lost(await resending.differences_in(self._dry_run, entries))
 
     async def _adapted_pending(self, entry: Entry) -> Entry:
         """Only a lost refund proves that a pending entry was paid. Without that proof, it must not pass its hold."""
