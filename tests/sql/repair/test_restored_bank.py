@@ -150,11 +150,13 @@ def test_lost_hold_stays_open_only_if_it_would_be_open_today(app, restore, later
     assert (bank.get_balance("ann").held, app.outbox.check().ok) == (held, True)
 
 
-def repair_after_the_expiry(app, ledger, holds):
+def repair_after_the_expiry(app, ledger, holds, limits_of_cy=()):
     """Restore a backup that has only the payment "h", and repair the bank three days later."""
     open_accounts(first := app.enter_context(open_memory_bank()))
     first.submit(holds, tx_id="h", labels=ledger.get_transaction("h").labels)
     first.clock.advance(3 * DAY)
+    if limits_of_cy:
+        first.update_account("cy", velocity=limits_of_cy)
     app.client = first
     return app.outbox.repair()
 
@@ -226,6 +228,39 @@ def test_pending_capture_goes_before_a_release_if_a_later_payment_needs_it(app, 
     assert lines(repair_after_the_expiry(app, ledger, HOLD))[-1] == "ask next"
     bank = restore(6)
     assert (app.outbox.repair().ok, balances_of(bank)) == (True, balances_of(ledger))
+
+
+@pytest.mark.slow
+def test_order_of_records_is_no_proof_that_a_pending_capture_was_paid(app, ledger, restore):
+    app.pay("h", HOLD)
+    app.pay("part", [legs.capture("h", 10, final=False, **PAIR)])
+    pay_unrecorded(app, ledger, {"free": [legs.release("h", 30, **PAIR)], "racing": move("ann", "cy", 40)})
+    for tx_id in "racing", "free":
+        app.outbox.send(tx_id)
+    ledger.clock.advance(2 * DAY)
+    app.pay("spend", move("ann", "cy", 40))
+    assert repair_after_the_expiry(app, ledger, HOLD).ok
+    app.promise("late", [legs.capture("h", 5, **PAIR)])
+    bank = restore(6)
+    assert "leave late" in lines(app.outbox.repair())
+    assert balances_of(bank) == balances_of(ledger)
+
+
+@pytest.mark.slow
+def test_spending_before_the_expiry_is_no_proof_that_a_pending_capture_was_paid(app, ledger, restore):
+    app.pay("h", HOLD)
+    app.pay("part", part := [legs.capture("h", 10, final=False, **PAIR)])
+    app.pay("stop", move("ann", "cy", 6))
+    app.promise("late", [legs.capture("h", 5, **PAIR)])
+    ledger.submit([legs.release("h", 50, **PAIR)])
+    pay_unrecorded(app, ledger, {"more": part, "spend": move("ann", "cy", 60)})
+    for tx_id in "more", "spend":
+        app.outbox.send(tx_id)
+    first = repair_after_the_expiry(app, ledger, HOLD, [Limit("in", "day", amount=5)])
+    assert lines(first)[:2] == ["resend part", "ask stop"]
+    bank = restore(6)
+    assert "leave late" in lines(app.outbox.repair())
+    assert balances_of(bank) == balances_of(ledger)
 
 
 def test_settlement_of_holds_that_have_expired_keeps_its_id_for_the_refund(app, ledger, restore):
