@@ -27,9 +27,13 @@ Rules for safety:
 - A leader steps down if it has not heard a quorum for an election timeout, or if its disk has not finished a write for
   as long (D16). A node with a stalled disk does not campaign.
 
-Rule for liveness: pre-vote and check quorum can block each other when a node has a newer term but cannot win (R05). So
-a node answers messages of an older term with its own term (`reply_to_older_term`), and a leader that learns of a newer
-term from a member steps down.
+Rules for liveness:
+- Pre-vote and check quorum can block each other when a node has a newer term but cannot win (R05). So a node answers
+  messages of an older term with its own term (`reply_to_older_term`), and a leader that learns of a newer term from a
+  member steps down.
+- An election takes at least four syncs in a row: two for the candidate's term and vote, and two for each voter's. On
+  slow disks that is longer than the election timeout. So the timer of a node without a leader starts only when its
+  term and vote are durable (`State.persisted`).
 
 Sources: paper 5.2, 5.4.1; thesis 3.10, 4.2.3, 6.2, 9.6. The ids of faults are explained in tests/FAULTS.md.
 """
@@ -86,7 +90,7 @@ class Election:
             return
         if not state.is_voter:
             self._ask_whether_removed()
-        elif not self._may_campaign():
+        elif state.is_storing_vote or not self._may_campaign():
             return
         else:
             self._start_pre_vote()
@@ -95,6 +99,8 @@ class Election:
     def ticks_until_due(self) -> int:
         """The number of ticks until the election timeout."""
         if self._state.now_tick < self._take_over_until_tick:
+            return 1
+        if self._state.is_storing_vote:  # The end of that write restarts the timer, so the tick count must be current.
             return 1
         return self._election_timeout_ticks - self._state.election_elapsed_ticks
 

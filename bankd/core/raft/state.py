@@ -38,6 +38,9 @@ from bankd.types import DirectoryId, LogIndex, NodeId, Term
 
 EMPTY_READY = Ready()
 QUICK_ELECTION_PART: Final = 4  # of the election timeout: still many round trips, so that a candidate can win in it
+# A voter may need two writes before it can answer: one for the new term, and one for its vote.
+VOTER_WRITES: Final = 2
+VOTE_WAIT_TIMEOUTS_MAX: Final = 3  # how many election timeouts a slow disk may add to a candidate's wait for votes
 
 
 @attrs.define(eq=False)
@@ -60,17 +63,19 @@ class DiskWrites:
     truncated index on.
 
     Stalled disks. If a completion does not arrive, the disk hangs. Such a node must not lead or campaign, because it
-    could not do a leader's work. The age of a write is counted in ticks.
+    could not do a leader's work. The time that a write waits behind earlier ones does not count. Under load each write
+    waits for one sync and then needs another, so a slow disk that works would seem to hang at half of the limit.
 
     Invariant: numbers increase by one along `_pending`, and stable indexes never decrease.
 
     Sources: thesis 10.2.1; etcd-io/raft, test "async storage writes append ABA race".
     """
 
-    __slots__ = ("_last_seq", "_pending")
+    __slots__ = ("_finished_tick", "_last_seq", "_pending")
 
     def __init__(self) -> None:
         self._last_seq = 0
+        self._finished_tick = 0  # when the disk last completed a write
         self._pending: deque[DiskWrite] = deque()
 
     def begin(self, hard_state: HardState | None, stable_index: LogIndex, now_tick: int) -> int:
@@ -79,10 +84,11 @@ class DiskWrites:
         self._pending.append(DiskWrite(self._last_seq, hard_state, stable_index, now_tick))
         return self._last_seq
 
-    def pop_finished(self, write_seq: int) -> DiskWrite | None:
+    def pop_finished(self, write_seq: int, now_tick: int) -> DiskWrite | None:
         """Remove and return the oldest write if `write_seq` says that it is durable."""
         assert write_seq <= self._last_seq, f"write {write_seq} was never handed out"
         if self._pending and self._pending[0].write_seq <= write_seq:
+            self._finished_tick = now_tick
             return self._pending.popleft()
         return None
 
@@ -92,8 +98,8 @@ class DiskWrites:
             write.stable_index = min(write.stable_index, index)
 
     def is_stalled(self, now_tick: int, ticks: int) -> bool:
-        """Return whether the oldest pending write has taken at least `ticks`."""
-        return bool(self._pending) and now_tick - self._pending[0].begun_tick >= ticks
+        """Return whether the disk has had work for at least `ticks`, and has completed none of it."""
+        return bool(self._pending) and now_tick - max(self._pending[0].begun_tick, self._finished_tick) >= ticks
 
 
 @attrs.define(eq=False)
@@ -198,6 +204,11 @@ class State:
     def is_disk_stalled(self) -> bool:
         return self.writes.is_stalled(self.now_tick, self.options.election_ticks)
 
+    @property
+    def is_storing_vote(self) -> bool:
+        """Whether this node knows no leader, and its disk is still writing a new term or vote."""
+        return self.leader_id is None and self.stable_hard_state != self.written_hard_state
+
     def send(self, message: Message) -> None:
         """Send a message immediately. It must not promise anything about this node's disk."""
         self.outbox.send_now.append(message)
@@ -272,12 +283,25 @@ class State:
     def persisted(self, write_seq: int) -> bool:
         """Note that every write up to `write_seq` is durable. Return whether that is new."""
         progressed = False
-        while (write := self.writes.pop_finished(write_seq)) is not None:
+        while (write := self.writes.pop_finished(write_seq, self.now_tick)) is not None:
             progressed = True
             self.log.stable_to(write.stable_index)
             if write.hard_state is not None:
                 self.stable_hard_state = write.hard_state
+                if self.leader_id is None:
+                    self._restart_election_timer(self.now_tick - write.begun_tick)
         return progressed
+
+    def _restart_election_timer(self, write_ticks: int) -> None:
+        """Give an election its full time from now on, because a vote or a request for votes leaves only now.
+
+        The voters' disks may be as slow as this one, which took `write_ticks`. So a candidate also waits for their
+        writes. Otherwise it would begin the next term just before their votes arrive, again and again.
+        """
+        self.election_elapsed_ticks = 0
+        if self.role is Role.CANDIDATE and not self.is_storing_vote:
+            ticks_max = VOTE_WAIT_TIMEOUTS_MAX * self.options.election_ticks
+            self.election_timeout_ticks += min(VOTER_WRITES * write_ticks, ticks_max)
 
     def take_ready(self) -> Ready:
         """Return everything that came up since the last call."""

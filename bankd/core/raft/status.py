@@ -63,7 +63,7 @@ class RaftStatus:
         return self._state.log.slice(LogIndex(index + 1), bytes_max)[0]
 
     def is_disk_stalled(self, ticks: int) -> bool:
-        """Whether the oldest write that is not durable has taken at least `ticks`."""
+        """Whether the disk has had work for at least `ticks`, and has completed none of it."""
         return self._state.writes.is_stalled(self._state.now_tick, ticks)
 
     @property
