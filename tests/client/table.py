@@ -115,7 +115,17 @@ class Table:
         return connection
 
     def say_hello(
-        self, connection, *, node_id=None, leader=("", ""), members=(), cluster_id=0, features=0, bank=0, cluster="main"
+        self,
+        connection,
+        *,
+        node_id=None,
+        leader=("", ""),
+        members=(),
+        cluster_id=0,
+        features=0,
+        bank=0,
+        cluster="main",
+        boots=1,
     ):
         hello = Hello(
             PeerRole.PEER,
@@ -124,6 +134,7 @@ class Table:
             node_id=NodeId(node_id or connection.address.partition(":")[0]),
             features=features,
             bank=bank,
+            boots=boots,
             leader_id=NodeId(leader[0]),
             leader_address=leader[1],
             endpoints=tuple(Endpoint(NodeId(address.partition(":")[0]), address) for address in members),

@@ -12,6 +12,7 @@ from bankd.errors import Code, OutcomeUnknown, Refusal
 from bankd.server.gateway.service import TOKEN_PROBE, BankGateway
 from bankd.types import LINEARIZABLE, Stale
 from bankd.wire.frames import FrameKind
+from bankd.wire.hello import NO_BANK
 from bankd.wire.methods import Method
 from bankd.wire.refusal_codec import encode_refusal
 from tests.client.table import NO_LEADER, Table
@@ -230,3 +231,25 @@ def test_every_call_says_that_the_bank_was_restored_at_standbys_beside_an_old_no
     for _ in range(3):
         row = table.transfer(timeout_s=9)
         assert (serve(table, row, 10, n1=ELECTING, s1=RESTORED, s2=RESTORED), row.error.reason) == ([], "WRONG_CLUSTER")
+
+
+RESTARTED = ELECTING | {"bank": NO_BANK, "boots": 2}  # It has not applied its log yet.
+
+
+@pytest.mark.parametrize("first", [ELECTING, RESTARTED], ids=["running", "restarted"])
+@pytest.mark.parametrize("listed", [("drill:1",), ("drill:1", *MEMBERS)], ids=["alone", "lists the members"])
+def test_new_client_that_has_met_its_leaderless_bank_does_not_pay_in_a_copy(first, listed):
+    table, copy = Table.of("n1:1", "drill:1"), RESTORED | {"members": listed}
+    assert serve(table, table.transfer(), 6, n1=first, drill=copy) == []
+    assert serve(table, table.transfer(), n1=LEADING, drill=copy) == ["n1"]
+
+
+@pytest.mark.parametrize("first", [ELECTING, RESTARTED], ids=["running", "restarted"])
+def test_new_client_leaves_an_old_machine_for_a_node_that_advertises_the_address_of_a_member(first):
+    table = Table.of("n1:1", "proxy:1")
+    assert serve(table, table.transfer(), n1=first, proxy=RESTORED | {"node_id": "n2"}) == ["proxy"]
+
+
+def test_new_client_leaves_a_node_with_a_new_disk_for_a_bank_at_any_address():
+    table, bank = Table.of("n1:1", "new:1"), RESTORED | {"members": ("new:1",)}
+    assert serve(table, table.transfer(), n1=RESTARTED | {"boots": 1}, new=bank) == ["new"]
