@@ -15,7 +15,7 @@ from typing import Final, Protocol, TypeVar
 import attrs
 
 from bankd.client.core import calls, cluster_calls
-from bankd.client.core.pending import ClientCall
+from bankd.client.core.pending import ClientCall, Extension
 from bankd.client.operations import Client
 from bankd.errors import BankError, Code, DeadlineExceeded, Refusal
 from bankd.status import (
@@ -220,11 +220,8 @@ class ClusterOperations(Client, Protocol):
           SnapshotNotFound: the node no longer has this file. Take another snapshot.
         """
         limit_s = self._options.limit_s(timeout_s)
-        async with self._driver.pinned_to(endpoint, self._options.retry) as driver:
-            while offset < (snapshot.size_bytes if end is None else end):
-                part = await driver.run(cluster_calls.read_snapshot(snapshot, offset), limit_s)
-                await write(part.data)
-                offset += len(part.data)
+        end = snapshot.size_bytes if end is None else end
+        await fetch_parts(self, endpoint, snapshot, offset, end, write, lambda: (limit_s, None))
 
     async def statuses(self, *, timeout_s: float | None = None) -> list[tuple[str, NodeStatus | BankError]]:
         """Ask all members in parallel, and return each one's address with its own view, or with its error.
@@ -234,6 +231,24 @@ class ClusterOperations(Client, Protocol):
         client, but not at its own address, is listed with that endpoint.
         """
         return await _statuses(self, self._options.limit_s(timeout_s))
+
+
+async def fetch_parts(
+    client: Client,
+    endpoint: str,
+    snapshot: SnapshotTaken,
+    offset: int,
+    end: int,
+    write: Callable[[bytes], Awaitable[object]],
+    time_for_part: Callable[[], tuple[float, Extension | None]],
+) -> None:
+    """Read a range of a snapshot's file. `time_for_part` returns the timeout of the next part, and its extension."""
+    async with client._driver.pinned_to(endpoint, client._options.retry) as driver:
+        while offset < end:
+            timeout_s, extension = time_for_part()
+            part = await driver.run(cluster_calls.read_snapshot(snapshot, offset, extension), timeout_s)
+            await write(part.data)
+            offset += len(part.data)
 
 
 async def _statuses(client: Client, limit_s: float) -> Answers:

@@ -40,16 +40,24 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
     had = [one.end for one in timelines if relations[one.number] in HAD_STATE or one.end.digest in own_digests]
     stamped = [*_after_last_writes([one for one in timelines if one.may_be_the_bank and recorded[one.number]])]
     covered = yield from _last_covered(source, notes)
-    now, _ = yield from newest_since(source, furthest([*had, *stamped, checkpoint, last_seen, covered]))
+    known = furthest([*had, *stamped, checkpoint, last_seen, covered])
+    now, _ = yield from newest_since(source, known, write_index=page.write_index)
     if left_at is not None and all(timeline.number != left_at.timeline for timeline in timelines):
         checkpoint = None  # The notes say nothing about an older copy of the archive, which lacks their timeline.
     of_notes, places = (left_at, checkpoint, notes.restore, notes.restored), (catalog.store.location, notes.site.folder)
     return ArchiveComparison(timelines, relations, recorded, stamped, marks, *of_notes, now, *places, restored_from)
 
 
-def newest_since(source: LogSource, known: Point | None, asked_ns: int = 0) -> Work[tuple[Point, LogPage]]:
-    """Return the bank's state now, given one that it had. Until a client writes, the history keeps its name."""
-    page = yield from io_step(partial(source.read_log, NO_ENTRIES if known is None else known.index))
+def newest_since(
+    source: LogSource, known: Point | None, asked_ns: int = 0, *, write_index: int = 0
+) -> Work[tuple[Point, LogPage]]:
+    """Return the bank's state now, given one that it had. Until a client writes, the history keeps its name.
+
+    `write_index` is that of a write which the bank is known to have. If it comes after `known`, the bank was not idle,
+    and no page of entries is downloaded to find that out.
+    """
+    after = NO_ENTRIES if known is None or write_index > known.index else known.index
+    page = yield from io_step(partial(source.read_log, after))
     last_write = known.last_write if known is not None and _is_idle_since(known, page) else page.last_write
     return newest_point(page, asked_ns, last_write, known or Point(0, UNKNOWN_DIGEST)), page
 

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 from bankd.client import SyncBankClient
 from bankd.client.toolkit.options import ONE_TRY
-from bankd.client.toolkit.reads import NodeReader, known_endpoints, read_log
+from bankd.client.toolkit.reads import NodeReader, download_snapshot, known_endpoints, read_log
 from bankd.core.ledger.digest import stamp_hash
 from bankd.core.ledger.queries import LogPage
 from bankd.core.ledger.spilled import HistoryFile
@@ -27,10 +27,10 @@ from bankd.types import LINEARIZABLE, LegKind
 
 T = TypeVar("T")
 
-READ_S: Final = 1.0  # After so long without an answer, another node is asked.
-READ_S_MAX: Final = 8.0  # If no node answers, the time doubles up to this, since a page may need it on a slow link.
+READ_S: Final = 1.0  # If no page begins to arrive in this time, or it pauses for as long, another node is asked.
+READ_S_MAX: Final = 8.0  # If no node answers, the time doubles up to this, since the nodes may be far or busy.
 TAKE_S: Final = 60.0  # for a node to take a snapshot; it goes on after that, and the next try finds the snapshot
-PART_S: Final = 10.0  # for one part of a file
+PART_S: Final = 10.0  # the longest wait for more of a file
 
 
 class Nodes:
@@ -138,31 +138,35 @@ class Nodes:
         raise next((error for error in errors if error.reason != "WRONG_CLUSTER"), errors[0])  # A stray is no cause.
 
     def _state_from(self, at_least: int, endpoint: str) -> State:
-        taken, header = self._newest_snapshot(endpoint, at_least)
-        data = _gather(partial(self._fetch, endpoint, taken), 0, taken.size_bytes - header.history_bytes)
+        parts = [self._open_newest_snapshot(endpoint, at_least)]
+        taken, header = self._snapshots[endpoint]
+        self._fetch(endpoint, taken, len(parts[0]), taken.size_bytes - header.history_bytes, parts.append)
+        data = b"".join(parts)
+        parts.clear()
         header = check_bytes(f"snapshot {taken.index}", data)
         return State(header.index, header.files, data)
 
     def _history_file_from(self, file: HistoryFile, at_least: int, endpoint: str) -> bytes:
         known = self._snapshots.get(endpoint)
-        taken, header = known if known and file in known[1].files else self._newest_snapshot(endpoint, at_least)
+        if known is None or file not in known[1].files:
+            self._open_newest_snapshot(endpoint, at_least)
+        taken, header = self._snapshots[endpoint]
         if file not in header.files:
             raise damaged(Path(f"snapshot {taken.index}"), 0, f"the history file {file_name(file)} in its list")
         begin = taken.size_bytes - sum(one.size_bytes for one in header.files[header.files.index(file) :])
         return fetch_history_file(partial(self._fetch, endpoint, taken), file, begin)
 
-    def _newest_snapshot(self, endpoint: str, at_least: int) -> tuple[SnapshotTaken, SnapshotHeader]:
+    def _open_newest_snapshot(self, endpoint: str, at_least: int) -> bytes:
+        """Note a node's newest snapshot in `_snapshots`, and return its first part, which has the header."""
         taken = self._bank.cluster.snapshot(endpoint, at_least=at_least, timeout_s=self._at_most_s(TAKE_S))
         first_part = _gather(partial(self._fetch, endpoint, taken), 0, FIRST_PART)
         self._snapshots[endpoint] = taken, decode_header(first_part, Path(f"snapshot {taken.index}"), None)[0]
-        return self._snapshots[endpoint]
+        return first_part
 
     def _fetch(
         self, endpoint: str, taken: SnapshotTaken, begin: int, end: int, take: Callable[[bytes], object]
     ) -> None:
-        self._bank.cluster.fetch_snapshot(
-            taken, take, endpoint=endpoint, offset=begin, end=end, timeout_s=self._at_most_s(PART_S)
-        )
+        download_snapshot(self._bank, endpoint, taken, begin, end, take, idle_s=PART_S, at_most_s=self._at_most_s)
 
 
 def fetch_history_file(fetch: Fetch, file: HistoryFile, begin: int) -> bytes:

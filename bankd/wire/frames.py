@@ -35,6 +35,9 @@ REQUEST_BYTES_MAX: Final = 3584 * 1024
 HELLO_BYTES_MAX: Final = 4096  # the longest frame before a valid Hello
 # A node always has room for a frame this small, even from a caller without rights.
 SMALL_FRAME_BYTES_MAX: Final = 16 * 1024
+# An unfinished frame shows that its sender is alive each time so many more bytes of it have arrived. Single bytes do
+# not count: after a damaged length, pings and small responses would seem to be the body of one endless frame.
+PROGRESS_BYTES: Final = 16 * 1024
 
 FLAG_HOPPED: Final = 1  # forwarded once by a node: never forwarded again
 FLAG_SKIPPED: Final = 0x100  # never sent on the wire: the decoder has dropped the body of this request
@@ -121,12 +124,19 @@ class FrameDecoder:
         self.frame_bytes_max = frame_bytes_max
         self._pending = bytearray()  # the beginning of one frame
         self.missing_bytes = HEADER_BYTES  # with fewer than these, `feed` returns nothing, and takes no time
+        self.has_advanced = False  # The last `feed` completed another PROGRESS_BYTES of an unfinished frame.
         self._fault: str | None = None
         self._skipped_crc: int | None = None  # of the frame so far, while its body is dropped
 
     @property
     def pending_bytes(self) -> int:
         return len(self._pending)
+
+    @property
+    def pending_call_id(self) -> int:
+        """The call id in the header of the frame that `has_advanced`. No checksum has confirmed it yet."""
+        call_id: int = _HEADER.unpack_from(self._pending)[-1]
+        return call_id
 
     @property
     def holds_large_frame(self) -> bool:
@@ -154,7 +164,7 @@ class FrameDecoder:
         """
         if self._fault is not None:
             raise ProtocolError(self._fault)
-        pending = self._pending
+        pending, self.has_advanced = self._pending, False
         if pending:
             if self._skipped_crc is not None:
                 return self._skip(data, self._skipped_crc)
@@ -163,6 +173,7 @@ class FrameDecoder:
             pending += data
             if len(data) < self.missing_bytes:
                 self.missing_bytes -= len(data)
+                self.has_advanced = len(pending) // PROGRESS_BYTES > (len(pending) - len(data)) // PROGRESS_BYTES
                 return []
             data = bytes(pending)
             pending.clear()  # before bodies are cut out: two copies of a large frame at most, never three
@@ -173,6 +184,7 @@ class FrameDecoder:
             raise
         if rest < len(data):
             pending += data[rest:]
+            self.has_advanced = len(pending) >= PROGRESS_BYTES
         return frames
 
     def _skip(self, data: bytes, crc_before: int) -> list[Frame]:

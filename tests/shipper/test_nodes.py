@@ -31,6 +31,7 @@ class Cluster:
         monkeypatch.setattr(nodes, "known_endpoints", lambda _: [name for name in responses if name != "client"])
         monkeypatch.setattr(nodes, "read_log", lambda _, *arguments: self._read_log("client", *arguments))
         monkeypatch.setattr(nodes, "NodeReader", self._connect)
+        monkeypatch.setattr(nodes, "download_snapshot", self._download)
         self.nodes = Nodes(SimpleNamespace(cluster=self))
 
     def _respond(self, node):
@@ -50,7 +51,7 @@ class Cluster:
     def snapshot(self, node, **_):
         return SnapshotTaken(5, 1, sum(map(len, self._respond(node))), b"")
 
-    def fetch_snapshot(self, _taken, take, *, endpoint, offset, end, timeout_s):
+    def _download(self, _bank, endpoint, _taken, offset, end, take, **_):
         if endpoint in self.replaced:
             self.replaced.remove(endpoint)
             raise SnapshotNotFound(Refusal(Code.NOT_FOUND, "SNAPSHOT_NOT_FOUND", ""))

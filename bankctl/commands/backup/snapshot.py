@@ -38,6 +38,7 @@ from bankd.base.system.replaced_files import file_behind
 from bankd.base.text.shell import shell_command
 from bankd.base.text.units import byte_size
 from bankd.client.toolkit.answers import read_name
+from bankd.client.toolkit.reads import download_snapshot
 from bankd.errors import BankError, Code, Exit, FileUnusable, NotAllowed, Refusal
 from bankd.status import SnapshotTaken
 from bankd.types import LINEARIZABLE, Stale
@@ -79,7 +80,7 @@ BACKUP: Final = (
 
 TAKE_S: Final = 90.0  # for one asking, when --timeout does not say: more than the 60 s that a node grants a call
 TAKES_MAX: Final = 20  # askings: the largest take minutes on a slow disk
-PART_S: Final = 10.0  # to get one part, over as many connections as it takes: a node's restart fits in
+PART_S: Final = 10.0  # the longest wait for more of a file; a node's restart fits in
 ROUNDS: Final = 2
 
 RUN_AGAIN: Final = "it is safe to run the command again"
@@ -340,9 +341,8 @@ class Saving:
     def _fetch_range(
         self, source: NodeView, taken: SnapshotTaken, begin: int, end: int, write: Callable[[bytes], object]
     ) -> None:
-        self.context.bank.cluster.fetch_snapshot(
-            taken, write, endpoint=source.endpoint, offset=begin, end=end, timeout_s=self.context.at_most_s(PART_S)
-        )
+        bank, at_most_s = self.context.bank, self.context.at_most_s
+        download_snapshot(bank, source.endpoint, taken, begin, end, write, idle_s=PART_S, at_most_s=at_most_s)
 
     def _fetch(self, source: NodeView, taken: SnapshotTaken, append: Callable[[bytes], None]) -> None:
         from bankd.storage.replica.backup_folder import fetch_stream

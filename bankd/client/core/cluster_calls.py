@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
-from bankd.client.core.pending import ClientCall, T
+from bankd.client.core.pending import ClientCall, Extension, T
 from bankd.core.ledger.queries import LogPage, ReadLog
 from bankd.core.versions import CLUSTER_VERSION_FIRST, CLUSTER_VERSION_NEWEST
 from bankd.errors import BankError, Code, ProtocolError, Refusal
@@ -73,7 +73,7 @@ def trigger_snapshot(at_least: int) -> ClientCall[SnapshotTaken]:
     return _call(asked.TriggerSnapshot(index), partial(decode_snapshot_taken, at_least=index))
 
 
-def read_snapshot(snapshot: SnapshotTaken, offset: int) -> ClientCall[SnapshotPart]:
+def read_snapshot(snapshot: SnapshotTaken, offset: int, extension: Extension | None = None) -> ClientCall[SnapshotPart]:
     """Build the call for a part of exactly this file. Another snapshot of the same index counts as not found."""
 
     def decode(body: bytes) -> SnapshotPart:
@@ -82,17 +82,17 @@ def read_snapshot(snapshot: SnapshotTaken, offset: int) -> ClientCall[SnapshotPa
             raise to_error(snapshot_not_found(snapshot.index, snapshot.term))
         return part
 
-    return _call(asked.ReadSnapshot(snapshot.index, snapshot.term, offset), decode)
+    return _call(asked.ReadSnapshot(snapshot.index, snapshot.term, offset), decode)._replace(extension=extension)
 
 
-def read_log(after: int) -> ClientCall[LogPage]:
+def read_log(after: int, extension: Extension | None = None) -> ClientCall[LogPage]:
     def decode(body: bytes) -> LogPage:
         page = decode_answer(LogPage, body)[0]
         if not len(page.terms) == len(page.types) == len(page.bodies) == len(page.digests):
             raise ProtocolError("a page of the log whose columns differ in length")
         return page
 
-    return _call(ReadLog(after), decode)._replace(traced=False)
+    return _call(ReadLog(after), decode)._replace(traced=False, extension=extension)
 
 
 # A leader raises the cluster version to the newest one that its own program reads. So a leader with an old program

@@ -8,14 +8,13 @@ Rules
   not hold calls until their deadlines.
 - Silence belongs to the connection. If a call times out or is cancelled, the node is pinged and the count goes on.
   Otherwise a program whose calls are shorter than SILENCE_S_MAX would never leave a silent node.
-- Received bytes are a sign of life only when they complete a frame. Otherwise a damaged length could swallow answers
-  and pongs for as many bytes as it announces.
+- Received bytes are a sign of life when they complete a frame, or another PROGRESS_BYTES (wire/frames.py) of a response
+  that a call waits for. So a large response may take its time on a slow link. One that is no longer wanted only delays
+  the others, and does not keep the connection open.
 - Progress in sending is a sign of life, too, because a full socket takes more only when the other side has acknowledged
   something. A large request on a slow line may take longer than SILENCE_S_MAX, and a ping waits behind it.
 
 With TLS, the connection also encrypts and decrypts (`bankd/wire/tls/session.py`), so the drivers use plain sockets.
-
-Limits: a single answer that takes longer than SILENCE_S_MAX to arrive is given up.
 
 There is no I/O and no clock here: bytes and times are arguments. The core decides which call goes where.
 """
@@ -240,6 +239,9 @@ class Connection:
         frames = self._decoder.feed(data)
         if frames:
             self._quiet_since, self._pinged_at = now, None
+        if self._decoder.has_advanced and (request := self.calls.get(self._decoder.pending_call_id)) is not None:
+            self._quiet_since, self._pinged_at = now, None
+            request.extend_deadline(now)
         return frames
 
     def accept_hello(self, frame: Frame, ours: Hello) -> Hello:

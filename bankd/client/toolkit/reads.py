@@ -4,7 +4,9 @@ from collections.abc import Callable
 from typing import Final, TypeVar
 
 from bankd.client.account_operations import AccountOperations
+from bankd.client.cluster_operations import fetch_parts
 from bankd.client.core import calls, cluster_calls
+from bankd.client.core.pending import Extension
 from bankd.client.operations import Client as Client
 from bankd.client.operations import run
 from bankd.client.payments.node_reads import NodeReads as NodeReads
@@ -15,9 +17,13 @@ from bankd.client.sync import SyncBankClient
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.client.turnover import TurnoverOperations
 from bankd.core.ledger.queries import LogPage, Query
+from bankd.status import SnapshotTaken
 from bankd.types import Currency, ReadMode
 
 T = TypeVar("T")
+
+# How long a page of the log, or a part of a snapshot, may keep arriving. At 1.5 Mbit/s the largest one takes 20 s.
+DOWNLOAD_S_MAX: Final = 300.0
 
 # These and `read_currencies` are coroutines with either client, so a report is written once (see client/operations.py).
 read_account: Final = AccountOperations.get_account
@@ -29,8 +35,37 @@ async def read_currencies(client: Client, read: ReadMode, timeout_s: float | Non
 
 
 def read_log(bank: SyncBankClient, after: int, timeout_s: float) -> LogPage:
-    """Return the entries after a log index, from the node that serves this client. Raises BankError."""
-    return run_blocking(run(bank, cluster_calls.read_log(after), timeout_s))
+    """Return the entries after a log index, from the node that serves this client. Raises BankError.
+
+    The page must begin to arrive within `timeout_s`, and must not pause for longer.
+    """
+    return run_blocking(run(bank, cluster_calls.read_log(after, Extension(timeout_s, DOWNLOAD_S_MAX)), timeout_s))
+
+
+def download_snapshot(
+    bank: SyncBankClient,
+    endpoint: str,
+    snapshot: SnapshotTaken,
+    offset: int,
+    end: int,
+    write: Callable[[bytes], object],
+    *,
+    idle_s: float,
+    at_most_s: Callable[[float], float],
+) -> None:
+    """Do as `cluster.fetch_snapshot` does, but let a part time out only after `idle_s` without progress.
+
+    `at_most_s` shortens a duration to the time that the caller has left.
+    """
+
+    async def store(data: bytes) -> None:
+        write(data)
+
+    def time_for_part() -> tuple[float, Extension]:
+        timeout_s = at_most_s(idle_s)
+        return timeout_s, Extension(idle_s, at_most_s(DOWNLOAD_S_MAX) - timeout_s)
+
+    run_blocking(fetch_parts(bank, endpoint, snapshot, offset, end, store, time_for_part))
 
 
 def known_endpoints(bank: SyncBankClient) -> tuple[str, ...]:
@@ -52,8 +87,9 @@ class NodeReader:
         return run_blocking(self._driver.run(calls.read_call(query, mode, decode), timeout_s))
 
     def read_log(self, after: int, timeout_s: float) -> LogPage:
-        """Return this node's entries after a log index. Raises BankError."""
-        return run_blocking(self._driver.run(cluster_calls.read_log(after), timeout_s))
+        """Return this node's entries after a log index, as the function `read_log` does."""
+        call = cluster_calls.read_log(after, Extension(timeout_s, DOWNLOAD_S_MAX))
+        return run_blocking(self._driver.run(call, timeout_s))
 
     def close(self) -> None:
         self._driver.close()
