@@ -120,12 +120,14 @@ class SimDisk:
     Faults set these attributes:
       full: Operations that need space fail with DiskFull. Bytes that were written before can be overwritten.
       added_ns: Every operation takes this much longer.
+      sync_added_ns: Every sync takes this much longer.
       short_write_bytes: An interrupted write writes this many bytes. If it is None, the number is drawn.
     """
 
     def __init__(self, stream: Stream, odds: DiskOdds | None = None) -> None:
         self.full = False
         self.added_ns = 0
+        self.sync_added_ns = 0
         self.short_write_bytes: int | None = None
         self.operations = 0
         self.process = 0  # This counts the processes that have ended on this disk.
@@ -365,7 +367,8 @@ class SimDisk:
         if operation not in _SYNCS:
             return stream.below(odds.write_ns_max + 1)
         drawn_ns = stream.below(odds.sync_ns_max + 1)
-        return drawn_ns * stream.between(2, 100) if stream.chance(odds.slow_sync_ppm) else drawn_ns
+        factor = stream.between(2, 100) if stream.chance(odds.slow_sync_ppm) else 1
+        return drawn_ns * factor + self.sync_added_ns
 
 
 def _set(names: dict[Path, Inode], path: Path, inode: Inode | None) -> None:

@@ -123,18 +123,21 @@ class LoopCommitter:
         """Finish a sync. Until then, a power loss can lose the write.
 
         The disk reports the duration of a sync only afterwards, so each sync takes as long as the previous one
-        reported.
+        reported. On a disk with `sync_added_ns`, the right write must get the delay, so its report waits instead.
         """
         if self._hangs:
             self._stuck = True
             return
         self._wal.sync()
+        if self._disk.sync_added_ns:
+            self._then(self._report)
+            return
         self._sync_s = self._disk.take_elapsed() / NS_PER_S
         self._report()
 
     def _report(self) -> None:
         group, self._group = self._group, []
-        duration_s = trio.current_time() - self._group_began_s
+        duration_s = trio.current_time() - self._group_began_s if _writes(group) else 0.0
         self.process.in_loop(self._on_durable, group[-1].write_seq, duration_s)
         if self._wal.sequence != self._filled_for:
             self._filled_for = self._wal.sequence

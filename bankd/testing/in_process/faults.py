@@ -158,6 +158,10 @@ class Faults:
         """Add `by_s` to every operation of the node's disk. 0 restores the normal speed."""
         self._world.hosts[node_id].disk.added_ns = int(by_s * 1e9)
 
+    def slow_syncs(self, node_id: NodeId, *, by_s: float) -> None:
+        """Add `by_s` to every sync of the node's disk. Writes to the page cache stay fast."""
+        self._world.hosts[node_id].disk.sync_added_ns = int(by_s * 1e9)
+
     def fail_disk(self, node_id: NodeId, operation: str = "sync", error: DiskFailed | None = None) -> None:
         """Make the next disk operation of this name fail, which ends the node."""
         host = self._world.hosts[node_id]
@@ -185,12 +189,13 @@ class Faults:
         self.unstall()
         self.end_delays()
         self.end_overload()
+        self._world.network.slow_links.clear()
         await self.thaw()
         await self.release_disk()
         await self._see_failed_end()
         await self.kill(*self._failing)  # Killing the process also discards a disk failure that is still pending.
         for node_id, host in self._world.hosts.items():
-            host.disk.added_ns = 0
+            host.disk.added_ns = host.disk.sync_added_ns = 0
             self._world.network.heal(node_id)
             self.empty_disk(node_id)
             if host.shutdown.is_set():

@@ -1,4 +1,4 @@
-"""A simulated network between the programs of a world. It has latency, bounded buffers, and the failures of TCP.
+"""A simulated network between the programs of a world. It has latency, bandwidth, and the failures of TCP.
 
 A *wire* is a connection with two `End`s. A `Path` is one direction between two hosts. All wires between these hosts
 share the path, and faults are set on it.
@@ -7,6 +7,7 @@ Wires behave like TCP:
 - Bytes arrive in order. A `blocked` path delays them until it is repaired, and reports no error. New connections
   wait, too, until the connecting side gives up.
 - A sender waits once its peer has WINDOW_BYTES of unread data.
+- Data from or to a host with a `SlowLink` arrives in segments, behind what any wire has sent over that link before.
 - The kernel accepts connections and receives data for a stopped process.
 - The kernel closes the connections of a process that ends. After a power loss, peers are not told. Once the machine is
   back, it answers their data with a reset.
@@ -27,11 +28,34 @@ from bankd.testing.in_process.timers import Timers
 from bankd.testing.in_process.trace import Trace
 
 WINDOW_BYTES = 64 * 1024
+SEGMENT_BYTES = 8 * 1024  # larger than real packets, which keeps the number of events down
 BACKLOG = 128
 LATENCY_S_MAX = 0.002  # the limit of a path's base delay; a single chunk takes up to three times the base delay
 
 _FIN = "fin"
 _RESET = "reset"
+
+
+class Bottleneck:
+    """One direction of a slow link, with a first-in, first-out queue."""
+
+    def __init__(self, bits_per_s: float) -> None:
+        self.carried_bytes = 0
+        self._bits_per_s = bits_per_s
+        self._free_at = 0.0
+
+    def carry(self, size: int) -> float:
+        """Queue so many bytes, and return the time when the last of them has passed."""
+        self.carried_bytes += size
+        self._free_at = max(self._free_at, trio.current_time()) + 8 * size / self._bits_per_s
+        return self._free_at
+
+
+class SlowLink:
+    """The link between a host and all others. Each direction has this bandwidth."""
+
+    def __init__(self, bits_per_s: float) -> None:
+        self.outgoing, self.incoming = Bottleneck(bits_per_s), Bottleneck(bits_per_s)
 
 
 class Path:
@@ -180,8 +204,16 @@ class End(Transport):
     # Delivery
 
     def _dispatch(self, item: bytes | str) -> None:
-        delay_s = self.path.delay_s()
-        due = max(trio.current_time() + delay_s, self._last_due)
+        bottlenecks = self._network.bottlenecks(self.process.name, self.peer.process.name)
+        if isinstance(item, str) or not bottlenecks:
+            self._schedule(item, trio.current_time())
+            return
+        for start in range(0, len(item), SEGMENT_BYTES):
+            segment = item[start : start + SEGMENT_BYTES]
+            self._schedule(segment, max(bottleneck.carry(len(segment)) for bottleneck in bottlenecks))
+
+    def _schedule(self, item: bytes | str, sent_at: float) -> None:
+        due = max(sent_at + self.path.delay_s(), self._last_due)
         self._last_due = due
         self._under_way.append((due, item))
         self._network.timers.after(due - trio.current_time(), self.deliver_due)
@@ -319,6 +351,7 @@ class Network:
         self.trace = trace
         self.listeners: dict[str, Listener] = {}
         self.dials = Counter[str]()  # the number of connection attempts on each path
+        self.slow_links: dict[str, SlowLink] = {}  # by host; the other hosts have unlimited bandwidth
         self._seed = seed
         self._latency_s_max = latency_s_max
         self._paths: dict[tuple[str, str], Path] = {}
@@ -334,6 +367,11 @@ class Network:
             stream = Stream(self._seed, f"path {name}")
             self._paths[sender, receiver] = Path(name, stream, self._latency_s_max)
         return self._paths[sender, receiver]
+
+    def bottlenecks(self, sender: str, receiver: str) -> list[Bottleneck]:
+        """Return the slow links on the way from one host to another."""
+        first, last = self.slow_links.get(sender), self.slow_links.get(receiver)
+        return [bottleneck for bottleneck in (first and first.outgoing, last and last.incoming) if bottleneck]
 
     def is_on(self, host: str) -> bool:
         return host not in self._off

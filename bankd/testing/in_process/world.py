@@ -57,6 +57,7 @@ class Settings:
     snapshot_every: int = NEVER  # log entries
     reads: int = CLUSTER_VERSION_NEWEST
     history_file_rows: int = FILE_ROWS
+    segment_bytes: int = SEGMENT_BYTES
 
 
 class World:
@@ -164,7 +165,7 @@ def config_of(node_id: NodeId, settings: Settings) -> Config:
         listen=ListenSection(address=address_of(node_id), advertise=address_of(node_id)),
         raft=RaftSection(heartbeat_s=HEARTBEAT_S / rate, election_timeout_s=ELECTION_TIMEOUT_S / rate),
         storage=StorageSection(
-            segment_size_bytes=SEGMENT_BYTES, snapshot_every=settings.snapshot_every, min_free_bytes=2**20
+            segment_size_bytes=settings.segment_bytes, snapshot_every=settings.snapshot_every, min_free_bytes=2**20
         ),
         limits=settings.limits,
     )
