@@ -197,8 +197,11 @@ def checks_of(view: ClusterView) -> list[Check]:
 
 def check_reached(node: NodeView) -> Check:
     status, why = node.status, problem_of(node)
-    if status is None or why:
+    if status is None:
         return Check(node.name, False, why)
+    if why:  # A slow disk is only a warning, but may be the cause of the failure.
+        slow_disk = [one.text for one in status.shortages if one.resource == "log" and not one.refuses_writes]
+        return Check(node.name, False, "; ".join([why, *slow_disk]))
     answers, warning = f"answers ({status.role}, applied {status.applied_index})", warning_of(node)
     return Check(node.name, True, f"{answers}, but {warning}" if warning else answers, warns=bool(warning))
 

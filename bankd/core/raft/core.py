@@ -297,6 +297,10 @@ class Raft(RaftStatus):
         self._replication.report_unreachable(peer)
         self._reads.ask_all()
 
+    def report_receiving(self, peer: NodeId) -> None:
+        """Note that `peer` is still receiving earlier messages over a slow link, so its responses are late."""
+        self._replication.report_receiving(peer)
+
     def report_ended(self, peer: NodeId) -> None:
         """Note that the process of `peer` has ended, whether it runs again or not. It leads no more."""
         self._election.peer_ended(peer)

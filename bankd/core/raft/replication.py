@@ -297,6 +297,12 @@ class Replication:
             progress.become_probe()
             self.appends_due = True
 
+    def report_receiving(self, peer: NodeId) -> None:
+        """Keep the log for a follower whose heartbeats wait behind data. It counts in no quorum because of that."""
+        if (progress := self.progress.get(peer)) is not None:
+            ticks = snapshot_sender.RECEIVING_ELECTION_TIMEOUTS * self._state.options.election_ticks
+            progress.receiving_until_tick = self._state.now_tick + ticks
+
     def maybe_commit(self) -> bool:
         """Commit what is durable on a quorum, if the last of these entries is of this term (5.4.2).
 

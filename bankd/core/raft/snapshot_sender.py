@@ -14,8 +14,9 @@ stopped. Only one chunk is in flight to a follower, so that a snapshot does not 
 
 The driver reads the chunks (`ChunkWanted`, then `send_chunk`). The leader finishes a snapshot that it has begun to
 send, even when it has a newer one. The driver keeps the snapshot readable, and `compactable_index` keeps the entries
-after it, so that a slow follower never has to start over (R16). A follower that makes no progress for long, for
-example because its disk is full, no longer delays compaction (B1). It gets a newer snapshot later.
+after it, so that a slow follower never has to start over (R16). On a slow link, it also keeps them while they are
+sent. A follower no longer delays compaction (B1) if it is silent, if its snapshot makes no progress for long, or if it
+falls much further behind after the snapshot. It gets a newer snapshot later.
 
 Source: paper section 7, InstallSnapshot RPC; thesis 5.1 for offsets chosen by the receiver.
 """
@@ -24,12 +25,14 @@ from collections.abc import Mapping
 from typing import Final
 
 from bankd.core.raft.messages import SnapshotRequest, SnapshotResponse
-from bankd.core.raft.progress import Progress, ProgressState
+from bankd.core.raft.progress import Progress
 from bankd.core.raft.ready import ChunkWanted
 from bankd.core.raft.state import State
 from bankd.types import LogIndex, NodeId
 
 STALLED_ELECTION_TIMEOUTS_MAX: Final = 30  # without progress; installing a complete snapshot takes seconds
+RECEIVING_ELECTION_TIMEOUTS: Final = 2  # how long a report that a follower receives data is valid
+BACKLOG_GROWTH_MAX: Final = 2  # of the entries that a follower lacks, as a multiple of those at the end of its snapshot
 
 
 def start(state: State, peer: NodeId, progress: Progress) -> None:
@@ -53,6 +56,7 @@ def on_response(state: State, progress: Progress, message: SnapshotResponse) -> 
     snapshot = progress.snapshot
     if snapshot is None or message.content_id != snapshot.content_id:
         return  # an answer about another snapshot
+    progress.kept_entries_max = BACKLOG_GROWTH_MAX * (state.log.last_index - snapshot.index)
     if progress.record_received_bytes(message.received_bytes, state.now_tick):
         state.outbox.chunks_wanted.append(ChunkWanted(message.sender, snapshot, message.received_bytes))
 
@@ -68,19 +72,25 @@ def compactable_index(state: State, followers: Mapping[NodeId, Progress], active
     """Return the last index that can be dropped.
 
     A durable snapshot must cover it, and no follower may need it after its snapshot.
-
-    Followers that do not respond, or make no progress with their snapshot, are not considered.
     """
-    if state.snapshot is None:
-        return state.log.base_index
-    moved_after = state.now_tick - STALLED_ELECTION_TIMEOUTS_MAX * state.options.election_ticks
-    sent = [
-        progress.snapshot.index
-        for peer, progress in followers.items()
-        if progress.state is ProgressState.SNAPSHOT
-        and progress.snapshot is not None
-        and peer in active
-        and progress.snapshot_advanced_tick > moved_after
-    ]
     log = state.log
-    return max(log.base_index, min([state.snapshot.index, log.delivered_index, log.stable_index, *sent]))
+    if state.snapshot is None:
+        return log.base_index
+    indexes = [_kept_after(state, progress, is_active=peer in active) for peer, progress in followers.items()]
+    kept_after = [index for index in indexes if index is not None]
+    return max(log.base_index, min([state.snapshot.index, log.delivered_index, log.stable_index, *kept_after]))
+
+
+def _kept_after(state: State, progress: Progress, *, is_active: bool) -> LogIndex | None:
+    """Return the index after which the log is kept for a follower, or None if it does not delay compaction.
+
+    On a slow link, heartbeats wait behind each chunk for seconds, so the follower is not active although it receives
+    data. If the log were dropped meanwhile, the follower would need one snapshot after another.
+    """
+    is_receiving = state.now_tick < progress.receiving_until_tick
+    if progress.snapshot is not None:
+        moved_after = state.now_tick - STALLED_ELECTION_TIMEOUTS_MAX * state.options.election_ticks
+        advances = (is_active or is_receiving) and progress.snapshot_advanced_tick > moved_after
+        return progress.snapshot.index if advances else None
+    lacked_entries = state.log.last_index - progress.match_index
+    return progress.match_index if is_receiving and lacked_entries < progress.kept_entries_max else None

@@ -48,12 +48,14 @@ from bankd.core.replica.events import (
     Calls,
     ChangeCall,
     DigestCall,
+    DiskHangs,
     Event,
     HistoryRead,
     OtherCall,
     PeerConnected,
     PeerEnded,
     PeerMessage,
+    PeerReceiving,
     PeerUnreachable,
     Persisted,
     ReadCall,
@@ -255,6 +257,8 @@ class Replica:
                 self._upgrade.disconnected(peer)
                 self.clocks.disconnected(peer)
                 self.raft.report_unreachable(peer)
+            case PeerReceiving(peer=peer):
+                self.raft.report_receiving(peer)
             case PeerEnded(peer=peer):
                 self.raft.report_ended(peer)
             case RoomForWrites(refusal=refusal, takes_commands=takes_commands, catches_up=catches_up):
@@ -264,6 +268,8 @@ class Replica:
                 self.raft.finish_refill()
             case AgeWanted():
                 self._reads.refresh_age(now_ns)
+            case DiskHangs():  # A refusal makes clients ask another node, and a timeout does not.
+                self._answer_all(self._reads.take_beyond(self.raft.commit_index), refusals.disk_hangs())
             case HistoryRead():
                 self._take_history(event)
             case _:

@@ -261,6 +261,14 @@ class Reads:
         """Remove and return every call: none can be answered here any more."""
         return self._take_out(lambda call: True)
 
+    def take_beyond(self, index: LogIndex) -> list[Waiter]:
+        """Remove and return the calls that wait for a later index than this one."""
+        taken = [call for wait in self.waiting if wait.index > index for call in wait.calls]
+        self.waiting = [wait for wait in self.waiting if wait.index <= index]
+        heapq.heapify(self.waiting)
+        self.count -= len(taken)
+        return taken
+
     def _take_out(self, is_over: Callable[[Waiter], bool]) -> list[Waiter]:
         taken: list[Waiter] = []
 

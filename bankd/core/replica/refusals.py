@@ -122,6 +122,11 @@ def lags_without_room() -> Refusal:
     return _can_be_repeated(Code.UNAVAILABLE, "TOO_OLD", message)
 
 
+def disk_hangs() -> Refusal:
+    message = "this node lacks the newest writes, because its disk hangs (ask another node)"
+    return _can_be_repeated(Code.UNAVAILABLE, "TOO_OLD", message)
+
+
 def quarantined() -> Refusal:
     """For reads, and for writes that certainly entered no log: this node's state is wrong."""
     return _can_be_repeated(

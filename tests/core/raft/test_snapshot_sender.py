@@ -83,3 +83,33 @@ def test_follower_whose_snapshot_makes_no_progress_does_not_delay_compaction(): 
     accept(raft, N2, snapshot.index)  # and installs that at last
     beat(raft)
     assert raft.progress[N2].state is ProgressState.SNAPSHOT, "what follows is gone: the newer one is due"
+
+
+def let_n2_be_silent(raft, election_timeouts):
+    for _ in range(election_timeouts * QUIET.election_ticks // QUIET.heartbeat_ticks):
+        tick(raft, QUIET.heartbeat_ticks)
+        heartbeat_answer(raft, N3)
+
+
+def test_log_is_kept_for_a_silent_follower_only_while_its_link_delivers():  # V2
+    raft, snapshot = leader_that_sends_a_snapshot()
+    go_on_to(raft, 4)
+    raft.report_receiving(N2)
+    let_n2_be_silent(raft, 1)
+    assert raft.compactable_index == snapshot.index
+    let_n2_be_silent(raft, 1)
+    assert raft.compactable_index == 4
+
+
+def test_log_after_an_installed_snapshot_is_kept_on_a_slow_link_until_the_backlog_has_doubled():  # V2, B1
+    raft, snapshot = leader_that_sends_a_snapshot()
+    go_on_to(raft, 4)
+    go_on_to(raft, 5)
+    raft.step(SnapshotResponse(N1, N2, raft.term, snapshot.content_id, SIZE_BYTES))
+    accept(raft, N2, snapshot.index)
+    assert raft.compactable_index == 5
+    raft.report_receiving(N2)
+    go_on_to(raft, 6)
+    assert raft.compactable_index == snapshot.index
+    go_on_to(raft, 7)
+    assert raft.compactable_index == 7

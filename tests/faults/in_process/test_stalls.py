@@ -5,10 +5,14 @@ import pytest
 import trio
 
 from bankd.base.cluster_view import checks_of, view_of
+from bankd.client.core import calls
+from bankd.client.toolkit.options import ONE_TRY
 from bankd.core.raft.messages import AppendRequest
+from bankd.errors import Unavailable
 from bankd.server.node.monitor.health import Health
 from bankd.server.node.peers.members import Members
 from bankd.server.node.replica_driver.stalls import STALL_S
+from bankd.types import LINEARIZABLE, AtLeast, Bounded, Stale
 from tests.faults.in_process.harness.client import open_two
 
 pytestmark = pytest.mark.faults
@@ -73,3 +77,73 @@ async def test_new_leader_does_not_blame_a_follower_that_has_yet_to_acknowledge(
     await client.bank.cluster.transfer_leader(successor)
     assert cluster.node(successor).replica.raft.progress[slow].match_index == 0
     assert slow not in await failed_checks(client)
+
+
+async def balance_at(client, node_id, mode=LINEARIZABLE):
+    """Return the balance of b on exactly this node, after one try."""
+    async with client.bank._driver.pinned_to(f"{node_id}:1", ONE_TRY) as driver:
+        return (await driver.run(calls.get_balance("b", mode), 30)).balance
+
+
+@pytest.mark.gate(cases=None)
+async def test_node_whose_disk_hangs_refuses_only_the_reads_whose_index_it_lacks(cluster, client, faults):
+    await open_two(client)
+    victim, old_index = cluster.followers()[0], client.seen_index
+    faults.hang_disk(victim)
+    await client.move("a", "b", 1)  # The node has this entry in its memory.
+    await trio.sleep(2)
+    await client.move("a", "b", 1)
+    for mode, within_s in (
+        (LINEARIZABLE, STALL_S),
+        (LINEARIZABLE, 0.5),
+        (AtLeast(client.seen_index), 0.5),
+        (Bounded(9), 0.5),
+    ):
+        with trio.fail_after(within_s), pytest.raises(Unavailable, match="its disk hangs") as refused:
+            await balance_at(client, victim, mode)
+        assert refused.value.retryable
+    assert [await balance_at(client, victim, mode) for mode in (Stale(), AtLeast(old_index))] == [1, 1]
+    await faults.release_disk()
+    assert await balance_at(client, victim) == 2
+
+
+async def test_node_that_only_lags_answers_late(cluster, client, monkeypatch):
+    await open_two(client)
+    victim, send, lags_until_s = cluster.followers()[0], Members.send, trio.current_time() + 3 * STALL_S
+
+    def delay_appends(members, messages):
+        lags = trio.current_time() < lags_until_s
+        send(
+            members, [sent for sent in messages if not (lags and sent.to == victim and isinstance(sent, AppendRequest))]
+        )
+
+    monkeypatch.setattr(Members, "send", delay_appends)
+    await client.move("a", "b", 1)
+    await cluster.wait_until(lambda: victim in not_ready(cluster))
+    assert await balance_at(client, victim) == 1
+
+
+async def slow_disks(client):
+    """Return for each node whose line in `cluster health` names a slow disk whether its check passes."""
+    checks = checks_of(view_of(await client.bank.cluster.statuses()))
+    return {check.name: check.good for check in checks if "has a slow disk" in check.detail}
+
+
+async def test_health_warns_of_a_disk_while_its_last_syncs_were_slow(cluster, client, faults):
+    await open_two(client)
+    victim = cluster.followers()[0]
+    for sync_s, expected in (2, {}), (2, {victim: True}), (0, {victim: True}), (0, {}):
+        await trio.sleep(0.5)
+        faults.slow_syncs(victim, by_s=sync_s)
+        await client.move("a", "b", 1)
+        await trio.sleep(2.5)
+        assert await slow_disks(client) == expected
+
+
+async def test_health_names_the_slow_disks_of_a_cluster_without_a_leader(cluster, client, faults):
+    for node_id in cluster.node_ids:
+        faults.slow_syncs(node_id, by_s=2)
+    await client.open("a")
+    await trio.sleep(10)
+    await cluster.wait_until(lambda: not cluster.leaders())
+    assert tuple(await slow_disks(client)) == cluster.node_ids

@@ -9,6 +9,7 @@ A failure in the thread, or while its result is handled, goes to the replica's l
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from itertools import islice
 from typing import Final, Protocol, TypeVarTuple
 
 import trio
@@ -16,10 +17,15 @@ import trio
 from bankd.core.raft.messages import Message
 from bankd.core.raft.ready import Persist
 from bankd.server.monitoring.histogram import Histogram
+from bankd.status import Shortage
 
 Ts = TypeVarTuple("Ts")
 
 DURATIONS_KEPT: Final = 1024
+# The disk counts as slow if most of its last writes took this long. A single slow write is normal, and so is a tenth of
+# a second for several MB.
+SLOW_WRITE_S: Final = 0.2
+RECENT_WRITES: Final = 3
 
 
 class Committer(Protocol):
@@ -82,6 +88,15 @@ class DiskWriter:
         ordered = sorted(self._durations_s)
         return int(ordered[len(ordered) * 99 // 100] * 1e6)
 
+    @property
+    def shortage(self) -> Shortage | None:
+        """A warning if the last writes were slow. The percentile lags, since a slow disk makes few writes."""
+        recent_s = sorted(islice(reversed(self._durations_s), RECENT_WRITES))
+        if not recent_s or (median_s := recent_s[(len(recent_s) - 1) // 2]) < SLOW_WRITE_S:
+            return None
+        text = f"has a slow disk: its last writes to the log took {median_s:.1f} s to sync"
+        return Shortage("log", text, refuses_writes=False)
+
     def stop(self) -> Committer:
         """Take no more writes, and return the committer. The caller must close it, which may block for an fsync."""
         assert self._committer is not None, "stopped before started, or twice"
@@ -114,6 +129,6 @@ class DiskWriter:
         self._durable(write_seq, messages)
 
     def _count(self, duration_s: float) -> None:
-        self._durations_s.append(duration_s)
-        if duration_s:
+        if duration_s:  # It is 0 if there was nothing to write, and messages only waited for earlier writes.
+            self._durations_s.append(duration_s)
             self.writes.add(duration_s)

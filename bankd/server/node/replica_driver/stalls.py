@@ -63,10 +63,14 @@ class Stalls:
         return LogIndex(0) if leader is None else leader.claim.applied_index
 
     @property
+    def disk_hangs(self) -> bool:
+        return self._raft.is_disk_stalled(self._stall_ticks)
+
+    @property
     def own(self) -> Shortage | None:
         """Why this node stalls, or None. Only a voter is expected to keep up with the leader."""
         raft = self._raft
-        if raft.is_disk_stalled(self._stall_ticks):
+        if self.disk_hangs:
             return DISK_HANGS
         _, due_index = self._samples[0]
         votes = raft.node_id in raft.configuration.voters and not raft.is_refilling

@@ -11,6 +11,10 @@ because the Raft messages that complete the peer's calls arrive on the same conn
 If only writes congest a client's connection, and none is answered within STALL_S, they are waiting for a quorum. Then
 the node reads on: it refuses further writes, and answers reads (docs/reference/rules.md, K13).
 
+On a slow link, the other side's pings wait behind its own data, and it would close the connection for lack of pongs. So
+the node sends pings of its own while that data arrives. Peers and clients of every release take any frame as a sign of
+life.
+
 Limits: while the node does not read from a client, it does not answer the client's pings.
 """
 
@@ -82,6 +86,8 @@ class Connection:
         self._requests: deque[Frame] = deque()  # requests that wait in the fair queue, and their traces
         self.request_bytes = 0  # the size of their bodies
         self._nursery: trio.Nursery | None = None
+        self._ping_after_s = STALL_S if hello is None else 1.5 * node.ping_interval_s  # A peer's ping is then overdue.
+        self._unanswered_since_s: float | None = None  # since when data has arrived that this node does not respond to
 
     @property
     def is_client(self) -> bool:
@@ -109,6 +115,10 @@ class Connection:
     def _take_frames(self, frames: list[Frame]) -> None:
         """Handle the frames of one read."""
         self.heard = True
+        if frames and self.peer is None:
+            self._unanswered_since_s = None
+        elif frames or self.decoder.has_advanced:
+            self._show_progress()
         were_waiting = bool(self._requests)
         for frame in frames:
             if frame.kind is ITEM and frame.method == RAFT and self.peer is not None:
@@ -127,6 +137,15 @@ class Connection:
         elif self._requests and not were_waiting and not self._received.fair_queue.do_now(self._take_requests):
             self._reader.post(self._take_requests)
 
+    def _show_progress(self) -> None:
+        """Send a sign of life if data keeps arriving, but none of it calls for a response on this connection."""
+        now_s = trio.current_time()
+        if self._unanswered_since_s is None:
+            self._unanswered_since_s = now_s
+        elif now_s - self._unanswered_since_s >= self._ping_after_s:
+            self._unanswered_since_s = now_s
+            self.sender.push(encode_frame(FrameKind.PING, Method.NONE, 0))
+
     def _waits_in_queue(self, kind: FrameKind) -> bool:
         """Whether this kind of frame, although it is not a REQUEST, is queued with the requests.
 
@@ -139,6 +158,7 @@ class Connection:
     def _take_other(self, frame: Frame) -> None:
         match frame.kind:
             case FrameKind.PING:
+                self._unanswered_since_s = None
                 self.sender.push(encode_frame(FrameKind.PONG, Method.NONE, frame.call_id, frame.body))
             case FrameKind.CANCEL | FrameKind.PONG | FrameKind.GOAWAY:
                 pass  # a cancelled call is still answered; the caller drops the answer
