@@ -13,7 +13,7 @@ import time
 
 import attrs
 
-from tests.faults.planted_bugs.bugs import BUGS, EDGE_BUGS, LEVELS
+from tests.faults.planted_bugs.bugs import BUGS, EDGE_BUGS, LEVELS, WITHOUT_PLANS
 from tests.faults.planted_bugs.hunt import SEEDS_MAX, hunt_all
 
 NONE = "none"  # no bug: the program as it is shipped
@@ -42,7 +42,7 @@ def main():
     )
     options = parser.parse_args()
     bug = (BUGS | EDGE_BUGS).get(options.name)
-    if (options.keep or options.replay) and (bug is None or bug.test or bug.level == 2 or options.level):
+    if (options.keep or options.replay) and (bug is None or bug.test or bug.level in WITHOUT_PLANS or options.level):
         parser.error("--keep and --replay need the name of a bug of a simulated world, and no --level")
     if options.replay and not bug.plan_file.exists():
         parser.error(f"{bug.name} has no plan; --keep saves one")

@@ -20,14 +20,17 @@ PLANS = HERE / "plans"
 TITLE = re.compile(r"([a-z-]+)( \(long\))?: (.+)")
 
 # The seeds that find a bug: of the simulator ("long": runs of a minute; "upgrade": of those that upgrade the cluster;
-# each of FEATURES: of those whose clients use it), of whole programs, or of gossip clusters.
+# each of FEATURES: of those whose clients use it), of whole programs ("lasting": with parts that stay slow), or of
+# gossip clusters.
 FEATURES = ("transactions", "holds", "periods", "spending", "waterfalls", "cards")
-LEVELS = {str(level): level for level in (1, "long", "upgrade", *FEATURES, 2, "mesh")}
+LEVELS = {str(level): level for level in (1, "long", "upgrade", *FEATURES, 2, "lasting", "mesh")}
+WITHOUT_PLANS = (2, "lasting")
 LEVEL_OF_FILE = {
     "versions": "upgrade",
     **{feature: feature for feature in FEATURES},
     "reports": "transactions",
     "whole_programs": 2,
+    "slow_parts": "lasting",
     "gossip": "mesh",
 }
 # No seed reaches the code of these subjects, so each of their bugs names the quick test that must fail.
@@ -122,6 +125,6 @@ def _of_subjects(*subjects):
 BUGS = _of_subjects(
     *("consensus", "replicas", "driver", "ledger", "disks", "snapshots", "versions"),
     *FEATURES,
-    *("reports", "whole_programs", "gossip"),
+    *("reports", "whole_programs", "slow_parts", "gossip"),
 )
 EDGE_BUGS = _of_subjects(*EDGES)

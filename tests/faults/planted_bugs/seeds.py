@@ -32,6 +32,8 @@ def search(seeds, level):
     for seed in seeds:
         if level == 2:
             finding = run_whole(seed)
+        elif level == "lasting":
+            finding = run_lasting(seed)
         else:
             plan = draw(seed, level)
             finding = plan and run_plan(plan, seed)
@@ -65,10 +67,19 @@ def run_plan(plan, seed):
 
 
 def run_whole(seed):
-    """The failure of a whole program is a text: what happened, then the stack, and in it what is wrong."""
     from tests.faults.in_process.drawn import run_seed  # it takes as long to import as a short run
 
-    failure = run_seed(seed, seconds=WHOLE_S).failure
+    return _finding_in(run_seed(seed, seconds=WHOLE_S).failure, seed)
+
+
+def run_lasting(seed):
+    from tests.faults.in_process.lasting import failure_of
+
+    return _finding_in(failure_of(seed), seed)
+
+
+def _finding_in(failure, seed):
+    """The failure of a whole program is a text: what happened, then the stack, and in it what is wrong."""
     if not failure:
         return None
     named = NAMED.search(failure)

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from tests import ROOT
-from tests.faults.planted_bugs.bugs import BUGS, EDGE_BUGS, PLANS, read
+from tests.faults.planted_bugs.bugs import BUGS, EDGE_BUGS, PLANS, WITHOUT_PLANS, read
 from tests.faults.planted_bugs.hunt import SEEDS_MAX, hunted, read_table, searched
 from tests.faults.planted_bugs.kept import replay
 from tests.faults.planted_bugs.seeds import run_whole
@@ -60,7 +60,9 @@ def test_a_bug_is_in_its_process_alone(tmp_path, monkeypatch):
 
 def test_a_quarter_of_the_bugs_have_a_plan_and_each_plan_has_its_bug():
     assert sorted(PLANS.rglob("*.txt")) == sorted(bug.plan_file for bug in KEPT)
-    assert 4 * len(KEPT) >= sum(bug.level != 2 for bug in BUGS.values()), "--keep saves the plan of one more bug"
+    assert 4 * len(KEPT) >= sum(bug.level not in WITHOUT_PLANS for bug in BUGS.values()), (
+        "--keep saves the plan of one more bug"
+    )
 
 
 @pytest.mark.gate(cases=5)
@@ -95,3 +97,12 @@ def test_the_same_plan_is_clean_without_a_bug(bug):
 def test_the_seed_of_a_bug_in_whole_programs_is_clean_without_it(seed):
     finding = run_whole(seed)
     assert finding is None, f"the shipped program is broken: {finding}"
+
+
+@pytest.mark.seeds
+@pytest.mark.nightly
+@pytest.mark.parametrize("bug", [bug for bug in BUGS.values() if bug.level == "lasting"], ids=lambda bug: bug.name)
+def test_a_bug_that_lets_a_slow_part_stop_the_bank_is_found_again(bug):
+    finding = searched(bug, 30, TABLE[bug.name][2].seed)
+    assert finding is not None, f"{bug.name} is not found any more"
+    assert finding.invariant == "V2", finding

@@ -1,5 +1,7 @@
 """What many tests do first with a client."""
 
+import trio
+
 from bankd.client import BankClient
 from bankd.errors import BankError
 from bankd.simulator.history.records import Opened
@@ -14,6 +16,14 @@ async def open_two(client, balance=10_000):
     """Accounts a, which has money, and b."""
     assert isinstance(await client.open("a", balance), Opened)
     assert isinstance(await client.open("b"), Opened)
+
+
+async def keep_open(opened, task_status):
+    """Keep a client or a driver open, as a task for `nursery.start`. That returns a scope which closes it."""
+    with trio.CancelScope() as scope:
+        async with opened:
+            task_status.started(scope)
+            await trio.sleep_forever()
 
 
 def client_of(world, host):
