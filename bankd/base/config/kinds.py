@@ -127,6 +127,10 @@ def parse_hosts(value: object) -> tuple[str, ...]:
     return () if value == [] else tuple(map(parse_host, parse_list(value)))
 
 
+def parse_node_names(value: object) -> tuple[NodeId, ...]:
+    return () if value == [] else tuple(NodeId(parse_name(item)) for item in parse_list(value))
+
+
 def parse_labels(value: object) -> tuple[tuple[str, str], ...]:
     """Sorted by key."""
     labels: dict[str, str] = {}
@@ -174,6 +178,7 @@ def optional(kind: Kind[str]) -> Kind[str]:
 
 TEXT: Final = Kind("text", parse_text, "")
 NODE_NAME: Final = Kind("name", lambda value: NodeId(parse_name(value)), NodeId(""))
+NODE_NAMES: Final = Kind[tuple[NodeId, ...]]("list of names", parse_node_names, (), split_list)
 CLUSTER_NAME: Final = Kind("name", parse_name, "")
 ADDRESS: Final = Kind("address", parse_address, "")
 OPTIONAL_ADDRESS: Final = optional(ADDRESS)

@@ -241,6 +241,12 @@ class RaftSection:
         "How long a follower waits for a heartbeat before it starts an election. Each wait is random, between this time and twice as long. If the process of the leader ends, the election starts after a fraction of this time.",
         default='"1s"',
     )
+    preferred_leaders: tuple[NodeId, ...] = setting(
+        kinds.NODE_NAMES,
+        "The nodes that should lead, such as those near your clients. Another leader hands over to one of them that has "
+        "kept up for 5 seconds. Use the same list on all nodes.",
+        default="[]",
+    )
 
 
 @attrs.frozen

@@ -9,6 +9,7 @@ message (paper figure 2, "all servers"), and passes each message to the module t
     snapshot_sender       the leader sends snapshots                    paper 7
     read_index            linearizable reads                            thesis 6.4
     leadership_transfer   the leader makes another voter the leader     thesis 3.10
+    preference            when to transfer to a preferred leader
     membership            learners, joint consensus                     paper 6; thesis 4.2
     refill                a voter that lost entries it acknowledged     paper 5.4.3
 

@@ -231,3 +231,4 @@ class ProgressView:
     is_caught_up: bool = False  # a learner that can become a voter
     snapshot_size_bytes: int = 0  # of the snapshot that it is being sent
     snapshot_received_bytes: int = 0  # how much of it has arrived
+    applies_backlog: bool = False  # it has so much to apply that it could not serve as leader

@@ -124,6 +124,7 @@ class Replication:
                 progress.is_caught_up,
                 0 if progress.snapshot is None else progress.snapshot.size_bytes,
                 0 if progress.snapshot is None else progress.snapshot_received_bytes_max,
+                progress.applies_backlog,
             )
             for peer, progress in self.progress.items()
         }

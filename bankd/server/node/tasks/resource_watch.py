@@ -50,7 +50,7 @@ async def watch_resources(config: Config, environment: Environment, node: Node) 
                     "memory_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_figures(resources.memory)
                 )
                 _remember(node, resources.memory)
-            short_of = _members_short_of(node)
+            short_of = members_short_of(node)
             connected = {peer for peer, link in node.links.items() if link.connected}
             if node.replica.is_stuck:
                 refusal: Refusal | None = refusals.history_damaged(node_id)
@@ -81,7 +81,7 @@ def _remember(node: Node, resource: Resource) -> None:
     node.timeline.add(kind, f"{node.identity.node_id} {resource.text}")
 
 
-def _members_short_of(node: Node) -> dict[NodeId, str]:
+def members_short_of(node: Node) -> dict[NodeId, str]:
     """Return the resource that each node reports to be short of. Nodes that have enough are left out."""
     said = {node_id: member.claim.short_of for node_id, member in node.mesh.members.items()}
     said[node.identity.node_id] = node.resources.short_of

@@ -32,6 +32,7 @@ from bankd.server.node.tasks.currency_sums import add_up_currencies
 from bankd.server.node.tasks.folder_watch import watch_folder
 from bankd.server.node.tasks.gossiper import Gossiper
 from bankd.server.node.tasks.history_repair import repair_history
+from bankd.server.node.tasks.preferred_leaders import keep_preferred_leader
 from bankd.server.node.tasks.readiness import report_readiness
 from bankd.server.node.tasks.resource_watch import watch_resources
 from bankd.server.node.tasks.watched_files import watch_files
@@ -81,6 +82,8 @@ async def run_tasks(
         core.start_soon(_refresh_age, node)
         core.start_soon(add_up_currencies, node)
         core.start_soon(repair_history, node, worker_thread.run)
+        if config.raft.preferred_leaders:
+            core.start_soon(keep_preferred_leader, config.raft, node)
         async with trio.open_nursery() as links:
             links.start_soon(node.members.run)
             async with trio.open_nursery() as handlers:  # ends after the listeners, with a deadline

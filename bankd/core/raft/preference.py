@@ -1,0 +1,87 @@
+"""Decide when a leader hands over to one of `raft.preferred_leaders`.
+
+The handover is an ordinary leadership transfer, so elections and the protocol know nothing of the preference. Each
+transfer pauses the writes, and so must not repeat:
+
+- The target must have kept up for PROMPT_S. At each check, it had acknowledged all that was committed at the check
+  before. That excludes a node that is down, has just restarted, or has a slow disk or link.
+- Some faults show only once the target leads, and its own list may name another node. So this node doubles its wait
+  after a handover that fails, or whose target loses the lead within PROBATION_S. A handover that lasts resets the wait.
+"""
+
+from collections.abc import Sequence, Set
+from typing import Final
+
+import attrs
+
+from bankd.core.raft.status import RaftStatus
+from bankd.types import LogIndex, NodeId, Term
+
+PROMPT_S: Final = 5.0
+PROBATION_S: Final = 60.0
+WAIT_S_MIN: Final = 5.0
+WAIT_S_MAX: Final = 600.0
+
+
+@attrs.frozen
+class Handover:
+    target: NodeId
+    term: Term  # in which the target should lead
+    began_s: float
+
+
+class LeaderPreference:
+    """The handovers of one node that is not preferred itself."""
+
+    def __init__(self, raft: RaftStatus, preferred: Sequence[NodeId]) -> None:
+        self._raft = raft
+        self._preferred = list(dict.fromkeys(preferred))  # A target that has failed moves to the end.
+        self._prompt_since_s: dict[NodeId, float] = {}
+        self._due_index = LogIndex(0)  # the commit index at the last check
+        self._on_probation: Handover | None = None
+        self._wait_s = WAIT_S_MIN
+        self._not_before_s = 0.0
+
+    def check(self, now_s: float, unfit: Set[NodeId]) -> NodeId | None:
+        """Return the node to hand over to now, if any. Call this regularly, but not while that transfer runs.
+
+        `unfit` are nodes that must not lead for a reason that Raft does not know, such as a full disk.
+        """
+        raft = self._raft
+        if self._on_probation is not None:
+            self._judge(self._on_probation, now_s)
+        self._prompt_since_s = {peer: self._prompt_since_s.get(peer, now_s) for peer in self._prompt_voters(unfit)}
+        self._due_index = raft.commit_index
+        is_changing_members = raft.configuration_index > raft.commit_index or raft.configuration.voters_outgoing
+        if now_s < self._not_before_s or is_changing_members:
+            return None
+        target = next((peer for peer, since_s in self._prompt_since_s.items() if now_s - since_s >= PROMPT_S), None)
+        if target is not None:
+            self._on_probation = Handover(target, Term(raft.term + 1), now_s)
+        return target
+
+    def _prompt_voters(self, unfit: Set[NodeId]) -> list[NodeId]:
+        """Return the preferred voters that keep up with this leader. There are none if this node does not lead."""
+        if not self._raft.can_serve:
+            return []
+        keep_up = {
+            peer
+            for peer, progress in self._raft.progress.items()
+            if progress.recent_active
+            and progress.match_index >= self._due_index
+            and not (progress.refilling or progress.applies_backlog)
+        }
+        eligible = (keep_up & self._raft.configuration.voters) - unfit
+        return [peer for peer in self._preferred if peer in eligible]
+
+    def _judge(self, handover: Handover, now_s: float) -> None:
+        """End the probation if the handover has failed, or has lasted."""
+        raft = self._raft
+        if raft.leader_id is None:
+            return  # The election will tell.
+        if (raft.leader_id, raft.term) != (handover.target, handover.term):
+            self._on_probation, self._wait_s = None, min(2 * self._wait_s, WAIT_S_MAX)
+            self._not_before_s = now_s + self._wait_s
+            self._preferred.sort(key=lambda peer: peer == handover.target)
+        elif now_s - handover.began_s >= PROBATION_S:
+            self._on_probation, self._wait_s = None, WAIT_S_MIN

@@ -1,0 +1,40 @@
+"""Hand the leadership to one of `raft.preferred_leaders`. core/raft/preference.py decides when."""
+
+import logging
+from typing import Final
+
+import trio
+
+from bankd.base.config.settings import RaftSection
+from bankd.core.raft.preference import LeaderPreference
+from bankd.server.node.replica_driver.node import Node
+from bankd.server.node.tasks.resource_watch import members_short_of
+from bankd.types import NodeId
+
+log = logging.getLogger("bankd.node.preferred_leaders")
+
+# A follower is prompt if it acknowledges within one check. A transfer needs about three such steps before its timeout.
+CHECKS_PER_ELECTION_TIMEOUT: Final = 4
+
+
+async def keep_preferred_leader(settings: RaftSection, node: Node) -> None:
+    """Run until the node shuts down. Also warn once of each listed name that is no member."""
+    raft, preferred = node.replica.raft, settings.preferred_leaders
+    preference = LeaderPreference(raft, () if raft.node_id in preferred else preferred)
+    unknown: set[NodeId] = set()
+    while not node.draining:
+        if node.has_caught_up:  # Until then, its list of members may be old.
+            warned, unknown = unknown, set(preferred) - raft.configuration.members
+            for name in sorted(unknown - warned):
+                why = "raft.preferred_leaders names a node that is no member (correct the name, or add the node)"
+                log.warning("preferred_leader_unknown node=%s name=%s why=%r", raft.node_id, name, why)
+        if (target := preference.check(trio.current_time(), _unfit_nodes(node))) is not None:
+            log.info("preferred_leader_handover node=%s target=%s", raft.node_id, target)
+            await node.transfer_leadership(settings.election_timeout_s, target)
+        await trio.sleep(settings.election_timeout_s / CHECKS_PER_ELECTION_TIMEOUT)
+
+
+def _unfit_nodes(node: Node) -> set[NodeId]:
+    """Return the nodes that are disconnected, shut down, or lack disk space or memory."""
+    leaving = {peer for peer, link in node.links.items() if not link.connected or link.peer_shuts_down}
+    return leaving | members_short_of(node).keys()
