@@ -251,7 +251,7 @@ class ClientCore:
                 if connection.state is ConnectionState.CLOSED:
                     break
                 if frame.kind is FrameKind.RESPONSE and not frame.flags and frame.call_id in connection.calls:
-                    self._answered(connection, frame.call_id, frame.body)
+                    self._answered(connection, frame.call_id, frame.body, now)
                 else:
                     self._take(connection, frame, now)
         except (ProtocolError, TlsFailed, HandshakeRefused) as error:
@@ -410,7 +410,7 @@ class ClientCore:
         match frame.kind:
             case FrameKind.RESPONSE:
                 if frame.call_id in connection.calls:  # otherwise the call was cancelled, or another try was answered
-                    self._answered(connection, frame.call_id, frame.body)
+                    self._answered(connection, frame.call_id, frame.body, now)
                 if frame.flags & FLAG_HOPPED:
                     self._connector.answer_was_forwarded(connection, now)
             case FrameKind.ERROR if frame.call_id == 0:
@@ -429,8 +429,10 @@ class ClientCore:
             case _:
                 raise ProtocolError(f"a node sent {frame.kind.name} to a client")
 
-    def _answered(self, connection: Connection, call_id: int, body: bytes) -> None:
+    def _answered(self, connection: Connection, call_id: int, body: bytes, now: float) -> None:
         request = connection.calls[call_id]
+        if request.is_shared:
+            self._coalescer.note_round_trip(connection.address, now - request.sent_at, now)
         if connection.unbound_id:
             self._known.end_claim(request, binds=request.call.binds)
             if request.call.binds:

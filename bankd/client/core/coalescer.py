@@ -2,7 +2,8 @@
 
 The first transfer is sent immediately. While GATHERED_IN_PROGRESS_MAX such requests are in progress, further transfers
 wait, and then travel in one request. So the busier the callers are, the larger the batches become. This needs no timer,
-and a single caller never waits. It is Nagle's algorithm (RFC 896), one layer up.
+and a single caller never waits. It is Nagle's algorithm (RFC 896), one layer up. If the cluster or its quorum is far
+away, waiting would cost a long round trip, so more requests may be in progress (core/distance.py).
 
 Callers that were answered together come back together. If such a burst shared one request, client and cluster would
 alternate and never work at the same time, and the other request would cost a log entry for a straggler. So a burst
@@ -21,6 +22,7 @@ from typing import Any, Final, cast
 
 from bankd.client.core.batches import AnyRow, JoinedRows
 from bankd.client.core.pending import ClientCall, Request
+from bankd.core.distance import Distance
 from bankd.errors import Refusal
 from bankd.types import BATCH_TRANSFERS_MAX
 from bankd.wire.frames import HEADER_BYTES, SMALL_FRAME_BYTES_MAX
@@ -28,6 +30,7 @@ from bankd.wire.frames import HEADER_BYTES, SMALL_FRAME_BYTES_MAX
 GATHERED_IN_PROGRESS_MAX: Final = 2  # one travels while the cluster works on another
 GATHERED_ROWS_MAX: Final = 1024
 BURST_CALLERS_MIN: Final = 32  # callers; for fewer, the log entries take longer than the rows
+NEAR_FOR_S: Final = 60.0  # A client cannot see the cluster's load, so it remembers a quick response for long.
 
 assert GATHERED_ROWS_MAX <= BATCH_TRANSFERS_MAX
 
@@ -40,13 +43,16 @@ class Coalescer:
         self.burst_callers = 0  # how many callers there were lately, if they were BURST_CALLERS_MIN or more
         self._under_way: deque[int] = deque()  # the rows of each request
         self._callers_before = 0  # when the last request ended
+        self._distance = Distance(NEAR_FOR_S)
+        self._measured_address = ""  # the node that `_distance` is about
 
     @property
     def ready(self) -> bool:
         """Whether `take` may be called now."""
         if not self._under_way:
             return bool(self.rows)
-        return len(self._under_way) < GATHERED_IN_PROGRESS_MAX and len(self.rows) > self.burst_callers // 4
+        has_room = len(self._under_way) < self._distance.in_flight_max(GATHERED_IN_PROGRESS_MAX)
+        return has_room and len(self.rows) > self.burst_callers // 4
 
     @property
     def has_half_of_burst(self) -> bool:
@@ -103,6 +109,12 @@ class Coalescer:
         count = kind.fitting(rows)
         self.rows[:0] = others + rows[count:]
         return rows[:count]
+
+    def note_round_trip(self, address: str, round_trip_s: float, now: float) -> None:
+        """Record how long the node at this address took to answer a shared request."""
+        if address != self._measured_address:
+            self._distance, self._measured_address = Distance(NEAR_FOR_S), address
+        self._distance.note(round_trip_s, now)
 
     def ended(self) -> None:
         """Record that a shared request was answered or given up."""

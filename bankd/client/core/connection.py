@@ -213,6 +213,7 @@ class Connection:
                 # This is done at the last moment, since a caller that gave up may have been told that nothing was sent.
                 request.drop_finished_callers()
             request.begin_try()
+            request.sent_at = now
             if self._sends_traces and (trace := request.trace):
                 self._output.append(encode_frame(FrameKind.TRACE, Method.NONE, call_id, trace))
             self._output.append(encode_call(request.call, call_id, request.deadline - now))

@@ -111,6 +111,7 @@ class Replica:
         waiting_calls_max: int,
         election_timeout_ns: int,
         entry_bytes_max: int = ENTRY_BYTES_MAX,
+        near_read_rounds_max: int = 1,
         snapshot_policy: SnapshotPolicy = NO_SNAPSHOTS,
         snapshot: SnapshotRef | None = None,
         version_of_all: int = CLUSTER_VERSION_FIRST,
@@ -128,7 +129,8 @@ class Replica:
         self._writes = Writes()
         self.clocks = Clocks(raft, election_timeout_ns)
         self._proposer = Proposer(raft, codec, self._writes, entry_bytes_max)
-        self._reads = Reads(waiting_calls_max)
+        self._reads = Reads(waiting_calls_max, near_read_rounds_max)
+        self.distance = self._reads.distance  # to the quorum
         self._leadership_transfer = LeadershipTransfer()
         self._member_changes = MembershipChanges(raft)
         self._upgrade = Upgrade(raft, codec.version_max, version_of_all, past)
@@ -177,9 +179,9 @@ class Replica:
         return self._may_propose
 
     @property
-    def has_read_round(self) -> bool:
-        """Whether a linearizable read that comes now has to wait for the end of the present round."""
-        return self._reads.has_round
+    def reads_wait_for_round(self) -> bool:
+        """Whether a linearizable read that comes now has to wait for the end of an earlier round."""
+        return self._reads.must_wait_for_round
 
     @property
     def versions(self) -> Versions:
@@ -489,7 +491,7 @@ class Replica:
             if self.raft.lacks_room_for(state.index):  # A refusal makes clients leave, and a timeout does not.
                 self._answer_all(reads.refused(state.read_id), refusals.lags_without_room())
             else:
-                reads.confirmed(state.read_id, state.index)
+                reads.confirmed(state.read_id, state.index, self._now_ns)
         for refused in ready.reads_refused:
             self._answer_all(reads.refused(refused.read_id), refusals.read_not_confirmed(self.raft.leader_id))
         if reads.waiting or reads.answerable or reads.refresh is not None:

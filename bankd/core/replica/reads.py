@@ -1,7 +1,8 @@
 """Decide when a read can be answered: shared ReadIndex rounds, and waits for an applied index.
 
 1. A linearizable read joins the next *round*, which asks Raft for a read index. While a round is in progress, new
-   reads wait for the one after it. So any number of readers costs one round trip at a time.
+   reads wait for the one after it. So any number of readers costs one round trip at a time. If the quorum is far away
+   (core/distance.py), the next round starts at once, and rounds overlap.
 2. A confirmed round returns an index. When that index is applied, the state is at least as fresh as the moment when
    the round *started*, by this node's own clock. No other clock is used.
 3. The age for `bounded` and `stale` reads is measured from that moment. A bounded read joins a round if the state is
@@ -12,7 +13,7 @@
 7. A page may take several parts. After each, the read waits behind the others (`with_part`).
 
 Invariant: a linearizable read is answered only after a round that started after the read arrived.
-Invariant: at most one round is in progress, and at most one round without calls waits for its index.
+Invariant: at most FAR_IN_FLIGHT_MAX rounds are in progress, and at most one round without calls waits for its index.
 Invariant: `count` is the number of calls that have no answer yet.
 
 Source: Ongaro's thesis (2014), 6.4.
@@ -25,6 +26,7 @@ from typing import Final, assert_never
 
 import attrs
 
+from bankd.core.distance import Distance
 from bankd.core.ledger.core import Ledger
 from bankd.core.ledger.queries import BalanceFound, ChangesPage
 from bankd.core.ledger.reads.full_pages import joined, may_stop_early, rest_of
@@ -38,6 +40,7 @@ from bankd.values.classes import value_class
 
 NS_PER_MS: Final = 1_000_000
 REFRESH_AFTER_NS: Final = 100 * NS_PER_MS  # with stale reads the known age stays near this, at ten rounds a second
+NEAR_FOR_S: Final = 1.0  # A node measures often, and its quorum becomes far at once if the near follower fails.
 
 
 @value_class
@@ -91,10 +94,12 @@ class IndexWait:
 class Reads:
     """The reads that have no answer yet."""
 
-    def __init__(self, calls_max: int) -> None:
+    def __init__(self, calls_max: int, near_rounds_max: int = 1) -> None:
+        self._near_rounds_max = near_rounds_max  # Only the simulator raises it.
         self._calls_max = calls_max
         self._queued: list[ReadCall] = []
-        self._round: Round | None = None
+        self._rounds: dict[int, Round] = {}  # in progress, by their ids
+        self.distance = Distance(NEAR_FOR_S)
         self.needs_new_round = False  # `start_round` would start one
         self.waiting: list[IndexWait] = []  # a heap by index; each has at least one call
         self.refresh: IndexWait | None = None  # a round without calls, which only updates the age
@@ -107,9 +112,9 @@ class Reads:
         self.count = 0
 
     @property
-    def has_round(self) -> bool:
-        """Whether a round is in progress, so that a linearizable read that comes now waits for the one after it."""
-        return self._round is not None
+    def must_wait_for_round(self) -> bool:
+        """Whether a linearizable read that comes now must wait for the end of a round before its own starts."""
+        return len(self._rounds) >= self.distance.in_flight_max(self._near_rounds_max)
 
     def needs_round(self, mode: ReadMode, now_ns: int) -> bool:
         """Return whether a read of this kind would have to ask the leader now."""
@@ -142,7 +147,7 @@ class Reads:
             self._wait_for(call.index, [call])
         elif self.needs_round(call.mode, now_ns):
             self._queued.append(call)
-            self.needs_new_round = self._round is None
+            self.needs_new_round = not self.must_wait_for_round
         elif isinstance(call.mode, AtLeast):
             self._wait_for(call.mode.index, [call])
         else:
@@ -158,22 +163,25 @@ class Reads:
             self._check_new_round()
 
     def _check_new_round(self) -> None:
-        self.needs_new_round = self._round is None and (bool(self._queued) or self._refresh_wanted)
+        if self._queued:
+            self.needs_new_round = not self.must_wait_for_round
+        else:
+            self.needs_new_round = self._refresh_wanted and not self._rounds
 
     def start_round(self, now_ns: int) -> int | None:
         """Start a round for all waiting reads. Return the id for `Raft.request_read`, or None."""
         if not self.needs_new_round:
             return None
         self._last_read_id += 1
-        self._round = Round(self._last_read_id, now_ns, self._queued)
+        self._rounds[self._last_read_id] = Round(self._last_read_id, now_ns, self._queued)
         self._queued = []
         self._refresh_wanted = self.needs_new_round = False
         return self._last_read_id
 
-    def confirmed(self, read_id: int, index: LogIndex) -> None:
-        if self._round is None or self._round.read_id != read_id:
+    def confirmed(self, read_id: int, index: LogIndex, now_ns: int) -> None:
+        if (round_ := self._rounds.pop(read_id, None)) is None:
             return  # an answer to an earlier round
-        round_, self._round = self._round, None
+        self.distance.note((now_ns - round_.started_ns) / 1e9, now_ns / 1e9)
         self._check_new_round()
         if round_.calls:
             self._wait_for(index, round_.calls, round_.started_ns)
@@ -182,12 +190,11 @@ class Reads:
 
     def refused(self, read_id: int) -> list[ReadCall]:
         """Return the calls of a round that cannot be confirmed."""
-        if self._round is None or self._round.read_id != read_id:
+        if (round_ := self._rounds.pop(read_id, None)) is None:
             return []
-        calls, self._round = self._round.calls, None
         self._check_new_round()
-        self.count -= len(calls)
-        return calls
+        self.count -= len(round_.calls)
+        return round_.calls
 
     def take_answerable(self, applied: LogIndex) -> Iterator[Waiter]:
         """Remove and return, one by one, the calls that can be answered from a state that has applied `applied`.
@@ -281,8 +288,8 @@ class Reads:
         self._queued = [call for call in self._queued if keep(call)]
         self._check_new_round()
         self.answerable = deque([call for call in self.answerable if keep(call)])
-        if self._round is not None:
-            self._round.calls[:] = [call for call in self._round.calls if keep(call)]
+        for round_ in self._rounds.values():
+            round_.calls[:] = [call for call in round_.calls if keep(call)]
         in_files = {wanted: [read for read in reads if keep(read)] for wanted, reads in self.in_files.items()}
         self.in_files = {wanted: reads for wanted, reads in in_files.items() if reads}
         for wait in self.waiting:

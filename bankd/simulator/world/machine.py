@@ -230,6 +230,7 @@ class Machine:
             ),
             entry_bytes_max=limits.entry_bytes_max,
             snapshot_rows=limits.snapshot_rows,
+            near_read_rounds_max=limits.near_read_rounds_max,
         )
         found = startup_state_of(opened, self.disk)
         self.process = Process(self, self._context, opened, replica, self._believed_starts)

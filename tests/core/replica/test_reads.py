@@ -22,7 +22,7 @@ def test_reads_gathered_before_a_round_share_it():
     reads.add(read("a"), 0)
     reads.add(read("b"), 0)
     assert reads.start_round(0) == 1
-    reads.confirmed(1, 7)
+    reads.confirmed(1, 7, 0)
     assert ripe(reads, 6) == []
     assert ripe(reads, 7) == ["a", "b"]
     assert reads.count == 0
@@ -34,10 +34,10 @@ def test_read_added_during_a_round_waits_for_the_next():  # thesis 6.4
     assert reads.start_round(0) == 1
     reads.add(read("late"), 1)
     assert reads.start_round(1) is None, "one round at a time"
-    reads.confirmed(1, 3)
+    reads.confirmed(1, 3, 0)
     assert ripe(reads, 3) == ["early"]
     assert reads.start_round(2) == 2
-    reads.confirmed(2, 3)
+    reads.confirmed(2, 3, 0)
     assert ripe(reads, 3) == ["late"]
 
 
@@ -62,7 +62,7 @@ def test_bounded_read_is_served_immediately_only_within_the_age_of_a_confirmed_r
     reads.add(read("first", Bounded(50)), 0)
     assert ripe(reads, 9) == [], "no leader was ever confirmed"
     assert reads.start_round(10 * MS) == 1
-    reads.confirmed(1, 2)
+    reads.confirmed(1, 2, 0)
     assert ripe(reads, 2) == ["first"]
     reads.add(read("young", Bounded(50)), 60 * MS)
     assert ripe(reads, 2) == ["young"]
@@ -87,7 +87,7 @@ def test_age_counts_from_the_beginning_of_the_round():
     assert reads.age_ms(5) == AGE_UNKNOWN_MS
     reads.add(read("a"), 0)
     reads.start_round(100 * MS)
-    reads.confirmed(1, 1)
+    reads.confirmed(1, 1, 0)
     assert reads.age_ms(150 * MS) == AGE_UNKNOWN_MS, "fresh only once the index is applied"
     ripe(reads, 1)
     assert reads.age_ms(150 * MS) == 50
@@ -104,7 +104,7 @@ def test_node_that_applies_nothing_keeps_only_one_round():
         read_id = reads.start_round(now_ns)
         assert (read_id is None) == (second > 0), "one round waits, and another would tell no more"
         if read_id is not None:
-            reads.confirmed(read_id, 100 + second)
+            reads.confirmed(read_id, 100 + second, 0)
     ripe(reads, 100)
     assert reads.age_ms(20_000 * MS) == 20_000, "the freshness of the round that waited"
     reads.add(read("t", Stale()), 20_000 * MS)
@@ -116,11 +116,11 @@ def test_later_rounds_do_not_delay_a_waiting_one():
     reads = Reads(100)
     reads.add(read("s", Stale()), 0)
     reads.start_round(10 * MS)
-    reads.confirmed(1, 100)
+    reads.confirmed(1, 100, 0)
     reads.add(read("r", deadline_ns=20 * MS), 15 * MS)
     reads.start_round(15 * MS)
     reads.expire(20 * MS)
-    reads.confirmed(2, 200)
+    reads.confirmed(2, 200, 0)
     ripe(reads, 100)
     assert reads.age_ms(30 * MS) == 20
 
@@ -130,7 +130,7 @@ def test_rounds_whose_calls_have_all_expired_are_forgotten():  # B1
     for number in range(1, 20):
         reads.add(read("r", deadline_ns=number), 0)
         reads.start_round(0)
-        reads.confirmed(number, 100)
+        reads.confirmed(number, 100, 0)
         assert len(reads.expire(number)) == 1
     assert (reads.count, len(reads.waiting)) == (0, 0)
     assert ripe(reads, 100) == []
@@ -147,8 +147,27 @@ def test_expired_reads_leave_from_everywhere_they_wait():
     assert reads.expire(9) == []
     assert sorted(str(call.reply_to) for call in reads.expire(10)) == ["gathered", "index", "ripe", "round"]
     assert reads.count == 1
-    reads.confirmed(1, 0)
+    reads.confirmed(1, 0, 0)
     assert ripe(reads, 100) == []
     assert reads.start_round(11) == 2
-    reads.confirmed(2, 0)
+    reads.confirmed(2, 0, 0)
     assert ripe(reads, 100) == ["patient"]
+
+
+def test_rounds_overlap_if_the_quorum_is_far_and_each_read_waits_for_its_own():
+    reads = Reads(100)
+    for number in range(3):
+        reads.add(read("alone"), 0)
+        reads.confirmed(reads.start_round(number * 40 * MS), 1, (number + 1) * 40 * MS)
+    ripe(reads, 1)
+    rounds = []
+    for number in range(33):
+        reads.add(read(f"r{number}"), 200 * MS)
+        rounds.append(reads.start_round(200 * MS))
+    assert rounds == [*range(4, 36), None]
+    reads.confirmed(rounds[0], 1, 240 * MS)
+    assert ripe(reads, 9) == ["r0"]
+    assert [call.reply_to for call in reads.refused(rounds[2])] == ["r2"]
+    reads.confirmed(reads.start_round(240 * MS), 2, 280 * MS)
+    assert (ripe(reads, 1), ripe(reads, 2)) == ([], ["r32"])
+    assert (len(reads.take_all()), reads.count) == (30, 0)

@@ -22,7 +22,7 @@ TITLE = re.compile(r"([a-z-]+)( \(long\))?: (.+)")
 # The seeds that find a bug: of the simulator ("long": runs of a minute; "upgrade": of those that upgrade the cluster;
 # each of FEATURES: of those whose clients use it), of whole programs ("lasting": with parts that stay slow), or of
 # gossip clusters.
-FEATURES = ("transactions", "holds", "periods", "spending", "waterfalls", "cards")
+FEATURES = ("transactions", "holds", "periods", "spending", "waterfalls", "cards", "overlap")
 LEVELS = {str(level): level for level in (1, "long", "upgrade", *FEATURES, 2, "lasting", "mesh")}
 WITHOUT_PLANS = (2, "lasting")
 LEVEL_OF_FILE = {

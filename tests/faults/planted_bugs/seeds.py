@@ -7,6 +7,7 @@ import re
 
 from bankd.simulator.campaign.run import CLUSTERS, GOSSIP, Seed
 from bankd.simulator.world.draw import cards, holds, periods, spending, transactions, upgrade, waterfalls
+from bankd.simulator.world.draw.plan import OVERLAP_FIRST_SEED, has_overlap
 from bankd.simulator.world.gossip.plan import GossipPlan
 from tests.faults.planted_bugs.hunt import Finding
 
@@ -24,6 +25,7 @@ FEATURES = {
     "spending": (spending.FIRST_SEED, spending.has_spending),
     "waterfalls": (waterfalls.FIRST_SEED, waterfalls.has_waterfalls),
     "cards": (cards.FIRST_SEED, cards.has_cards),
+    "overlap": (OVERLAP_FIRST_SEED, has_overlap),
 }
 
 

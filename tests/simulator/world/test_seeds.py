@@ -13,6 +13,7 @@ import pytest
 
 from bankd.simulator.campaign.run import CLUSTERS, Seed, run_seed
 from bankd.simulator.world.draw import cards, holds, periods, spending, transactions, upgrade, waterfalls
+from bankd.simulator.world.draw.plan import OVERLAP_FIRST_SEED, has_overlap
 from bankd.simulator.world.plans.plan import Plan
 from bankd.simulator.world.plans.text import dumps, loads
 
@@ -42,6 +43,7 @@ GROUPS = [
     *groups("spending", spending.FIRST_SEED + 31, count=3, size=2, is_wanted=spending.has_spending),
     *groups("waterfalls", waterfalls.FIRST_SEED, count=1, size=2, is_wanted=waterfalls.has_waterfalls),
     *groups("cards", cards.FIRST_SEED, count=1, size=2, is_wanted=cards.has_cards),
+    *groups("overlap", OVERLAP_FIRST_SEED + 43, count=1, size=3, is_wanted=has_overlap),
 ]
 
 

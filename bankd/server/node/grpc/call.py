@@ -77,7 +77,7 @@ def late_error(request: RetryState, idempotency_key: str) -> BankError:
 class WriteGroups:
     """Lets the writes of many gRPC callers share few log entries.
 
-    Writes that arrive together are a group. While GROUPS_MAX groups wait for their answers, further writes are held,
+    Writes that arrive together are a group. While `waiting_max` groups wait for answers, further writes are held,
     and become the next group. A single caller never waits for others.
     """
 
@@ -85,16 +85,17 @@ class WriteGroups:
         self.next = Group()  # the node gets it with the next submit
         self.held: OrderedDict[RetriedCall, None] = OrderedDict()  # the oldest first
         self._waiting = 0  # groups that wait for answers
+        self.waiting_max = GROUPS_MAX
 
     @property
     def must_hold(self) -> bool:
         """Whether a new write has to wait."""
-        return bool(self.held) or self._waiting >= GROUPS_MAX
+        return bool(self.held) or self._waiting >= self.waiting_max
 
     @property
     def can_release(self) -> bool:
         """Whether a write that is held may join the next group."""
-        return bool(self.held) and self._waiting < GROUPS_MAX and self.next.count < GROUP_WRITES_MAX
+        return bool(self.held) and self._waiting < self.waiting_max and self.next.count < GROUP_WRITES_MAX
 
     def join(self, call: RetriedCall) -> None:
         call.group = self.next

@@ -32,7 +32,7 @@ from bankd.core.replica import refusals
 from bankd.errors import Refusal
 from bankd.server.grpc.backend import Answer, Forget, nothing, our_fault
 from bankd.server.grpc.errors import TOKEN_NEEDED
-from bankd.server.node.grpc.call import RetriedCall, WriteGroups, late_error
+from bankd.server.node.grpc.call import GROUPS_MAX, RetriedCall, WriteGroups, late_error
 from bankd.server.node.grpc.caller import Caller, NodeAnswer
 from bankd.server.node.io.fair_queue import SLICE_S
 from bankd.server.node.io.sender import AutoResetEvent
@@ -111,7 +111,7 @@ class NodeCalls:
         node = self._node
         if self._is_answering:
             self._woken.set()
-        elif node is not None and node.replica.has_read_round and not self._groups.next.count:
+        elif node is not None and node.replica.reads_wait_for_round and not self._groups.next.count:
             # These reads would only wait for the next read round. The message that ends the present round arrives soon,
             # and they are submitted together with it.
             self._send_bundles()
@@ -124,6 +124,7 @@ class NodeCalls:
         if self._groups.next.count:
             self._groups.close_next()
         if self._node is not None:
+            self._groups.waiting_max = self._node.replica.distance.in_flight_max(GROUPS_MAX)
             self._node.receiver.submit()
 
     def close(self) -> None:

@@ -22,6 +22,7 @@ from typing import Final
 
 import trio
 
+from bankd.core.distance import FAR_S
 from bankd.core.raft.messages import Message
 from bankd.core.replica.core import Replica
 from bankd.core.replica.effects import NO_EFFECTS, Effects
@@ -190,6 +191,8 @@ class ReplicaLoop:
             if (proposed_ns := replica.last_proposed_ns) != self._last_proposed_ns:
                 self._last_proposed_ns = proposed_ns
                 self.commits.add(now_ns, now_ns - proposed_ns)
+                if (commit_s := (now_ns - proposed_ns) / 1e9) < FAR_S:  # A slow commit may be due to the disks.
+                    replica.distance.note(commit_s, now_ns / 1e9)
         return effects
 
     def write(self, effects: Effects) -> None:

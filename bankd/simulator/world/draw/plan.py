@@ -21,6 +21,7 @@ from typing import Final
 
 import attrs
 
+from bankd.core.distance import FAR_IN_FLIGHT_MAX
 from bankd.core.ledger.spilled import FILE_ROWS
 from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
 from bankd.simulator.world.clocks import MS, US, S
@@ -81,6 +82,7 @@ SNAPSHOT_CHUNKS_BYTES: Final = (500, 4_000, 512 << 10)
 HISTORY_FILES_ROWS: Final = (20, 60, 300)  # History files are small, so that most runs of the new program have many.
 # In most runs a full history file causes no snapshot. Otherwise no log would grow long.
 SNAPSHOTS_ROWS: Final = (300, FILE_ROWS, FILE_ROWS)
+OVERLAP_FIRST_SEED: Final = 80_000
 ABSENCES_PPM: Final = 750_000  # In this share of the runs with snapshots, nodes are away for long.
 DAMAGED_PPM: Final = 350_000  # In this share of the runs, the disks of a minority are damaged.
 CHANGES_PPM: Final = 400_000  # In this share of the runs, the members change.
@@ -144,6 +146,7 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
             snapshot_chunk_bytes=snapshots.pick(SNAPSHOT_CHUNKS_BYTES),
             history_file_rows=history.pick(HISTORY_FILES_ROWS),
             snapshot_rows=history.pick(SNAPSHOTS_ROWS),
+            near_read_rounds_max=FAR_IN_FLIGHT_MAX if has_overlap(seed) else 1,
         ),
         network=draw_network(product, stream, tight=tight),
         disk=draw_disk(product, stream),
@@ -253,3 +256,8 @@ def draw_minority(nodes: tuple[NodeId, ...], stream: Stream) -> tuple[NodeId, ..
     """Draw so few nodes that the others are a majority, but at least one if there are three or more."""
     spare = (len(nodes) - 1) // 2
     return tuple(sorted(stream.shuffled(nodes)[: stream.between(min(1, spare), spare)]))
+
+
+def has_overlap(seed: int) -> bool:
+    """Return whether read rounds always overlap. Simulated delays vary so much that nodes rarely choose that."""
+    return seed >= OVERLAP_FIRST_SEED and Stream(seed, "swarm overlap").chance(500_000)

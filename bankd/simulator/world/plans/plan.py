@@ -87,6 +87,7 @@ class Limits:
     snapshot_chunk_bytes: int = 512 << 10  # One message carries this much of a snapshot's file.
     history_file_rows: int = FILE_ROWS  # A history file has this many transfers.
     snapshot_rows: int = FILE_ROWS  # A snapshot is due after this many transfers. Any number is allowed.
+    near_read_rounds_max: int = 1  # So many read rounds may overlap even if the quorum is near.
 
 
 # Faults

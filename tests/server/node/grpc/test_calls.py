@@ -394,3 +394,21 @@ async def test_trace_of_a_call_goes_on_in_the_node(world, spans):
         await world.wait_until(lambda: answers)
     [call] = spans.below(spans.named("served"))
     assert (call.name, call.kind, call.attributes["rpc.status_code"]) == ("Transfer", SERVER, "OK")
+
+
+@pytest.mark.slow
+@in_world()
+async def test_writes_are_not_held_behind_earlier_ones_if_the_quorum_is_far(world):
+    await world.start()
+    leader = await world.wait_leader()
+    async with callers_of(world, leader) as callers:
+        for follower in world.followers():
+            world.network.path(leader, follower).added_s = 0.04
+        await trio.sleep(4)
+        all_answers = []
+        for number in range(3 * GROUPS_MAX):
+            transfer = transfer_request("a", "b", 1, f"t{number}").SerializeToString()
+            all_answers.append(callers.begin(Method.TRANSFER, transfer)[0])
+            await trio.sleep(0.002)
+        await trio.sleep(0.045)
+        assert all(all_answers)
