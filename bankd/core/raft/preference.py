@@ -4,7 +4,8 @@ The handover is an ordinary leadership transfer, so elections and the protocol k
 transfer pauses the writes, and so must not repeat:
 
 - The target must have kept up for PROMPT_S. At each check, it had acknowledged all that was committed at the check
-  before. That excludes a node that is down, has just restarted, or has a slow disk or link.
+  before. That excludes a node that is down, has just restarted, or has a slow disk or link. In a quiet bank even a
+  slow node has everything most of the time. So a node that was late must first acknowledge a new entry in time.
 - Some faults show only once the target leads, and its own list may name another node. So this node doubles its wait
   after a handover that fails, or whose target loses the lead within PROBATION_S. A handover that lasts resets the wait.
 """
@@ -38,6 +39,8 @@ class LeaderPreference:
         self._preferred = list(dict.fromkeys(preferred))  # A target that has failed moves to the end.
         self._prompt_since_s: dict[NodeId, float] = {}
         self._due_index = LogIndex(0)  # the commit index at the last check
+        self._is_due_index_new = False  # It was higher than at the check before.
+        self._late: set[NodeId] = set()  # They were responding, but late, when the newest entry was due.
         self._on_probation: Handover | None = None
         self._wait_s = WAIT_S_MIN
         self._not_before_s = 0.0
@@ -50,8 +53,11 @@ class LeaderPreference:
         raft = self._raft
         if self._on_probation is not None:
             self._judge(self._on_probation, now_s)
+        if self._is_due_index_new:
+            responding = {peer: one for peer, one in raft.progress.items() if one.recent_active and peer not in unfit}
+            self._late = {peer for peer, progress in responding.items() if progress.match_index < self._due_index}
         self._prompt_since_s = {peer: self._prompt_since_s.get(peer, now_s) for peer in self._prompt_voters(unfit)}
-        self._due_index = raft.commit_index
+        self._is_due_index_new, self._due_index = raft.commit_index > self._due_index, raft.commit_index
         is_changing_members = raft.configuration_index > raft.commit_index or raft.configuration.voters_outgoing
         if now_s < self._not_before_s or is_changing_members:
             return None
@@ -71,7 +77,7 @@ class LeaderPreference:
             and progress.match_index >= self._due_index
             and not (progress.refilling or progress.applies_backlog)
         }
-        eligible = (keep_up & self._raft.configuration.voters) - unfit
+        eligible = (keep_up & self._raft.configuration.voters) - unfit - self._late
         return [peer for peer in self._preferred if peer in eligible]
 
     def _judge(self, handover: Handover, now_s: float) -> None:

@@ -39,13 +39,14 @@ async def test_lead_returns_after_a_transfer_to_an_unlisted_node_and_stays(clust
     assert (await term_after_paying(cluster, client, 12), cluster.leaders()) == (term + 1, ["n1"])
 
 
-@pytest.mark.parametrize("trouble", ["down", "slow", "full", "full and idle"])
+@pytest.mark.parametrize("trouble", ["down", "slow", "slow and idle", "full", "full and idle"])
 async def test_listed_node_gets_the_lead_only_after_its_trouble(cluster, client, faults, trouble):
     term = await prefer(cluster, client)
     if trouble == "down":
         await faults.kill("n1")
-    elif trouble == "slow":
+    elif "slow" in trouble:
         faults.slow_syncs("n1", by_s=0.6)
+        await client.move("a", "b", 1)
     else:
         cluster.hosts["n1"].free_bytes = 1000
     await trio.sleep(10 if "idle" in trouble else 0)

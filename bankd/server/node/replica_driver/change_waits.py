@@ -80,14 +80,11 @@ class ChangeWaits:
         self._waits.append(wait)
         return True
 
-    def take_due(self, ledger: Ledger, gets_changes: bool, now_ns: int) -> list[ReadCall]:
-        """Remove the calls that have waited long enough, and return their reads.
-
-        `gets_changes` is false while this node has no leader, or is behind because its disk hangs.
-        """
+    def take_due(self, ledger: Ledger, has_leader: bool, now_ns: int) -> list[ReadCall]:
+        """Remove the calls that have waited long enough, and return their reads."""
         if not self._waits:
             return []
-        if not gets_changes:  # The read is refused, so the client asks another node.
+        if not has_leader:  # the read is refused, and the client asks a node that may be connected to the majority
             self._end(lambda wait: not isinstance(wait.mode, Stale | AtLeast))
         if now_ns >= self._callers_check_ns:
             self._callers_check_ns = now_ns + CALLERS_CHECK_NS
