@@ -18,19 +18,21 @@ from typing import Final
 FAR_S: Final = 0.01  # Zones of one region are 1 or 2 ms apart.
 FAR_IN_FLIGHT_MAX: Final = 32
 SAMPLES_MIN: Final = 3
-SAMPLES_MAX: Final = 256  # The shortest of so many round trips counts as the time without queues.
 QUEUEING_FACTOR_MAX: Final = 1.5
 AVERAGED_SAMPLES: Final = 8
 
 
 class Distance:
-    """What the recent round trips say about the way to the quorum. A quick one counts for `near_for_s`."""
+    """What the recent round trips say about the way to the quorum.
 
-    def __init__(self, near_for_s: float) -> None:
+    A quick one counts for `near_for_s`. The shortest of the last `samples_max` is taken for the time without queues.
+    """
+
+    def __init__(self, near_for_s: float, samples_max: int) -> None:
         self.is_far = False
         self._near_for_s = near_for_s
         self._near_until_s = -inf
-        self._samples_s: deque[float] = deque(maxlen=SAMPLES_MAX)  # since the last quick round trip
+        self._samples_s: deque[float] = deque(maxlen=samples_max)  # since the last quick round trip
         self._average_s = 0.0
 
     def note(self, round_trip_s: float, now_s: float) -> None:

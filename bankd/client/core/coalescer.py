@@ -31,6 +31,7 @@ GATHERED_IN_PROGRESS_MAX: Final = 2  # one travels while the cluster works on an
 GATHERED_ROWS_MAX: Final = 1024
 BURST_CALLERS_MIN: Final = 32  # callers; for fewer, the log entries take longer than the rows
 NEAR_FOR_S: Final = 60.0  # A client cannot see the cluster's load, so it remembers a quick response for long.
+ROUND_TRIPS_KEPT: Final = 256
 
 assert GATHERED_ROWS_MAX <= BATCH_TRANSFERS_MAX
 
@@ -43,7 +44,7 @@ class Coalescer:
         self.burst_callers = 0  # how many callers there were lately, if they were BURST_CALLERS_MIN or more
         self._under_way: deque[int] = deque()  # the rows of each request
         self._callers_before = 0  # when the last request ended
-        self._distance = Distance(NEAR_FOR_S)
+        self._distance = Distance(NEAR_FOR_S, ROUND_TRIPS_KEPT)
         self._measured_address = ""  # the node that `_distance` is about
 
     @property
@@ -113,7 +114,7 @@ class Coalescer:
     def note_round_trip(self, address: str, round_trip_s: float, now: float) -> None:
         """Record how long the node at this address took to answer a shared request."""
         if address != self._measured_address:
-            self._distance, self._measured_address = Distance(NEAR_FOR_S), address
+            self._distance, self._measured_address = Distance(NEAR_FOR_S, ROUND_TRIPS_KEPT), address
         self._distance.note(round_trip_s, now)
 
     def ended(self) -> None:

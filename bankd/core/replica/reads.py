@@ -40,7 +40,9 @@ from bankd.values.classes import value_class
 
 NS_PER_MS: Final = 1_000_000
 REFRESH_AFTER_NS: Final = 100 * NS_PER_MS  # with stale reads the known age stays near this, at ten rounds a second
-NEAR_FOR_S: Final = 1.0  # A node measures often, and its quorum becomes far at once if the near follower fails.
+# A node forgets round trips soon, because its quorum moves further away whenever the nearest follower fails.
+NEAR_FOR_S: Final = 1.0
+ROUND_TRIPS_KEPT: Final = 16
 
 
 @value_class
@@ -99,7 +101,7 @@ class Reads:
         self._calls_max = calls_max
         self._queued: list[ReadCall] = []
         self._rounds: dict[int, Round] = {}  # in progress, by their ids
-        self.distance = Distance(NEAR_FOR_S)
+        self.distance = Distance(NEAR_FOR_S, ROUND_TRIPS_KEPT)
         self.needs_new_round = False  # `start_round` would start one
         self.waiting: list[IndexWait] = []  # a heap by index; each has at least one call
         self.refresh: IndexWait | None = None  # a round without calls, which only updates the age
