@@ -125,7 +125,7 @@ class Table:
         features=0,
         bank=0,
         cluster="main",
-        boots=1,
+        index_at_start=0,
     ):
         hello = Hello(
             PeerRole.PEER,
@@ -134,7 +134,7 @@ class Table:
             node_id=NodeId(node_id or connection.address.partition(":")[0]),
             features=features,
             bank=bank,
-            boots=boots,
+            index_at_start=index_at_start,
             leader_id=NodeId(leader[0]),
             leader_address=leader[1],
             endpoints=tuple(Endpoint(NodeId(address.partition(":")[0]), address) for address in members),

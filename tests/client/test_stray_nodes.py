@@ -233,7 +233,7 @@ def test_every_call_says_that_the_bank_was_restored_at_standbys_beside_an_old_no
         assert (serve(table, row, 10, n1=ELECTING, s1=RESTORED, s2=RESTORED), row.error.reason) == ([], "WRONG_CLUSTER")
 
 
-RESTARTED = ELECTING | {"bank": NO_BANK, "boots": 2}  # It has not applied its log yet.
+RESTARTED = ELECTING | {"bank": NO_BANK, "index_at_start": 20}  # It has not applied its log yet.
 
 
 @pytest.mark.parametrize("first", [ELECTING, RESTARTED], ids=["running", "restarted"])
@@ -250,6 +250,6 @@ def test_new_client_leaves_an_old_machine_for_a_node_that_advertises_the_address
     assert serve(table, table.transfer(), n1=first, proxy=RESTORED | {"node_id": "n2"}) == ["proxy"]
 
 
-def test_new_client_leaves_a_node_with_a_new_disk_for_a_bank_at_any_address():
+def test_new_client_leaves_a_node_without_writes_for_a_bank_at_any_address():
     table, bank = Table.of("n1:1", "new:1"), RESTORED | {"members": ("new:1",)}
-    assert serve(table, table.transfer(), n1=RESTARTED | {"boots": 1}, new=bank) == ["new"]
+    assert serve(table, table.transfer(), n1=RESTARTED | {"index_at_start": 0}, new=bank) == ["new"]

@@ -82,7 +82,7 @@ class Progress:
     snapshot_received_bytes_max: int = 0  # the most that the follower ever had of the snapshot
     chunk_offset: int | None = None  # of the chunk that is being read or is unanswered
     receiving_until_tick: int = 0  # until then it counts as receiving data over a slow link, and so as alive
-    kept_entries_max: int = 0  # after a snapshot, the leader keeps the entries that it lacks while they are fewer
+    kept_entries_max: int = 0  # after its snapshot, the log is kept for it while it lacks fewer entries than this
     refilling: int = 0  # its nonce if it is refilling (see `refill`), else 0
     barrier_index: LogIndex = LogIndex(0)  # the refill is complete at this index
     barrier_round: int = 0  # the heartbeat round that must confirm the barrier; 0: none yet

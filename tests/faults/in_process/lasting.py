@@ -28,7 +28,7 @@ FAILOVER_S_MAX = 60
 LASTS_S = 25  # how long the users are observed at least
 STOP_S_MAX = 20  # how long a user may go without success, unless the leader was killed
 CATCH_UP_S_MAX = 120
-CARRIED_SHARE_MAX = 1.5  # of the data that a node or the shipper lacked: "about once"
+CARRIED_SHARE_MAX = 1.3  # of the data that a node or the shipper lacked: "about once"
 CHATTER_BYTES_PER_S = 4000  # heartbeats, pings, gossip and empty pages
 
 

@@ -56,3 +56,14 @@ async def test_bound_client_pays_on_while_a_follower_has_no_account_yet(cluster,
             assert (await client.bank.get_balance("a")).balance == 10
         statuses = dict(await client.bank.cluster.statuses())
     assert statuses[cluster.hosts[behind].config.listen.address].accounts == 0
+
+
+@pytest.mark.clusters
+async def test_node_that_restarts_without_a_quorum_says_whether_its_log_has_writes(cluster, client, faults):
+    for has_writes in (False, True):
+        await faults.kill(*cluster.node_ids)
+        await cluster.start("n1")
+        assert bool((await cluster.dial("n1")).hello.index_at_start) is has_writes
+        await cluster.start()
+        await client.open("a", timeout_s=10)
+        await trio.sleep(1)

@@ -1,5 +1,7 @@
 """A cluster is healthy only if another node may be restarted: every voter stores what the others commit."""
 
+from contextlib import aclosing
+
 import attrs
 import pytest
 import trio
@@ -147,3 +149,15 @@ async def test_health_names_the_slow_disks_of_a_cluster_without_a_leader(cluster
     await trio.sleep(10)
     await cluster.wait_until(lambda: not cluster.leaders())
     assert tuple(await slow_disks(client)) == cluster.node_ids
+
+
+async def test_watch_with_at_least_leaves_a_node_whose_disk_hangs(cluster, client, faults):
+    await open_two(client)
+    async with aclosing(client.bank.watch_pages("b", read=AtLeast(1))) as pages:
+        await anext(pages)
+        faults.hang_disk(await cluster.wait_leader())
+        await client.open("c", timeout_s=10)
+        await trio.sleep(STALL_S + 1)
+        await client.move("a", "b", 1)
+        with trio.fail_after(STALL_S):
+            assert (await anext(pages)).changes

@@ -92,7 +92,7 @@ class DiskWriter:
     def shortage(self) -> Shortage | None:
         """A warning if the last writes were slow. The percentile lags, since a slow disk makes few writes."""
         recent_s = sorted(islice(reversed(self._durations_s), RECENT_WRITES))
-        if not recent_s or (median_s := recent_s[(len(recent_s) - 1) // 2]) < SLOW_WRITE_S:
+        if len(recent_s) < 2 or (median_s := recent_s[(len(recent_s) - 1) // 2]) < SLOW_WRITE_S:
             return None
         text = f"has a slow disk: its last writes to the log took {median_s:.1f} s to sync"
         return Shortage("log", text, refuses_writes=False)

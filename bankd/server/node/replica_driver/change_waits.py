@@ -102,6 +102,16 @@ class ChangeWaits:
             ]
         )
 
+    def require(self, index: LogIndex) -> None:
+        """End all but the stale waits with a read of this index, which the node lacks because its disk hangs.
+
+        That read is refused, so the watch moves to another node instead of getting empty pages.
+        """
+        self._end(lambda wait: not isinstance(wait.mode, Stale))
+        for wait in self._waits:
+            if isinstance(wait.mode, AtLeast):
+                wait.mode = AtLeast(max(wait.mode.index, index))
+
     def take_all(self) -> list[ReadCall]:
         """Remove all calls, and return their last reads. The node shuts down, so no call waits from now on."""
         self._is_closed = True

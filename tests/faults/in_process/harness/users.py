@@ -1,5 +1,6 @@
 """Users who keep paying, reading and watching, and who note when they last succeeded."""
 
+from base64 import b64encode
 from contextlib import aclosing, suppress
 from itertools import count
 from random import Random
@@ -35,8 +36,8 @@ class Users:
             await bank.create_account(account, initial_balance=balance)
 
     async def pay(self, bank, rows=1):
-        """Send one batch, with memos that do not compress. Return whether it was acknowledged."""
-        memos = [self._random.randbytes(MEMO_BYTES // 2).hex() for _ in range(rows)]
+        """Send one batch, with memos that hardly compress. Return whether it was acknowledged."""
+        memos = [b64encode(self._random.randbytes(MEMO_BYTES))[:MEMO_BYTES].decode() for _ in range(rows)]
         requests = [TransferRequest("a", "b", 1, tx_id=f"p{next(self._ids)}", memo=memo) for memo in memos]
         requests[0] = TransferRequest("c", "b", 1, tx_id=requests[0].tx_id)
         self.sent += rows
