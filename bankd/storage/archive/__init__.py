@@ -1,7 +1,8 @@
 """The archive of a continuous backup: snapshots of a bank, and all log entries after them, in a folder or on S3.
 
-Applying is deterministic, so a snapshot and the entries after it give the bank at any later moment, and the digests
-prove it. `bankd/shipper` writes an archive. This package has its format, and all that reads it.
+The ledger is deterministic, so replaying the log on top of a snapshot rebuilds the bank at any later moment, and the
+stored digests verify the result. `bankd/shipper` writes an archive. This package defines the format, and has the code
+that reads it. Start with objects.py, which explains the layout and the terms.
 
 | module | its job |
 |---|---|

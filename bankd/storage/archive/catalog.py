@@ -1,7 +1,10 @@
 """Read and write the objects of an archive, and find out how far each timeline reaches.
 
-Each method is `Work` (replica/jobs.py), and each request to the store is one of its steps. So a test can put other
-shippers, faults and a crash between any two requests. All methods raise as the `Store` does.
+Each method returns `Work` (replica/jobs.py): a generator that yields one step for each request to the store. This lets
+a test interleave other shippers, faults and crashes between any two requests. All methods raise the errors of `Store`.
+
+objects.py explains timelines, bases, and the objects named in capitals. The *marks* are the contents of FORKS and
+CHOICE.
 """
 
 from bisect import bisect_right
@@ -37,15 +40,21 @@ from bankd.storage.snapshots.format import FOOTER_BYTES, HEADER_BYTES_MAX, Snaps
 
 T = TypeVar("T")
 
-FOLLOWED_OBJECTS_MAX: Final = 1000  # With more log objects after CURRENT, a listing finds the last one.
-RECENT_TIMELINES: Final = 4  # A put that was on its way while so many timelines began is seen only by a full survey.
+# `_follow_log` makes one request per log object. After this many it gives up, and the caller lists the log instead.
+FOLLOWED_OBJECTS_MAX: Final = 1000
+# A quick survey reads this many of the newest timelines, and those that the marks name. It can miss an upload to an
+# older timeline that was still in flight while all of these began. A full survey finds that upload.
+RECENT_TIMELINES: Final = 4
 
 _OUR_NAMES: Final = (objects.BANK, objects.PROBE, objects.FORKS, objects.CHOICE, objects.FILES, objects.TIMELINES)
-_HARMLESS: Final = (".", "lost+found")  # how other names may begin in a place that counts as empty
+# Names with these prefixes do not count when `Catalog.bank` checks that a location is empty.
+_IGNORED_NAMES: Final = (".", "lost+found")
 
 
 @attrs.frozen
 class Catalog:
+    """Typed access to the objects in a `Store`."""
+
     store: Store
 
     def create(self, name: str, data: bytes) -> Work[bool]:
@@ -66,7 +75,7 @@ class Catalog:
     def names(self, folder: str, after: str = "") -> Work[list[str]]:
         return list((yield from self.listing(folder, after)))
 
-    # These raise ArchiveDamaged if the object is damaged, and its subclass ObjectMissing if there is none.
+    # These methods raise ArchiveDamaged for a damaged object, and its subclass ObjectMissing for a missing one.
 
     def get(self, name: str, bytes_max: int) -> Work[bytes]:
         """Return an object, or its first bytes."""
@@ -75,25 +84,29 @@ class Catalog:
             raise objects.missing(name)
         return data
 
-    def _whole(self, name: str, bytes_max: int) -> Work[bytes]:
-        """Return an object that must not be longer than this. A damaged disk can give a file any length."""
+    def _get_whole(self, name: str, bytes_max: int) -> Work[bytes]:
+        """Return a whole object, and treat one that is longer than `bytes_max` as damaged.
+
+        A damaged disk can give a file any length, so an unbounded read could exhaust the memory.
+        """
         data = yield from self.get(name, bytes_max + 1)
         if len(data) > bytes_max:
             raise objects.damaged(name, f"at most {bytes_max} bytes")
         return data
 
     def read(self, kind: type[Framed], name: str) -> Work[Framed]:
-        return objects.decode(kind, name, (yield from self._whole(name, objects.SMALL_BYTES_MAX)))
+        return objects.decode(kind, name, (yield from self._get_whole(name, objects.SMALL_BYTES_MAX)))
 
     def log_object(self, name: str) -> Work[bytes]:
-        return self._whole(name, objects.LOG_BYTES_MAX)
+        return self._get_whole(name, objects.LOG_BYTES_MAX)
 
     def base(self, name: str) -> Work[bytes]:
-        """Return a base. It grows with the bank, so its limit is the size in its own footer."""
+        """Return a base. Bases grow with the bank, so the size limit comes from the base's own footer."""
         footer = yield from io_step(partial(self.store.get_end, name, FOOTER_BYTES))
-        if (size_bytes := sealed_bytes(footer or b"")) is None:  # The reader of the snapshot names the damage.
+        # If the footer is invalid, return the data anyway. The snapshot reader then reports what is damaged.
+        if (size_bytes := sealed_bytes(footer or b"")) is None:
             return (yield from self.get(name, objects.LOG_BYTES_MAX))
-        return (yield from self._whole(name, size_bytes))
+        return (yield from self._get_whole(name, size_bytes))
 
     def summary(self, timeline: int, first_index: int) -> Work[LogSummary]:
         name = objects.log_name(timeline, first_index)
@@ -112,7 +125,7 @@ class Catalog:
 
     def history_file(self, file: HistoryFile) -> Work[bytes]:
         name, found = objects.history_name(file), content_hash()
-        content = yield from self._whole(name, file.size_bytes)
+        content = yield from self._get_whole(name, file.size_bytes)
         found.update(content)
         if found.digest() != file.content_id:
             raise objects.damaged(name, f"the hash in its name, not {found.hexdigest()}")
@@ -137,7 +150,7 @@ class Catalog:
                 known = f"this program knows format {objects.FORMAT} (use a newer one)"
                 raise ArchiveUnusable(f"{self.store.location} has format {bank.format}, and {known}")
             return bank
-        if others := [name for name in names if name not in _OUR_NAMES and not name.startswith(_HARMLESS)]:
+        if others := [name for name in names if name not in _OUR_NAMES and not name.startswith(_IGNORED_NAMES)]:
             raise ArchiveUnusable(
                 f"{self.store.location} holds no archive, but other files such as {min(others)!r} "
                 "(correct the name; a new archive needs an empty folder or prefix)"
@@ -145,26 +158,30 @@ class Catalog:
         return None
 
     def survey(self, *, for_last_moment: bool = False) -> Work[tuple[list[Timeline], list[str]]]:
-        """Return all timelines, and the damage outside of them. Raises ArchiveUnusable if there is no archive.
+        """Return the timelines, and a message for each damaged object that belongs to none (BANK, FORKS, CHOICE).
 
-        `for_last_moment` leaves out the older timelines, if the recent ones show beyond doubt which one is the bank.
+        Pass `for_last_moment` if only the bank's latest state is needed. Older timelines are then skipped, provided
+        that the recent ones clearly identify the bank. Raises ArchiveUnusable if there is no archive.
         """
         damages: list[str] = []
-        if (yield from _or_noted(self.bank(), damages)) is None and not damages:
+        if (yield from _catch_damage(self.bank(), damages)) is None and not damages:
             advice = "correct the name; an archive begins when a shipper finds the bank's first account"
             raise ArchiveUnusable(f"there is no archive in {self.store.location} ({advice})")
         numbers = yield from self.numbers()
-        if for_last_moment and len(numbers) > RECENT_TIMELINES and (recent := (yield from self._recent(numbers))):
+        if for_last_moment and len(numbers) > RECENT_TIMELINES and (recent := (yield from self._quick_survey(numbers))):
             return recent, damages
         timelines = yield from together(*map(self.timeline, numbers))
-        # A shipper adds to FORKS before it lets a forked timeline grow. So the marks are read last.
+        # Read the marks last. A shipper updates FORKS before it appends to a forked timeline, so this order cannot see
+        # the appended log and miss the entry in FORKS.
         marks = yield from self.marks()
         return [attrs.evolve(one, marks=marks) for one in timelines], [*damages, *marks.damages]
 
-    def _recent(self, numbers: list[int]) -> Work[list[Timeline] | None]:
-        """Return the newest timelines and those that the marks name, if they have one sound head.
+    def _quick_survey(self, numbers: list[int]) -> Work[list[Timeline] | None]:
+        """Read only the newest timelines and those that the marks name. Return None if a full survey is needed.
 
-        An older timeline is no head: its shipper would have reported to FORKS before it went on.
+        Apart from a late upload (see RECENT_TIMELINES), no other timeline can be a head, because a shipper records an
+        older timeline in FORKS before it appends to it. The result is trusted only if it has exactly one head, nothing
+        in it is damaged, and the marks did not change during the read.
         """
         marks = yield from self.marks()
         wanted = {*numbers[-RECENT_TIMELINES:], *marks.numbers}
@@ -172,7 +189,8 @@ class Catalog:
         if marks.damages or marks != (yield from self.marks()):
             return None
         timelines = [attrs.evolve(timeline, marks=marks) for timeline in found]
-        if any(timeline.damages or timeline.site is None for timeline in timelines):  # Version 0.4 knows no FORKS.
+        # A timeline without a site was written by version 0.4, which does not maintain FORKS.
+        if any(timeline.damages or timeline.site is None for timeline in timelines):
             return None
         head = newest_of(timelines)
         return timelines if head is not None and heads(timelines) == [head] else None
@@ -180,8 +198,8 @@ class Catalog:
     def marks(self) -> Work[Marks]:
         damages: list[str] = []
         forks, choice = yield from together(
-            _or_noted(self._read_if_there(Forks, objects.FORKS), damages),
-            _or_noted(self._read_if_there(Choice, objects.CHOICE), damages),
+            _catch_damage(self._read_optional(Forks, objects.FORKS), damages),
+            _catch_damage(self._read_optional(Choice, objects.CHOICE), damages),
         )
         pairs = frozenset(() if forks is None else forks.pairs)
         return Marks(pairs, choice or Choice(), tuple(f"{damage} ({KEEP})" for damage in damages))
@@ -189,10 +207,10 @@ class Catalog:
     # Timelines
 
     def numbers(self) -> Work[list[int]]:
-        """List the timelines. They are numbered from 1 without holes, so those that have lost all objects count."""
+        """Return the timeline numbers. They are consecutive from 1, even if a timeline has lost all its objects."""
         found = objects.numbers_in((yield from self.names(objects.TIMELINES)))
         if found and not (yield from self.names(objects.folder_of(found[-1]))):
-            found.pop()  # A shipper has made the folder, and nothing in it yet.
+            found.pop()  # A shipper has created the folder, but has not stored its ORIGIN yet.
         return list(range(1, found[-1] + 1)) if found else []
 
     def bases(self, timeline: int) -> Work[list[int]]:
@@ -210,9 +228,11 @@ class Catalog:
         return [first for first in objects.numbers_in(names) if first <= index]
 
     def log_from(self, timeline: int, base: int, bases: Sequence[int]) -> Work[dict[int, bool]]:
-        """List the log from the object that may have the entry after a base. Say of each first index if it is cold.
+        """List the log objects for a replay from `base`. Map the first index of each to whether it is in cold storage.
 
-        The listing begins at the previous base if it can, because the millions of objects of a month take minutes.
+        The first of these objects may begin before `base`, so its name is not known in advance. Listing the whole log
+        would find it, but takes minutes for the millions of objects of a month. So the listing starts at the previous
+        base, and falls back to the whole log only if that was not early enough.
         """
         previous_base = max((index for index in bases if index < base), default=0)
         for after in (previous_base, 0) if previous_base else (0,):
@@ -223,36 +243,42 @@ class Catalog:
         return {first: is_cold[f"{first:020}"] for first in firsts[max(bisect_right(firsts, base + 1) - 1, 0) :]}
 
     def timeline(self, number: int, *, may_stop_at_hole: bool = False) -> Work[Timeline]:
-        """Read both ends of a timeline, with a number of requests that does not grow with its length. It has no marks.
+        """Read where a timeline starts and ends. The number of requests does not grow with its length.
 
-        A shipper writes the log, then a base, then CURRENT. This reads them in the opposite order, so that nothing
-        seems to be missing while a shipper is at work.
+        Damage is reported in the result's `damages`. The caller must fill in its `marks`.
 
-        `may_stop_at_hole` saves the listing of a folder with a long log. It is for a caller that knows how far it has
-        shipped, and so notices by itself if an object after CURRENT is lost.
+        A shipper writes the log, then a base, then CURRENT. This method reads them in the opposite order, so that a
+        concurrent shipper cannot make an object seem to be missing.
+
+        Listing a long log is slow in a folder store. With `may_stop_at_hole`, the end is found by following the log
+        objects from CURRENT instead, which silently stops at a missing object. Pass it only if the caller knows how far
+        it has shipped, and so would notice that loss itself.
         """
         damages: list[str] = []
         origin, current = yield from together(
-            _or_noted(self.read(Origin, objects.origin_name(number)), damages),
-            _or_noted(self._read_if_there(Current, objects.current_name(number)), damages),
+            _catch_damage(self.read(Origin, objects.origin_name(number)), damages),
+            _catch_damage(self._read_optional(Current, objects.current_name(number)), damages),
         )
         bases = yield from self.bases(number)
         start, (last_object, last) = yield from together(
             self._start(number, bases, origin, damages), self._last_object(number, current, damages, may_stop_at_hole)
         )
 
+        # `stored` is how far the log objects really reach. `claimed` is how far the newest base and CURRENT say that
+        # the log had come. If the claim is ahead, log objects have been lost.
         stored = [Point(last_object, UNKNOWN_DIGEST) if last is None else last.end]
         stored += [] if origin is None else [origin.start]
         claimed = [Point(index, UNKNOWN_DIGEST) for index in bases[-1:]] + ([] if current is None else [current.end])
-        stored_end, end = max(stored, key=_progress), max(stored + claimed, key=_progress)
+        stored_end, end = max(stored, key=_point_order), max(stored + claimed, key=_point_order)
         if end.digest == UNKNOWN_DIGEST:
-            # The index comes from the name of an object. The objects before it give the times and the stamp.
+            # Only the name of an object tells the last index, as when the last log object is damaged. Recover the times
+            # and the stamp from the newest point that can still be read.
             known = stored + claimed
             for first in (yield from self.log_objects(number, 0 if current is None else current.last_object))[-2:-1]:
-                previous = yield from _or_noted(self.summary(number, first), [])
+                previous = yield from _catch_damage(self.summary(number, first), [])
                 known += [] if previous is None else [previous.end]
             time_ns = max(point.time_ns for point in [*known, start or end])
-            sound = max([point for point in known if point.digest], key=_progress, default=end)
+            sound = max([point for point in known if point.digest], key=_point_order, default=end)
             stamp = sound.stamp if sound.index + 1 == end.index else sound.earlier_stamp
             end = attrs.evolve(end, time_ns=time_ns, stamp=stamp, write_seen_ns=sound.write_seen_ns)
         if stored_end.index < end.index and (last is not None or not last_object):
@@ -264,7 +290,7 @@ class Catalog:
         serial = None if last is None else last.serial
         return Timeline(number, origin, current, tuple(bases), start, end, last_object, tuple(damages), serial)
 
-    def _read_if_there(self, kind: type[Framed], name: str) -> Work[Framed | None]:
+    def _read_optional(self, kind: type[Framed], name: str) -> Work[Framed | None]:
         try:
             return (yield from self.read(kind, name))
         except ObjectMissing:
@@ -273,9 +299,9 @@ class Catalog:
     def _last_object(
         self, number: int, current: Current | None, damages: list[str], may_stop_at_hole: bool
     ) -> Work[tuple[int, LogSummary | None]]:
-        """Return the first index of the last log object or 0, and its head if that is sound."""
+        """Return the first index of the last log object (0 if there is none), and its summary (None if damaged)."""
         if may_stop_at_hole and current is not None and not self.store.lists_ranges:
-            last = yield from _or_noted(self._follow_log(number, current.last_object or current.end.index + 1), [])
+            last = yield from _catch_damage(self._follow_log(number, current.last_object or current.end.index + 1), [])
             if last is not None and last.end.index >= current.end.index:
                 return last.before.index + 1, last
         hint = 0 if current is None else max(current.last_object - 1, 0)
@@ -284,10 +310,10 @@ class Catalog:
             firsts = yield from self.log_objects(number)
         if not firsts:
             return 0, None
-        return firsts[-1], (yield from _or_noted(self.summary(number, firsts[-1]), damages))
+        return firsts[-1], (yield from _catch_damage(self.summary(number, firsts[-1]), damages))
 
     def _follow_log(self, number: int, first_index: int) -> Work[LogSummary | None]:
-        """Go from each log object to the next, and return the head of the last one. Return None if that is too far."""
+        """Follow the chain of log objects, and return the last summary, or None after FOLLOWED_OBJECTS_MAX objects."""
         summary = yield from self.summary(number, first_index)
         for _ in range(FOLLOWED_OBJECTS_MAX):
             try:
@@ -297,10 +323,10 @@ class Catalog:
         return None
 
     def _start(self, number: int, bases: list[int], origin: Origin | None, damages: list[str]) -> Work[Point | None]:
-        """Return the moment of the oldest sound base.
+        """Return the earliest point that can be restored: that of the oldest base with a valid header.
 
-        After a restore, the last write in the first base is older than the timeline. The bank had other states in
-        between, so the timeline offers no time before its own beginning.
+        A base's header has the time of its last write. After a restore, that time is earlier than the start of the
+        timeline, and the bank had other states in between. So the returned time is never before the timeline began.
         """
         began_ns = 0 if origin is None else origin.start.time_ns
         for index in bases:
@@ -315,11 +341,12 @@ class Catalog:
         return None
 
 
-def _progress(point: Point) -> tuple[int, int, int]:
+def _point_order(point: Point) -> tuple[int, int, int]:
     return point.index, point.time_ns, point.seen_ns
 
 
-def _or_noted(work: Work[T], damages: list[str]) -> Work[T | None]:
+def _catch_damage(work: Work[T], damages: list[str]) -> Work[T | None]:
+    """Run `work`. If it raises ArchiveDamaged, append the message to `damages` and return None."""
     try:
         return (yield from work)
     except ArchiveDamaged as damage:

@@ -26,13 +26,17 @@ class Findings:
     warnings: list[str] = attrs.field(factory=list)
 
     def add(self, damage: object, timeline: Timeline | None = None) -> None:
-        """Note damage once. After a repair it is only a warning, or the check would fail until the next prunes."""
-        is_repaired = timeline is not None and self._is_given_up(timeline)
+        """Record damage as a fault, unless it is recorded already.
+
+        Damage in a timeline that was replaced, pruned or followed by a repair is only a warning. Otherwise the check
+        would keep failing after a repair, until a prune deleted the damaged timeline.
+        """
+        is_repaired = timeline is not None and self._is_obsolete(timeline)
         found = self.warnings if is_repaired else self.faults
         if not any(known.startswith(str(damage)) for known in found):
             found.append(f"{damage}; the newest moment does not need it" if is_repaired else f"{damage}; {REPAIR}")
 
-    def _is_given_up(self, timeline: Timeline) -> bool:
+    def _is_obsolete(self, timeline: Timeline) -> bool:
         later = [one for one in self.timelines if one.number > timeline.number and not one.is_replaced]
         has_repair = any(one.origin is not None and one.origin.reason == "damage" for one in later)
         is_pruned = bool(later) and not timeline.has_had_base
@@ -40,7 +44,7 @@ class Findings:
 
 
 def check_archive(catalog: Catalog) -> Findings:
-    """Check the ends of the timelines, and list what the newest moment needs. Raises as the `Store` does."""
+    """Check both ends of each timeline, and that all objects for the latest state exist. Raises as `Store` does."""
     timelines, damages = run_requests(catalog.survey())
     findings = Findings([one for one in timelines if one.has_had_base], damages)
     if forked := forks(timelines):
@@ -54,7 +58,7 @@ def check_archive(catalog: Catalog) -> Findings:
         )
         return findings
     _check_newest(catalog, newest, findings)
-    # A timeline that was dropped has no log, and is no reason to warn again and again.
+    # Skip timelines without a log, or a dropped timeline would cause the same warning at every check.
     findings.warnings += passed_over([one for one in timelines if one.last_object], newest)
     findings.warnings += [
         f"timeline {one.number} was replaced, but its bank has run since then (stop it: see bankctl backup list)"
@@ -75,10 +79,11 @@ def _check_newest(catalog: Catalog, timeline: Timeline, findings: Findings) -> N
 
 
 def require_sound_base(catalog: Catalog, timeline: int, index: int, in_place_of: Deletion) -> None:
-    """Make sure that a base can replace those that are to be deleted. Raises ArchiveDamaged.
+    """Verify a base before a prune deletes the older ones. Raises ArchiveDamaged.
 
-    A replay from an older base makes the later history files again. So the deletion removes the way around damage in
-    these files, and they are read. The earlier files only have to exist.
+    A replay from an older base regenerates the history files that were written after it. So until the prune, a restore
+    can work around damage in those files. The prune removes that fallback, so they are downloaded and their hashes
+    checked. Files that the oldest deleted base lists, too, are only checked for existence.
     """
     name = objects.base_name(timeline, index)
     try:

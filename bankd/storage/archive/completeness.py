@@ -4,7 +4,7 @@ A name says only where a log object begins, so names cannot show a hole. But eac
 If the serials of two objects are as far apart as their places in the listing, no object between them is missing.
 Otherwise a bisection finds the hole.
 
-Version 0.4 wrote no serials, so the bisection reads the head of each of its objects.
+Version 0.4 wrote no serials, so the bisection reads the summary of every object from that version.
 """
 
 from collections.abc import Sequence
@@ -71,7 +71,8 @@ def _require_no_hole(
     `between` has the first indexes of the objects that are listed between the two.
     """
     if not between:
-        # A listing may miss an object that is stored meanwhile, and yet show a later one.
+        # A listing is not atomic: it may miss a concurrent upload, and yet show a later one. So fetch the unlisted
+        # objects by name, which raises ObjectMissing if there really is a hole.
         while older.end.index < newer.before.index:
             older = yield from catalog.summary(timeline, older.end.index + 1)
         return

@@ -1,4 +1,4 @@
-"""Fetch many objects. A store far away takes long for each request, so several are made at once."""
+"""Send requests to the store concurrently, to hide the latency of a remote store."""
 
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
@@ -25,9 +25,10 @@ def run_requests(work: Work[T]) -> T:
 
 
 def take_step(step: Callable[[], None]) -> None:
-    """Make a call, or the calls of a `Together` at once.
+    """Run one step. If it is a `Together`, run its calls concurrently.
 
-    A pool of threads would not do: it takes no work in `atexit`, and a request that hangs keeps its program alive.
+    This uses daemon threads instead of a ThreadPoolExecutor. An executor accepts no work during `atexit`, and Python
+    joins its threads at exit, so a request that hangs would keep the program alive.
     """
     waiting = deque(step.calls if isinstance(step, Together) else [step])
 
@@ -40,7 +41,7 @@ def take_step(step: Callable[[], None]) -> None:
             call()
 
     helpers = []
-    with suppress(RuntimeError):  # If Python starts no more threads, this one makes the calls.
+    with suppress(RuntimeError):  # If no thread can be started, the current thread makes the calls.
         for _ in range(min(len(waiting), REQUESTS_AT_ONCE) - 1):
             helper = Thread(target=make_calls, name="backup-request", daemon=True)
             helper.start()

@@ -21,15 +21,17 @@ from bankd.storage.files.file_names import META
 
 DRAFTS: Final = ".drafts"
 
-_WRONG_PLACE: Final = (errno.EACCES, errno.EPERM, errno.ENOENT, errno.ENOTDIR, errno.EEXIST, errno.ENAMETOOLONG)
-_NO_LINKS: Final = (errno.EPERM, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)  # The last one is that of Windows.
+_PERMANENT_ERRNOS: Final = (errno.EACCES, errno.EPERM, errno.ENOENT, errno.ENOTDIR, errno.EEXIST, errno.ENAMETOOLONG)
+_NO_LINKS: Final = (errno.EPERM, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)  # Windows reports EINVAL.
 
 
 class FolderStore:
-    """A `Store`. The folder is made at the first write, but its parent is not: that may be a disk to be mounted.
+    """A `Store` in a folder.
 
-    The constructor does not touch that disk, which may hang. It raises ArchiveUnusable if the archive is in
-    `bank_folder`. If only a symbolic link leads there, the first write raises.
+    The first write creates the folder, but never its parent: a missing parent may be a disk that is not mounted.
+
+    The constructor does no I/O, because that disk may hang. It raises ArchiveUnusable if `root` is inside
+    `bank_folder`. It does not resolve symbolic links, so the first write repeats the check with resolved paths.
     """
 
     lists_ranges = False
@@ -88,7 +90,11 @@ class FolderStore:
 
     @contextmanager
     def _draft(self, name: str, data: bytes) -> Iterator[Path]:
-        """Yield a durable file with this content, and afterwards make `name` durable, even if it existed."""
+        """Yield a synced temporary file with `data`, which the caller links or renames to `name`.
+
+        Afterwards the directory of `name` is synced. That also happens if `name` existed, because its creator may not
+        have synced it yet.
+        """
         folder = (self.root / name).parent
         with self._using():
             self._make_folder(folder)
@@ -107,7 +113,7 @@ class FolderStore:
         else:
             self._make_folder(folder.parent)
         if not folder.is_dir():
-            folder.mkdir(mode=0o700, exist_ok=True)  # It holds every balance.
+            folder.mkdir(mode=0o700, exist_ok=True)  # Private, because the archive contains every balance.
             self._give_to_owner(folder)
         sync_directory(folder.parent)
         self._durable_folders.add(folder)
@@ -119,7 +125,10 @@ class FolderStore:
             )
 
     def _give_to_owner(self, path: Path) -> None:
-        """Give what root has made to the user of the archive. Otherwise a command under sudo would stop the backup."""
+        """When running as root, chown a new file or folder to the archive's owner.
+
+        Otherwise one command under sudo would leave files that the regular shipper cannot access, and stop the backup.
+        """
         if not hasattr(os, "lchown") or user_id() != 0:
             return
         # The archive's folder comes last, because it may be a mount point that belongs to root.
@@ -135,6 +144,6 @@ class FolderStore:
         try:
             yield
         except OSError as error:
-            kind = ArchiveUnusable if error.errno in _WRONG_PLACE else ArchiveUnreachable
+            kind = ArchiveUnusable if error.errno in _PERMANENT_ERRNOS else ArchiveUnreachable
             why = explain(error, "correct the path, or mount its disk")
             raise kind(f"{self.root} cannot be used: {why}") from error

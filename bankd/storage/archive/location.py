@@ -22,7 +22,7 @@ _UNEXPANDED: Final = re.compile(r"\$[{(A-Za-z_]|%\w+%|\{\{|^(None|null|undefined
 
 
 def is_archive(location: str) -> bool:
-    """Return whether a name is meant as an archive, and not as a backup in one file or a folder of those."""
+    """Return whether `location` names an archive, as opposed to a backup file or a folder of backup files."""
     return _is_url(location) or any(os.path.exists(Path(location, name)) for name in (BANK, PROBE, TIMELINES))
 
 
@@ -48,7 +48,7 @@ def open_store(location: str, *, outside_of: Path | str | None = None, patience:
 def _open_bucket(location: str, patience: Patience | None) -> Store:
     url = _S3_URL.fullmatch(location.strip())
     if url is None or {".", ".."} & set(url["prefix"].split("/")):
-        raise ArchiveUnusable(  # The URL is not shown, because a key may have been put into it.
+        raise ArchiveUnusable(  # The message omits the URL, which may contain credentials.
             "the URL of the archive is not of the form s3://BUCKET/PREFIX "
             "(keys and the endpoint belong in AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL)"
         )

@@ -14,7 +14,7 @@ _NEVER_STORED: Final = f"{PROBE}-ABSENT"
 def probe(catalog: Catalog) -> Work[None]:
     """Raise ArchiveUnusable if a shipper cannot work with the store. Call `Catalog.bank` first, which tries a listing.
 
-    The object stays, because a shipper need not have the right to delete.
+    The PROBE object is left in the store, because a shipper may lack the permission to delete.
     """
     location = catalog.store.location
     if (yield from catalog.create(PROBE, _CONTENT)) and (yield from catalog.create(PROBE, _CONTENT)):
@@ -22,7 +22,8 @@ def probe(catalog: Catalog) -> Work[None]:
             f"{location} ignores If-None-Match, so one history could overwrite another "
             "(use a store with conditional writes, or a folder)"
         )
-    yield from catalog.replace(PROBE, _CONTENT)  # A policy may allow only conditional puts, and CURRENT needs others.
+    # A bucket policy may allow only conditional puts, but CURRENT needs unconditional ones.
+    yield from catalog.replace(PROBE, _CONTENT)
     try:
         stored = yield from catalog.get(PROBE, len(_CONTENT) + 1)  # With KMS, reading needs its own permission.
     except ObjectMissing:

@@ -1,8 +1,8 @@
 """Decide which objects of an archive may be deleted, and in which order.
 
-Bases go first, the oldest first, and then the log before the oldest base that stays. So if pruning stops at any point,
-each base that is left still has all of its log. A shipper relies on this order, too: while its base exists, no name
-after that base has been freed.
+Bases are deleted first, the oldest first, and then the log before the oldest remaining base. So wherever a prune is
+interrupted, each remaining base still has its whole log. A shipper relies on this order, too: as long as its base
+exists, no log object after that base has been pruned.
 
 History files are never deleted, because every later base needs them. Neither is ORIGIN, which keeps the number and the
 indexes of its timeline from being used again.
@@ -31,7 +31,7 @@ class Deletion:
 
     @property
     def first_names(self) -> list[str]:
-        """The objects to delete one after the other. The log objects may then go side by side."""
+        """The objects that must be deleted first, in this order. The log objects can then be deleted concurrently."""
         current = [objects.current_name(self.timeline)] if self.has_current else []
         return current + [objects.base_name(self.timeline, index) for index in self.bases]
 
@@ -39,14 +39,15 @@ class Deletion:
 def plan_prune(catalog: Catalog, timelines: Sequence[Timeline], keep_ns: int, now_ns: int) -> Work[list[Deletion]]:
     """Plan to keep every moment of the last `keep_ns`, and all of each timeline that is part of a fork.
 
-    That time is counted back from the newest entry, if it is before now. Otherwise a daily job would in the end delete
-    the past of a bank that has stopped.
+    The retention period ends at the newest log entry, or at `now_ns` if that is earlier. If it always ended now, a
+    daily prune would eventually delete all earlier restore points of a bank that has stopped.
     """
     newest, spared = newest_of(timelines), forks(timelines)
     if newest is None or newest.start is None:
         return []
     cutoff_ns = min(now_ns, (yield from _newest_entry_ns(catalog, newest))) - keep_ns
-    # The moments between two timelines are restored from the end of the first.
+    # Keep the timeline that covers the cutoff, even if it ended earlier: a time between two timelines is restored from
+    # the end of the first.
     begun = [one for one in timelines if one.start and one.start.time_ns <= cutoff_ns and not one.is_replaced]
     at_cutoff, deletions = max(begun, key=lambda one: one.end.time_ns, default=None), []
     for timeline in timelines:
@@ -55,7 +56,7 @@ def plan_prune(catalog: Catalog, timelines: Sequence[Timeline], keep_ns: int, no
         is_over = supersedes(newest, timeline) and _ended_by_ns(timeline, newest) < cutoff_ns
         if is_over and timeline is not at_cutoff:
             deletion = yield from plan_drop(catalog, timeline)
-            # The listing may take minutes, in which the timeline's bank may have come back.
+            # The listing can take minutes. Drop the timeline only if its bank has not resumed shipping meanwhile.
             if (yield from catalog.timeline(timeline.number)) == timeline:
                 deletions.append(deletion)
         elif timeline.bases:
@@ -71,20 +72,27 @@ def plan_drop(catalog: Catalog, timeline: Timeline) -> Work[Deletion]:
 
 
 def _ended_by_ns(timeline: Timeline, newest: Timeline) -> int:
-    """Return a time after which a superseded timeline has no moment. If its own end is damaged, that is not known."""
+    """Return an upper bound for the time at which a superseded timeline ended.
+
+    Damage may hide its real end. A damaged timeline is therefore assumed to have lasted at least until `newest` starts.
+    """
     assert newest.start is not None, "a timeline without a base supersedes nothing"
     return max(newest.start.time_ns, timeline.end.time_ns) if timeline.damages else timeline.end.time_ns
 
 
 def _newest_entry_ns(catalog: Catalog, timeline: Timeline) -> Work[int]:
-    """Return about when the last entry was shipped. The end of an idle timeline moves on, and this does not."""
+    """Return roughly when the last entry was shipped. Unlike `timeline.end`, this stands still in an idle bank."""
     if not timeline.last_object:
         return 0 if timeline.start is None else timeline.start.time_ns
     return (yield from catalog.summary(timeline.number, timeline.last_object)).end.time_ns
 
 
 def _plan_cut(catalog: Catalog, timeline: Timeline, cutoff_ns: int) -> Work[Deletion]:
-    """Cut only at a base from before the cutoff. Beside a newer one, a second shipper may yet store an earlier base."""
+    """Plan to delete what precedes the newest base at or before the cutoff.
+
+    If all bases are newer than the cutoff, even the log before the oldest one is kept. A second shipper may still be
+    uploading an earlier base, which would need that log.
+    """
     kept = None
     for index in timeline.bases:
         try:

@@ -101,7 +101,7 @@ def temporary_workplace(catalog: Catalog, report: Report) -> Iterator[Workplace]
 
 
 class Replay:
-    """A ledger that begins at a base. `proven` is the last state whose digest was found to be the archive's.
+    """Loads a base, and applies the log to it. `proven` is the last state whose digest matched the archive's.
 
     The constructor and all methods raise ArchiveDamaged. After that, only `proven` may be used.
     """
@@ -113,9 +113,10 @@ class Replay:
         logged = self._state_in_log(base)
         self._header, self._applier = self._load(base, logged.digest)
         self._write_digest = logged.write_digest
-        self._unproven: tuple[str, Point, Sequence[Entry]] | None = None  # the rest of the object with the target
-        self.proven = self._as_offered(self.reached)
-        self.bases_named: set[int] = set()  # by the log objects that were read
+        # If the target lies inside a log object: the object's name, its end, and the entries that `prove` must apply.
+        self._unproven: tuple[str, Point, Sequence[Entry]] | None = None
+        self.proven = self._clamp_time(self.reached)
+        self.bases_named: set[int] = set()  # the bases that the summaries of the replayed log objects refer to
 
     @property
     def reached(self) -> Point:
@@ -144,7 +145,10 @@ class Replay:
         return header, Applier(ledger, applied, *codecs, Writes(), NO_SNAPSHOTS)
 
     def _state_in_log(self, index: int) -> Point:
-        """Return the state at this index if a log object ends there. A base of another history has sound checksums."""
+        """Return the state that the log records for `index`. Its digest is unknown unless a log object ends there.
+
+        `_load` compares the base with that digest, because a base from another history would pass its own checksums.
+        """
         if index == self._timeline.end.index:
             return self._timeline.end
         with suppress(ArchiveDamaged):
@@ -161,18 +165,18 @@ class Replay:
             for name, content in zip(names, contents, strict=True):
                 summary, entries = objects.decode_log(name, content)
                 self.bases_named.add(summary.base)
-                if summary.end.index >= self.reached.index and self._take(name, summary, entries, target):
+                if summary.end.index >= self.reached.index and self._apply_object(name, summary, entries, target):
                     return
                 self._place.report("log entries replayed", min(self.reached.index, last) - first, last - first)
         if self.reached.index < last:
             raise self._missing_next()
 
-    def _take(self, name: str, summary: LogSummary, entries: Sequence[Entry], target: Target) -> bool:
+    def _apply_object(self, name: str, summary: LogSummary, entries: Sequence[Entry], target: Target) -> bool:
         """Apply the new entries of one object, and return whether the target is reached."""
         if summary.before.index > self.reached.index:
             raise self._missing_next()
         if summary.before.index == self.reached.index:
-            self._compare(name, summary.before)
+            self._verify_digest(name, summary.before)
         applied = self.reached.index - summary.before.index  # A base can lie within an object.
         if target.is_before(summary.end.index, summary.end.time_ns):
             for count, entry in enumerate(entries[applied:], applied):
@@ -181,13 +185,15 @@ class Replay:
                     self._unproven = name, summary.end, entries[count:]
                     return True
         self._apply(entries[applied:])
-        self._compare(name, summary.end)
+        self._verify_digest(name, summary.end)
         return self.proven.time_ns == target.until_ns
 
     def _apply_part(self, before: Point, entries: Sequence[Entry]) -> None:
-        """Go to the end of an object's first entries, and note the digest after their last write of a client.
+        """Apply the first entries of a log object, and record the digest after the last client write up to there.
 
-        An object has that digest only for its two ends. Without it, a repeat or an expiry would count as a write.
+        A summary has `write_digest` only for the two ends of its object, so it must be computed for a point in between.
+        Otherwise `Point.last_write` would fall back to the plain digest, and take a repeated request or an expiry for a
+        write.
         """
         self._apply(entries[self.reached.index - before.index :])
         if (write_index := self._applier.ledger.write_index) > before.index:
@@ -196,14 +202,15 @@ class Replay:
             self._write_digest = before.write_digest
 
     def prove(self) -> None:
-        """Go on to the end of the object that has the target, and compare the digest there.
+        """Apply the rest of the log object that contains the target, and verify the digest at its end.
 
-        Each digest is a hash of the one before it. So this proves the state at the target, too.
+        Digests form a hash chain, so this also verifies the state at the target. The ledger moves past the target, so
+        call `write` first.
         """
         if self._unproven is not None:
             name, end, entries = self._unproven
             self._apply(entries)
-            self._compare(name, end)
+            self._verify_digest(name, end)
 
     def _apply(self, entries: Sequence[Entry]) -> None:
         applier, ledger, history = self._applier, self._applier.ledger, self._place.history
@@ -224,15 +231,18 @@ class Replay:
             while ledger.can_forget:
                 ledger.forget()
 
-    def _compare(self, name: str, expected: Point) -> None:
+    def _verify_digest(self, name: str, expected: Point) -> None:
         if (found := self.reached.digest) != expected.digest:
             digests = f"the digest {found.hex()} of the replay at index {expected.index}, not {expected.digest.hex()}"
             raise objects.damaged(name, digests)
         self._write_digest = expected.write_digest
-        self.proven = self._as_offered(self.reached)
+        self.proven = self._clamp_time(self.reached)
 
-    def _as_offered(self, point: Point) -> Point:
-        """Give a state a time that --until accepts. Its last write may be older than the timeline."""
+    def _clamp_time(self, point: Point) -> Point:
+        """Raise a point's time to at least the start of the timeline, so that `--until` accepts it.
+
+        The last write in a timeline's first base can be older than the timeline.
+        """
         start = self._timeline.start or point
         return attrs.evolve(point, time_ns=max(point.time_ns, start.time_ns))
 

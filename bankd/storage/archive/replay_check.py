@@ -43,7 +43,7 @@ def _replay_timeline(place: Workplace, timeline: Timeline, findings: Findings) -
             replay = Replay(place, timeline, base)
         except ArchiveDamaged as damage:
             findings.add(damage, timeline)
-            _check_sums(place, timeline, log_names(timeline, log_objects, base, last), findings)
+            _verify_checksums(place, timeline, log_names(timeline, log_objects, base, last), findings)
             continue
         if expected is not None and expected.index == base and expected.digest != replay.reached.digest:
             name = objects.base_name(timeline.number, base)
@@ -52,7 +52,7 @@ def _replay_timeline(place: Workplace, timeline: Timeline, findings: Findings) -
             replay.run(log_objects, Target(index=last))
         except ArchiveDamaged as damage:
             findings.add(f"{damage}; {last_moment(timeline, replay.proven)}", timeline)
-            _check_sums(place, timeline, log_names(timeline, log_objects, replay.proven.index, last), findings)
+            _verify_checksums(place, timeline, log_names(timeline, log_objects, replay.proven.index, last), findings)
             continue
         expected = replay.reached
         named |= replay.bases_named
@@ -62,8 +62,8 @@ def _replay_timeline(place: Workplace, timeline: Timeline, findings: Findings) -
     _check_bases_named(place.catalog, timeline, log_objects, named, findings)
 
 
-def _check_sums(place: Workplace, timeline: Timeline, names: Sequence[str], findings: Findings) -> None:
-    """Read the log objects that no replay reaches, so that one fault does not hide the next."""
+def _verify_checksums(place: Workplace, timeline: Timeline, names: Sequence[str], findings: Findings) -> None:
+    """Check the log objects that damage keeps the replay from reaching, so that one fault does not hide the next."""
 
     def damage_of(name: str) -> ArchiveDamaged | None:
         try:
@@ -86,7 +86,7 @@ def _check_rows(place: Workplace, timeline: Timeline, replay: Replay, findings: 
 def _check_bases_named(
     catalog: Catalog, timeline: Timeline, log_objects: Sequence[int], named: set[int], findings: Findings
 ) -> None:
-    """Find missing bases. Each log object names the newest base of its time."""
+    """Report missing bases. The summary of each log object names the base that was newest when it was written."""
     if not timeline.bases:
         return
     oldest, newest = timeline.bases[0], timeline.bases[-1]

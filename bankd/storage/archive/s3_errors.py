@@ -1,6 +1,6 @@
-"""Turn a failure of boto3 into an error that names its cause, and says whether another try may succeed.
+"""Translate boto3 exceptions: transient errors to ArchiveUnreachable, and permanent ones to ArchiveUnusable.
 
-Messages have only the code of an error, because the text that a store or boto3 gives with it may repeat a key.
+Messages include the error code but never the original text, which may contain credentials.
 """
 
 from typing import Any, Final
@@ -22,8 +22,8 @@ _CERTIFICATE: Final = "the store's certificate must be valid for its name; for a
 _NETWORK: Final = "check the store, the network and AWS_ENDPOINT_URL"
 _SETTINGS: Final = "check the URL, AWS_PROFILE, AWS_DEFAULT_REGION and AWS_ENDPOINT_URL"
 
-# What a person must do about a code. Waiting does not help with these.
-_REFUSALS: Final = {
+# Error codes for which a retry does not help, each with the advice for the operator.
+_PERMANENT_CODES: Final = {
     "AccessDenied": _RIGHTS,
     "NoSuchBucket": "correct the URL, or make the bucket",
     "NotImplemented": "use a store that supports If-None-Match",
@@ -31,7 +31,7 @@ _REFUSALS: Final = {
     "CERTIFICATE_VERIFY_FAILED": _CERTIFICATE,
     "UnreadableCertificates": "let AWS_CA_BUNDLE name a file with the certificate of the CA, in PEM",
     "MemoryError": "an object is too large for the memory of this process",
-    "HTTPClientError": _KEYS,  # The request could not be written, as with a line break after a key.
+    "HTTPClientError": _KEYS,  # The request could not be built, for example because a key ends in a newline.
     **dict.fromkeys(("InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "InvalidTokenId"), _KEYS),
     **dict.fromkeys(("NoCredentialsError", "PartialCredentialsError"), _KEYS),
     **dict.fromkeys(("ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired"), _EXPIRED),
@@ -40,17 +40,19 @@ _REFUSALS: Final = {
     **dict.fromkeys(("QuotaExceeded", "XMinioAdminBucketQuotaExceeded"), _FULL),
 }
 
-# Codes that may pass whatever their HTTP status, and what to do if they last.
-_OUTAGES: Final = {
+# Error codes that are transient whatever their HTTP status, each with the advice in case they persist.
+_TRANSIENT_CODES: Final = {
     "XMinioStorageFull": _FULL,
     "CredentialRetrievalError": "check the role or the program that supplies the key",
     **dict.fromkeys(("ConditionalRequestConflict", "OperationAborted"), "another put of this name is in progress"),
     **dict.fromkeys(("ThrottlingException", "KMS.ThrottlingException"), "raise the request quota of the store or KMS"),
     **dict.fromkeys(("RequestTimeout", "IncompleteBody", "IncompleteResponse", "BadDigest"), _NETWORK),
 }
-_PASSING_STATUSES: Final = (408, 409, 429)
-_BUSY_STATUSES: Final = (400, 408, 409, 429, 500, 503)  # With 502 or 504, only a proxy answers. 507 is a full store.
-_PASSING_ERRORS: Final = (
+_TRANSIENT_STATUSES: Final = (408, 409, 429)
+# A transient error with one of these statuses shows that the store itself is up, and becomes StoreBusy. The list omits
+# 502 and 504, which come from a proxy, and 507, which means that the store is full.
+_BUSY_STATUSES: Final = (400, 408, 409, 429, 500, 503)
+_TRANSIENT_ERRORS: Final = (
     exceptions.ConnectionError,
     exceptions.ConnectionClosedError,
     exceptions.ReadTimeoutError,
@@ -62,26 +64,26 @@ _PASSING_ERRORS: Final = (
 
 
 class KeyRefused(ArchiveUnusable):
-    """The key is wrong or has expired. Its profile may have a new one by now."""
+    """The credentials are wrong or have expired. Reloading the AWS profile may give new ones."""
 
 
 def translate(error: Exception, location: str) -> ArchiveUnreachable | ArchiveUnusable:
     code = code_of(error)
-    if code not in _REFUSALS and (code in _OUTAGES or _may_pass(error)):
+    if code not in _PERMANENT_CODES and (code in _TRANSIENT_CODES or _is_transient(error)):
         is_busy = isinstance(error, exceptions.ClientError) and _status_of(error) in _BUSY_STATUSES
         outage = StoreBusy if is_busy else ArchiveUnreachable
-        return outage(f"{location} cannot be reached: {code} ({_OUTAGES.get(code, _NETWORK)})")
-    advice = _KMS if _is_about_kms(error) else _REFUSALS.get(code, _SETTINGS)
+        return outage(f"{location} cannot be reached: {code} ({_TRANSIENT_CODES.get(code, _NETWORK)})")
+    advice = _KMS if _is_about_kms(error) else _PERMANENT_CODES.get(code, _SETTINGS)
     kind = KeyRefused if advice in (_KEYS, _EXPIRED) else ArchiveUnusable
     return kind(f"{location} cannot be used: {code} ({advice})")
 
 
 def code_of(error: Any) -> str:
-    """Return the code that the store gave, or a name for what failed on this side."""
+    """Return the store's error code, or a name for a client-side failure."""
     if isinstance(error, exceptions.ClientError):
         code = str(error.response.get("Error", {}).get("Code", "an unknown error"))
         content_type = error.response.get("ResponseMetadata", {}).get("HTTPHeaders", {}).get("content-type", "")
-        # boto3 gives the status in place of the code if the XML was cut.
+        # If the XML body was truncated, boto3 reports the HTTP status as the code.
         return "IncompleteResponse" if code.isdigit() and "/xml" in content_type else code
     if isinstance(error, RuntimeError) and "expired" in str(error):  # boto3 has no class for this.
         return "ExpiredToken"
@@ -97,13 +99,13 @@ def _status_of(error: Any) -> int:
     return int(error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 500))
 
 
-def _may_pass(error: Any) -> bool:
+def _is_transient(error: Any) -> bool:
     if isinstance(error, exceptions.ClientError):
         status = _status_of(error)
-        return status >= 500 or status in _PASSING_STATUSES
-    return isinstance(error, _PASSING_ERRORS)
+        return status >= 500 or status in _TRANSIENT_STATUSES
+    return isinstance(error, _TRANSIENT_ERRORS)
 
 
 def _is_about_kms(error: Exception) -> bool:
-    """S3 has codes such as KMS.DisabledException. A missing right is an AccessDenied whose text names kms:Decrypt."""
+    """Recognize a code such as KMS.DisabledException, or an AccessDenied that names an action such as kms:Decrypt."""
     return isinstance(error, exceptions.ClientError) and ("kms:" in str(error) or "KMS" in code_of(error))

@@ -1,7 +1,8 @@
 """Keep the objects of an archive in a bucket of S3, or of a store with its API.
 
-Keys, region and endpoint come from where boto3 looks for them: the environment and the profiles of AWS. The retries
-are ours, because those of boto3 end once the headers of an answer have come, and never read a renewed profile.
+Credentials, region and endpoint come from boto3's usual sources: the environment and the AWS profiles. This module does
+its own retries, because boto3 does not retry a failure in the body of a response, and never reloads a profile whose
+credentials were rotated.
 """
 
 import os
@@ -29,12 +30,12 @@ from bankd.storage.archive.store import ObjectCold, Patience, cold
 T = TypeVar("T")
 
 CONNECT_S: Final = 3.0
-SILENCE_S: Final = 10.0  # A request that hangs for this long is given up.
+SILENCE_S: Final = 10.0  # the read timeout
 TRIES: Final = 3  # of a request without `Patience`
 PAUSE_S_MIN: Final = 0.5  # The pause between two tries grows by this, up to the maximum.
 PAUSE_S_MAX: Final = 4.0
 COLD_CLASSES: Final = ("GLACIER", "DEEP_ARCHIVE")  # GLACIER_IR can be read at once.
-NEW_KEY_S: Final = 30.0  # how often to ask a role or a program for a new key, while the store refuses the present one
+NEW_KEY_S: Final = 30.0  # how often to reload refused credentials while `_key_sources` shows no change
 
 _MODELS: Final = create_loader()  # All clients share the description of the S3 API, which takes megabytes.
 _KEY_FILES: Final = {"AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials", "AWS_CONFIG_FILE": "~/.aws/config"}
@@ -53,7 +54,8 @@ class S3Store:
         self._client: Any = None
         self._renewed: tuple[int, float] = 0, -inf  # `_key_sources` when a client was last replaced, and that time
         self._warned_at_s = -inf
-        self._has_connected = False  # Until then the endpoint may be mistyped, which a user wants to know at once.
+        # `Patience` applies only after the first connection, so that a mistyped endpoint fails quickly.
+        self._has_connected = False
         self._lock = Lock()
         self._closed = Event()
 
@@ -119,12 +121,12 @@ class S3Store:
                     raise cold(name) from None
             raise
         if bytes_max is None or response.get("ContentLength", inf) <= bytes_max:
-            return bytes(response["Body"].read())  # Only a read of everything notices a response that was cut.
+            return bytes(response["Body"].read())  # boto3 detects a truncated body only if all of it is read.
         with closing(response["Body"]) as body:  # A proxy has ignored the range, or does not tell the length.
             return bytes(body.read(bytes_max))
 
     def _request(self, send: Callable[[Any], T]) -> T:
-        """Call `send` with a client, and again after failures that may pass."""
+        """Call `send` with a boto3 client, and retry transient failures with backoff and jitter."""
         failures: list[float] = []  # their times
         while True:
             try:
@@ -138,7 +140,7 @@ class S3Store:
                     raise
 
     def _keeps_trying(self, error: ArchiveUnreachable, failing_since_s: float) -> bool:
-        """Return whether there is patience left. Warn only once for all requests that fail together."""
+        """Return whether `Patience` allows another retry. Concurrent requests share one warning per outage."""
         if self._patience is None or not self._has_connected or monotonic() > failing_since_s + self._patience.wait_s:
             return False
         with self._lock:
@@ -150,7 +152,7 @@ class S3Store:
     def _try_with_newest_key(self, send: Callable[[Any], T]) -> T:
         try:
             return self._try(send, renew=False)
-        except KeyRefused:  # A client keeps its first key, so a new client must read the renewed profile.
+        except KeyRefused:  # A boto3 client caches its credentials, so only a new one sees a rotated key.
             return self._try(send, renew=True)
 
     def _try(self, send: Callable[[Any], T], *, renew: bool) -> T:
@@ -158,7 +160,7 @@ class S3Store:
             answer = send(self._shared_client(renew))
         except ObjectCold:
             raise
-        except Exception as error:  # The providers of keys also raise RuntimeError, OSError, ValueError and others.
+        except Exception as error:  # Credential providers also raise RuntimeError, OSError, ValueError and others.
             self._has_connected |= not isinstance(error, exceptions.ConnectionError)
             raise translate(error, self.location) from None
         self._has_connected = True
@@ -173,7 +175,11 @@ class S3Store:
             return self._client
 
     def _is_renewal_due(self) -> bool:
-        """Return whether a new client may find another key. One for each refused request would fill the memory."""
+        """Return whether to create a new client in order to reload the credentials, and if so, record the renewal.
+
+        A new client for every refused request would use too much memory. So one is created only if the AWS settings
+        have changed, or NEW_KEY_S has passed.
+        """
         sources, now_s = _key_sources(), monotonic()
         if sources == self._renewed[0] and now_s < self._renewed[1] + NEW_KEY_S:
             return False
@@ -199,6 +205,8 @@ def _new_client() -> Any:
         response_checksum_validation="when_required",  # Each object of an archive has its own checksum.
     )
     session = get_session()
-    boto_session = boto3.Session(botocore_session=session)  # This adds a search path, so the shared loader comes later.
+    # This appends a search path to the session's loader. Register the shared loader afterwards, or its list of paths
+    # would grow with every client.
+    boto_session = boto3.Session(botocore_session=session)
     session.register_component("data_loader", _MODELS)
     return boto_session.client("s3", config=config)

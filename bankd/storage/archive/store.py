@@ -1,4 +1,4 @@
-"""What an archive needs from the place that keeps its objects."""
+"""The interface of the object store that holds an archive."""
 
 from collections.abc import Callable
 from typing import Protocol
@@ -9,11 +9,11 @@ from bankd.errors import ArchiveDamaged, ArchiveUnreachable
 
 
 class StoreBusy(ArchiveUnreachable):
-    """The store answers, and asks for another try."""
+    """The store is up, but has responded with a transient error such as throttling."""
 
 
 class ObjectCold(ArchiveDamaged):
-    """An object is in a storage class that cannot be read. Readers go around it, as they do with damage."""
+    """An object is in a cold storage class, such as Glacier, and cannot be read. Readers treat it as damaged."""
 
 
 def cold(name: str) -> ObjectCold:
@@ -23,22 +23,22 @@ def cold(name: str) -> ObjectCold:
 
 @attrs.frozen
 class Patience:
-    """How long a request outlasts an outage of a bucket, for a restore or a replay that would have to begin again."""
+    """How long to keep retrying during an S3 outage. Restores and replays use it, since they cannot be resumed."""
 
     warn: Callable[[str], None]  # is called once for each outage, from any thread
     wait_s: float = 90.0
 
 
 class Store(Protocol):
-    """Keeps objects by name. A name has parts with slashes between them. Threads may share a store.
+    """An object store. Names are paths with slashes. Implementations are thread-safe.
 
-    An object is whole or absent, and every call sees all writes that have returned. All methods block, and raise:
+    Writes are atomic, and every call sees all writes that have returned. All methods block, and raise:
       ArchiveUnreachable: the store failed or did not answer. A write may have taken effect, or may still do so.
       ArchiveUnusable: the store refuses the call, and will do so until a person changes something.
     """
 
     location: str  # for messages; it has no secret
-    lists_ranges: bool  # A listing costs only as much as the names that it returns, however many others there are.
+    lists_ranges: bool  # whether `listing` can seek to `after`, instead of scanning the whole folder
 
     def create(self, name: str, data: bytes) -> bool:
         """Store an object durably, unless one has this name. Return whether it was stored."""
@@ -53,10 +53,10 @@ class Store(Protocol):
         """Return the last bytes of an object, as `get` does with its first bytes."""
 
     def listing(self, folder: str, after: str = "", until: str = "") -> dict[str, bool]:
-        """Return the last parts of the names right below a folder, in any order, if they sort after `after`.
+        """List the direct children of `folder` whose names sort after `after`, in any order.
 
-        The value of a name says whether its object is in a cold storage class. With `until`, the names that sort after
-        that one may be left out.
+        The result maps each name, without the folder, to whether the object is in a cold storage class. `until` is a
+        hint: names that sort after it may be left out.
         """
 
     def delete(self, name: str) -> None:

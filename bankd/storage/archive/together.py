@@ -21,7 +21,10 @@ class Together:
 
 
 def together(*works: Work[Any]) -> Work[list[Any]]:
-    """Return the result of each work. Each step has the next request of all of them. The first error ends them all."""
+    """Run several works concurrently, and return their results in order, like `asyncio.gather`.
+
+    Each step contains the next request of every unfinished work. If one work raises, the others are abandoned.
+    """
     results: list[Any] = [None] * len(works)
     unfinished = dict(enumerate(works))
     errors: dict[int, Exception] = {}
@@ -29,7 +32,7 @@ def together(*works: Work[Any]) -> Work[list[Any]]:
     def attempt(number: int, step: Callable[[], None]) -> None:
         try:
             step()
-        except Exception as error:  # The work handles it, or raises it again.
+        except Exception as error:  # `next_step` throws it into the work, which may handle it.
             errors[number] = error
 
     while unfinished:

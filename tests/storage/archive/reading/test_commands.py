@@ -192,7 +192,7 @@ def test_ctrl_c_during_a_replay_leaves_nothing_behind(archive, monkeypatch):
     def interrupt(*_):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(Replay, "_compare", interrupt)
+    monkeypatch.setattr(Replay, "_verify_digest", interrupt)
     assert [ran.exit for ran in replaying_commands(archive)] == [Exit.INTERRUPTED] * 3
     assert os.listdir() == ["archive"]
 
