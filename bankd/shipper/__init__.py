@@ -12,6 +12,8 @@
 | `threads`, `health` | run the core, and say what is wrong |
 | `metrics` | serves its figures to Prometheus |
 
-All but `folder_notes`, `nodes`, `threads` and `metrics` are pure: each request and each look at a clock goes through an
-object that they are given.
+Only `folder_notes`, `nodes`, `threads` and `metrics` do I/O of their own. The other modules are given the bank, the
+store and the clocks.
+
+storage/archive/objects.py defines timelines, bases, digests and stamps. docs/internals/backup.md explains the design.
 """

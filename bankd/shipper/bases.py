@@ -1,8 +1,10 @@
 """Decide when a timeline gets a base, and store it with its history files.
 
-Invariant: a base is stored only after its history files, and after the timeline's log has reached it.
-Invariant: a first base has all that the bank had when the timeline's ORIGIN was stored. Until that moment another
-shipper may have confirmed writes in the previous timeline, and from the first base on a restore ignores that timeline.
+Invariant: a base is stored only after its history files, and after the timeline's log has reached its index.
+
+Invariant: a timeline's first base contains every write that the bank had when the timeline's ORIGIN was stored. Until
+that moment, another shipper may have confirmed writes in the previous timeline. Once the first base exists, a restore
+ignores the previous timeline, so an older snapshot could lose those writes.
 """
 
 from functools import partial
@@ -28,7 +30,7 @@ BASE_AGE_NS: Final = 86_400 * 10**9
 
 
 class _Fetched(NamedTuple):
-    """A snapshot that waits until the log has reached it."""
+    """A downloaded snapshot, which cannot be stored until the archived log has reached its index."""
 
     shipment: Shipment
     state: State
@@ -50,7 +52,7 @@ class BaseSaver:
         return 0 if self._fetched is None else self._fetched.state.log_index
 
     def is_due(self, shipment: Shipment | None) -> bool:
-        """Whether a base is due, or that is not known yet."""
+        """Whether `save` has work to do: to store a base, or to find out whether one is due."""
         if shipment is None or shipment.has_ended or shipment.damage is not None:
             return False
         if not shipment.is_restorable or shipment.at_base is None or self._must_repair:
@@ -80,9 +82,10 @@ class BaseSaver:
         return True
 
     def _audit(self, shipment: Shipment, bases: list[int]) -> Work[None]:
-        """Make sure that this shipper does not continue after a hole.
+        """Check that earlier shippers have left no hole, since nothing appended after a hole could be restored.
 
-        Raises ArchiveDamaged for a cold object. That is left to a person, because a rule of the store has caused it.
+        Damage is recorded in the shipment, so that `ship` begins a new timeline. An object in cold storage raises
+        ArchiveDamaged instead: the cause is a lifecycle rule of the bucket, which an operator must remove.
         """
         try:
             later = yield from require_complete(self._catalog, shipment.timeline, bases, trusts_old_log=True)
@@ -96,7 +99,10 @@ class BaseSaver:
                 yield from self._measure(shipment, later)
 
     def _measure(self, shipment: Shipment, later: list[int]) -> Work[None]:
-        """Count the log objects after the base, so that restarts of the shipper do not put the next base off."""
+        """Find out how far the log has grown since the base, so that a restart does not postpone the next base.
+
+        `later` has the first indexes of the log objects after the base.
+        """
         shipment.objects_since_base = len(later)
         try:
             first = (yield from self._catalog.summary(shipment.timeline, later[0])) if later else None
@@ -106,7 +112,8 @@ class BaseSaver:
 
     def _fetch(self, shipment: Shipment) -> Work[None]:
         if shipment.base:
-            # A snapshot on request makes the node drop a part of its log. So any that is half of the way here will do.
+            # Forcing a new snapshot makes the node compact its log. So accept an existing snapshot if it is at least
+            # halfway from the last base to the end of the archived log.
             at_least = (shipment.base + shipment.buffer.stored.index + 1) // 2
         else:
             at_least = (yield from io_step(partial(self._source.read_log, NO_ENTRIES))).applied_index
@@ -140,10 +147,11 @@ class BaseSaver:
         return True
 
     def _store(self, shipment: Shipment, state: State, fetched_at_s: float) -> Work[bool]:
-        """Store a snapshot once it is certain to be a state of this timeline.
+        """Store a snapshot once it is known to belong to this timeline. Return False if it must still wait.
 
-        Until the log has reached it, a copy of the bank may still continue the timeline in another way. And until a
-        later read has continued the buffer, the snapshot itself may have come from a bank that replaced the first one.
+        Two things must happen first. The archived log must reach the snapshot's index, because until then a copy of the
+        bank could append different entries. And a log read that began after the download must continue the buffer.
+        Otherwise the snapshot could be from another bank that has replaced ours in the meantime.
         """
         if shipment.buffer.stored.index < state.log_index or shipment.read_at_s <= fetched_at_s:
             return False

@@ -16,7 +16,7 @@ from bankd.storage.archive.objects import Point
 from bankd.wire.entries import has_command, time_of_batch
 
 BYTES_MAX: Final = 128 << 20  # some ten seconds of batches at full speed, or an hour of 100 transfers a second
-OBJECT_BYTES: Final = 8 << 20  # With so many, a log object is put without waiting for the interval.
+OBJECT_BYTES: Final = 8 << 20  # Once this much is buffered, it is uploaded without waiting for the interval.
 ENTRY_BYTES: Final = 150  # the memory of an entry besides its body
 
 
@@ -42,7 +42,8 @@ class Part:
 def last_write_after(before: Point, page: LogPage) -> bytes:
     """Return `Point.last_write` after the entries of a page.
 
-    The node names only its newest write. If that lies beyond the page, or is not named, each command counts as a write.
+    A page has the index of only the bank's newest client write. If that index is beyond the page or missing, a write
+    cannot be told from a repeated request, so every entry with a command counts as a write.
     """
     may_have_written = min((page.write_index or page.applied_index) - before.index, len(page.bodies))
     for offset in reversed(range(may_have_written)):
@@ -52,7 +53,10 @@ def last_write_after(before: Point, page: LogPage) -> bytes:
 
 
 def newest_point(page: LogPage, asked_ns: int, last_write: bytes, before: Point) -> Point:
-    """Return the bank's state when it answered. The read is linearizable, so that has all writes from before."""
+    """Return the bank's newest state, as reported in `page`.
+
+    The read is linearizable, so this state includes every write that was acknowledged before `asked_ns`.
+    """
     is_idle = last_write == before.last_write
     stamp = before.stamp if is_idle and before.stamp and before.stamp.is_last else page.stamp or before.earlier_stamp
     write_seen_ns = before.write_seen_ns if is_idle and before.write_seen_ns else asked_ns
@@ -64,7 +68,7 @@ class Buffer:
         self.stored = stored  # the end of the timeline's log
         self.size_bytes = 0
         self._parts: list[Part] = []
-        self._ahead: Point | None = None  # a state of the bank that the reads have not reached yet
+        self._ahead: Point | None = None  # a newest state that the bank has reported, and the buffer has not reached
 
     @property
     def end(self) -> Point:
@@ -93,7 +97,9 @@ class Buffer:
         if index == newest.index:
             self._ahead = None
             return attrs.evolve(newest, time_ns=max(newest.time_ns, before.time_ns))
-        # The reads may never catch up with a busy bank. They still pass the states that earlier pages have named.
+        # The page ends before the bank's newest state, and under load every page may. `seen_ns` must still advance, or
+        # the backup would seem to be stuck. So remember one reported state in `_ahead`, and take its `seen_ns` and
+        # `rows` once the buffer has passed it.
         passed = before
         if self._ahead is None or self._ahead.index <= index:
             passed, self._ahead = self._ahead or before, newest

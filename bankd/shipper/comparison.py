@@ -1,15 +1,20 @@
 """Compare a bank with its archive, and so find the facts that verdict.py needs.
 
-Indexes prove nothing, because each start adds an entry. A history is named by the digest after its last write of a
-client (`Point.last_write`). There are three sources of evidence, the strongest first:
+The main question is whether the bank has all writes of a *head*: a timeline that no other timeline supersedes. Log
+indexes cannot answer it, because every restart adds an entry. Instead, a history is identified by the digest after its
+last client write (`Point.last_write`). There are three sources of evidence, the strongest first:
 
 1. The bank's log. A digest is a hash of all writes before it. So a bank that had the digest at a timeline's end has all
    writes of that timeline.
 2. The bank's ledger. The nodes forget their old digests, but never a write. So a bank has all writes of a timeline if
    it has the `Stamp` of the last one, and otherwise it lacks one.
-3. The notes, which say where the bank last shipped or when it was restored.
+3. The shipper's notes (notes.py), which say where the bank last shipped or when it was restored.
 
-evidence.py reads all this. tests/shipper/test_tables.py has a story for each `Row`, and each row of the table below.
+A *rewind* is a restore to a named earlier moment, which discards later writes on purpose. A *generation* is the range
+of log indexes between two restores. `keep` is the command `bankctl backup keep`, which resolves a fork.
+
+evidence.py does the reads. tests/shipper/test_tables.py has a scenario for each `Row`, and for each row of the table in
+`_fits`.
 """
 
 from collections.abc import Iterable
@@ -40,7 +45,7 @@ LACKS_WRITE: Final = Row.LACKS_STAMP, Row.OTHER_HISTORY, Row.SINCE_RESTORE
 
 
 def relation_of(point: Point, page: LogPage) -> Relation:
-    """Judge a state by the page that the bank has given for its index."""
+    """Compare an archived state with the bank's log. `page` is the response to `read_log(point.index)`."""
     if page.applied_index < point.index:
         return Relation.DIFFERS
     if UNKNOWN_DIGEST in (page.digest_before, point.digest):
@@ -52,15 +57,19 @@ def relation_of(point: Point, page: LogPage) -> Relation:
 
 @attrs.frozen(slots=False)
 class ArchiveComparison:
-    """A bank and its archive at one moment. No method reads anything."""
+    """The evidence about a bank and its archive at one moment, and the conclusions from it. No method does I/O."""
 
     timelines: list[Timeline]  # those that were read, ascending; the last one is the archive's newest
-    relations: dict[int, Relation]  # of the bank to the end of each of them
-    recorded: dict[int, bool | None]  # whether it has the last write of each, by its stamp; None: that does not tell
+    relations: dict[int, Relation]  # by timeline number: how the bank's log relates to the timeline's end
+    # By timeline number: whether the stamp shows that the bank has the timeline's last write. None if the stamp was not
+    # checked, or is inconclusive.
+    recorded: dict[int, bool | None]
     stamped: list[Point]  # the state right after each such write that the bank has
     marks: Marks
     left_at: Position | None  # where the bank's last shipper stopped, from the notes; None: it has never shipped here
-    checkpoint: Point | None  # the state at `left_at`, or at the restore; None if the log or the archive is older
+    # The state at `left_at`, or the restored state if the bank has not shipped yet. None if there is neither, or if the
+    # bank's log or the archive is an older copy that does not match the notes.
+    checkpoint: Point | None
     restore: RestoreNote | None
     restored: Point | None  # see `Notes`
     now: Point  # the bank's newest state, after the archive was read
@@ -88,10 +97,11 @@ class ArchiveComparison:
         return heads([timeline for timeline in self.timelines if not self.passes_over(timeline)])
 
     def passes_over(self, timeline: Timeline) -> bool:
-        """Return whether this is a new restore, and the timeline has writes that no restore could give.
+        """Return whether a newly restored bank ignores this timeline, because it has no base to restore from.
 
-        Its bank has paid before its first base arrived, so no `wait` has returned for those writes. If that bank has
-        died, the base never arrives, and the timeline would refuse every restored folder.
+        The timeline's bank accepted writes before its first base was stored, so `bank.backup.wait` has confirmed none
+        of them. If that bank has died, the base never arrives. Counting the timeline as a head would then make every
+        restored folder look outdated.
         """
         return self.restore is not None and self.own_or_former is None and self.restore.could_not_give(timeline)
 
@@ -99,7 +109,7 @@ class ArchiveComparison:
         return self.row_of(head) not in LACKS_WRITE
 
     def row_of(self, head: Timeline) -> Row:
-        """Decide whether the bank has all writes of a head."""
+        """Return the rule that decides whether the bank has all writes of a head."""
         recorded, is_damaged = self.recorded.get(head.number), head.end.last_write == UNKNOWN_DIGEST
         if is_damaged and recorded:
             return Row.HAS_STAMP
@@ -115,7 +125,11 @@ class ArchiveComparison:
         return Row.NO_STAMP if is_damaged and recorded is None and row in LACKS_WRITE else row
 
     def _row_by_history(self, head: Timeline) -> Row | None:
-        """Return the row if the head is a part of the bank's own history. It is no more certain than `own`."""
+        """Return the rule for a head that is part of the bank's own history, or None for any other head.
+
+        `own` may be a guess. If it has grown beyond the checkpoint, and nothing proves that the bank has those writes,
+        a conclusion from it is NO_STAMP (unknown).
+        """
         own, archived = self.own, self._newest_archived
         if head.end.last_write == self.now.last_write:
             return Row.SAME_WRITES
@@ -141,7 +155,11 @@ class ArchiveComparison:
         return Row.SINCE_RESTORE if end.write_seen_ns or has_exact_digest else Row.NO_STAMP
 
     def forks_from(self, head: Timeline) -> bool:
-        """Return whether a new timeline makes a fork with this head. A cluster has no notes, so doubt counts for it."""
+        """Return whether a new timeline of this bank would fork from this head.
+
+        If the evidence is inconclusive (NO_STAMP), a folder forks. A cluster gets the benefit of the doubt, because its
+        shipper keeps no notes that could prove where it stopped.
+        """
         return not self.has_all(head) or (bool(self.folder) and self.row_of(head) is Row.NO_STAMP)
 
     @property
@@ -152,8 +170,13 @@ class ArchiveComparison:
 
     @property
     def _has_unshipped_write(self) -> bool:
-        """A person's rewind counts as one: it changes the history, and the archive must learn of it."""
-        archived = [self._newest_archived, *(self.stamped if self.restored else ())]  # A file has only a digest.
+        """Whether the bank has a client write that is not in the archive.
+
+        A rewind counts as a write, because it changes the history, and the archive must record that.
+        """
+        # After a restore from a file, `restored` has only a plain digest, which may differ from the archive's
+        # `last_write` for the same writes. So the writes that were matched by their stamps count, too.
+        archived = [self._newest_archived, *(self.stamped if self.restored else ())]
         return self.now.last_write not in [point.last_write for point in archived if point] or self._is_unshipped_rewind
 
     @property
@@ -163,9 +186,10 @@ class ArchiveComparison:
 
     @property
     def is_overruled_rewind(self) -> bool:
-        """Whether a person has chosen a bank since this one was rewound: with `keep`, or by opening another restore.
+        """Whether this bank is an unshipped rewind, and an operator has since run `keep` or opened another restore.
 
-        If it is diverged, it is then refused. The mere start of a forgotten folder would fork the real bank's archive.
+        Such a bank may not open if it has diverged. Otherwise, merely starting a forgotten folder would fork the
+        archive of the real bank.
         """
         has_other_restore = any(head.generation >= self.generation for head in self.heads)
         return self._is_unshipped_rewind and (self.has_keep_since_restore or has_other_restore)
@@ -176,9 +200,9 @@ class ArchiveComparison:
 
     @property
     def successor(self) -> Timeline | None:
-        """The head of a restored bank that has taken over. There is none while this bank still has its own head."""
+        """The head of a bank that was restored from this one and has taken over. None if this bank still has a head."""
         fitting = list(filter(self.has_all, self.heads))
-        if self._timeline_left is None or not fitting:
+        if self._noted_timeline is None or not fitting:
             return None
         return fitting[-1] if all(map(self.is_later_restore, fitting)) else None
 
@@ -192,23 +216,23 @@ class ArchiveComparison:
     def own(self) -> Timeline | None:
         """The timeline that the bank may continue.
 
-        That is the one in its notes, or else the best one that fits. Another shipper of the same bank may have begun
-        later ones since, and then it is the last of those.
+        This is the timeline in the shipper's notes if that still fits, or else the best one that fits. If another
+        shipper of the same bank has continued it with later timelines, it is the last of those.
         """
         fitting = list(filter(self._fits, self.timelines))
-        own = self._timeline_left if self._timeline_left in fitting else self._best_of(fitting)
+        own = self._noted_timeline if self._noted_timeline in fitting else self._best_of(fitting)
         if own is None:
             return None
         for later in fitting:
             if self._continues(later, own):
                 own = later
-        # If a copy has shipped this bank's next write to another timeline, to continue this one would make a fork.
+        # A copy may have shipped this bank's next write to another timeline. Continuing `own` would then make a fork.
         return None if any(write.index > own.end.index for write in self.stamped) else own
 
     @property
     def own_or_former(self) -> Timeline | None:
         """The bank's own timeline, or the one that was its own until a copy continued it."""
-        return self.own or self._timeline_left
+        return self.own or self._noted_timeline
 
     def _fits(self, timeline: Timeline) -> bool:
         """Return whether the bank may have had the state at a timeline's end. The first row that applies decides.
@@ -231,17 +255,18 @@ class ArchiveComparison:
         if relation in HAD_STATE:  # 3
             return True
         if checkpoint is None or end.last_write == UNKNOWN_DIGEST:  # 4
-            return not self._is_of_other_file(timeline)
+            return not self._is_from_other_file(timeline)
         if end.last_write == checkpoint.last_write:  # 5
             return True
         if end.index > checkpoint.index:  # 6
             return self.now.last_write != checkpoint.last_write
-        return timeline is self._timeline_left  # 7
+        return timeline is self._noted_timeline  # 7
 
-    def _is_of_other_file(self, timeline: Timeline) -> bool:
-        """Return whether a timeline has only restored writes, and other ones than this bank was restored with.
+    def _is_from_other_file(self, timeline: Timeline) -> bool:
+        """Return whether a timeline has no write since its restore, and came from another backup file than this bank.
 
-        The bank may have its stamp all the same, because a newer file has all writes of an older one.
+        The stamp cannot show this. A newer file contains all writes of an older one, so the bank may have the stamp,
+        too.
         """
         restored, end, stamp = self.restored, timeline.end, timeline.end.stamp
         if restored is None or self.left_at is not None or stamp is None or not stamp.is_last:
@@ -260,7 +285,7 @@ class ArchiveComparison:
         )
 
     def _continues(self, later: Timeline, own: Timeline) -> bool:
-        """Return whether a timeline that fits is the bank's next one. That of an idle copy fits, too, but is not."""
+        """Return whether `later` is this bank's continuation of `own`, and not the timeline of an idle copy."""
         if later.number <= own.number or (later.is_replaced and not own.is_replaced):
             return False
         if (then := later.then(own)) is None:
@@ -278,7 +303,8 @@ class ArchiveComparison:
         return self._had_end_of(timeline) or timeline.end.last_write in known
 
     @cached_property
-    def _timeline_left(self) -> Timeline | None:
+    def _noted_timeline(self) -> Timeline | None:
+        """The timeline that the bank last shipped to, according to the notes."""
         number = 0 if self.left_at is None else self.left_at.timeline
         return next((timeline for timeline in self.timelines if timeline.number == number), None)
 
@@ -310,7 +336,7 @@ class ArchiveComparison:
 
     @cached_property
     def reports(self) -> frozenset[Fork]:
-        """What FORKS must have before this bank ships: it goes on in its own timeline, beside the later ones."""
+        """The pairs that FORKS must contain before this bank appends to its timeline: one for each later rival."""
         own = self.own
         if own is None or own.is_replaced:
             return frozenset()
@@ -334,9 +360,10 @@ class ArchiveComparison:
 
     @property
     def is_dormant(self) -> bool:
-        """Whether the bank must put nothing into the archive, because it has no write to add, and is no head.
+        """Whether the bank must upload nothing, because it has no unshipped write, and its timeline is not a head.
 
-        Its starts and expiries would otherwise begin timelines that compete with the real bank's.
+        Even an idle copy logs restarts and expiries. Shipping those would begin timelines that compete with the real
+        bank's.
         """
         if self._has_unshipped_write or self.verdict is Verdict.REPLACED:
             return False
@@ -344,7 +371,8 @@ class ArchiveComparison:
             return False
         if self.verdict is Verdict.OUTDATED:
             return True
-        return self.own is not None and self._is_restorable  # A current bank then needs no timeline.
+        # A current bank needs no new timeline if its writes can be restored from an existing one.
+        return self.own is not None and self._is_restorable
 
     @property
     def _is_restorable(self) -> bool:
@@ -354,10 +382,13 @@ class ArchiveComparison:
 
     @property
     def may_give_way(self) -> bool:
-        """Whether a new restore may take the place of this refused folder, if the archive still has its writes."""
+        """Whether this refused folder is eligible to be replaced by a new restore.
+
+        The caller must also check that the archive still has the folder's writes (`descent.can_restore`).
+        """
         is_kept_out = self.verdict is Verdict.REPLACED or (self.has_keep_since_restore and self.left_at is None)
-        is_new_from_file = self.restore is None and self.left_at is None  # A person has chosen that file.
-        # If the folder may open, the archive is older than its refusal.
+        is_new_from_file = self.restore is None and self.left_at is None  # An operator chose that file on purpose.
+        # If the verdict lets the folder open, only its note refuses it, so the archive is older than that note.
         return not (self._has_unshipped_write or is_kept_out or is_new_from_file or self.may_open)
 
     @property

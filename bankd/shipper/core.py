@@ -7,16 +7,17 @@ There are three jobs, so that none waits for another:
     save_base    stores a snapshot and its history files, when a timeline begins and then from time to time (bases.py)
 
 Each call does one round of its job as `Work` (storage/replica/jobs.py), and returns whether the next round should
-follow at once. The jobs alternate only at their steps. Any step may raise, and the next round then tries again.
+follow at once. The jobs interleave only where they yield a step. Any step may raise, and the next round then retries.
 
-There is no lease. A log object is named by its first index, and is written with "create only". So of two shippers only
-one creates it. The other compares the digests, and goes on after it. A put whose answer was lost is the same case.
+Concurrent shippers need no lease. A log object is named by its first index, and is written with a conditional put that
+fails if the name exists. So only one shipper creates it. The other checks by the digest that the object has the same
+entries as its buffer, and continues after it. The retry of a put whose response was lost is handled in the same way.
 
-A caller who waits for its writes gets a *ticket*. The next read turns all new tickets into one index. When the log has
-reached that index, `ship` looks for other banks once more, and confirms the tickets. That makes three round trips to
-the store: a look, a put, and a look.
+A caller that waits for its writes to be archived gets a *ticket*, which is a sequence number. The next `read` maps all
+new tickets to the bank's applied index. Once the archived log has reached that index, `ship` checks again that no other
+bank has taken over, and confirms the tickets. That takes three round trips to the store: check, put, check.
 
-Invariant: CURRENT is written only after a base, and never names more than the log has.
+Invariant: CURRENT is written only after a base, and never points beyond the stored log.
 """
 
 from collections.abc import Callable
@@ -45,7 +46,8 @@ INTERVAL_S_MIN: Final = 0.1
 INTERVAL_S_MAX: Final = 3600.0
 RENEW_S: Final = 30.0  # between two writes of CURRENT
 FRESH_S: Final = 1.0  # A shipper that gets the lock so soon after `prepare` does not read the archive again.
-BUSY_PAGE_BYTES: Final = 1 << 20  # A bank that writes so much between two reads keeps its log for less than a second.
+# After a page of this size, read again at once: a bank that writes so fast compacts its log within a second.
+BUSY_PAGE_BYTES: Final = 1 << 20
 
 
 def check_interval(name: str, interval_s: float) -> None:
@@ -55,7 +57,10 @@ def check_interval(name: str, interval_s: float) -> None:
 
 
 class Answer(NamedTuple):
-    """The writes of all tickets up to this one are stored. With a conflict, a restore may still give another bank."""
+    """Confirms that the writes of all tickets up to `ticket` are stored.
+
+    If `conflict` is set, a restore may nevertheless give the history of another copy of the bank.
+    """
 
     ticket: int
     end: Point | None = None  # None: the bank has no account
@@ -97,7 +102,7 @@ class Shipper:
         self._last_ticket = 0
         self._final_ticket: float = inf
         self._prepared: tuple[ArchiveComparison | None, float] = None, -inf  # what `prepare` has read, and when
-        self._judged_ticket = 0  # the last one from before the bank was compared with the archive
+        self._judged_ticket = 0  # the last ticket that was issued before the bank was compared with the archive
         self._dormant_until_s = -inf
 
     def prepare(self) -> Work[bool]:
@@ -120,7 +125,7 @@ class Shipper:
 
     @property
     def covered(self) -> Point | None:
-        """The state of `restorable`, with the last time at which it was the bank's newest. Any thread may ask."""
+        """`restorable`, with the latest time at which it was known to be the bank's newest state. Thread-safe."""
         restorable, shipment = self.restorable, self.shipment
         stored = None if shipment is None else shipment.buffer.stored
         return stored if stored and restorable and stored.index == restorable.index else restorable
@@ -141,7 +146,8 @@ class Shipper:
         end, ticket = shipment.buffer.end, self._last_ticket
         asked_s, asked_ns = self._clocks.monotonic_s(), self._clocks.wall_ns()
         page = yield from io_step(partial(self._source.read_log, end.index))
-        if (shipment.buffer.end.index, shipment.buffer.end.digest) != (end.index, end.digest):  # `ship` has skipped.
+        # `ship` may have called `skip_to` during the read. The page is then stale.
+        if (shipment.buffer.end.index, shipment.buffer.end.digest) != (end.index, end.digest):
             return True
         if relation_of(end, page) is not Relation.CONTINUES:
             shipment.has_ended = True
@@ -188,7 +194,11 @@ class Shipper:
         return True
 
     def _drop_shipment(self) -> None:
-        """Only the shipment knows how recently an idle bank was covered. Without that, the store would seem slow."""
+        """Leave the current timeline, so that the next round of `ship` joins one again.
+
+        Save `covered` first. While the bank is idle, only the shipment's buffer records that the archive is still up to
+        date. Without that timestamp, `Health` would see an old backup, and wrongly warn of a slow store.
+        """
         self.restorable, self.shipment = self.covered, None
 
     def _accept_archive(self) -> Work[ArchiveComparison | None]:
@@ -228,12 +238,17 @@ class Shipper:
         return True
 
     def _stays_dormant(self) -> Work[bool]:
-        """A client's write or a ticket wakes a dormant bank, and so does the time for the next look at the archive."""
+        """Return whether a dormant bank (`ArchiveComparison.is_dormant`) can skip this round.
+
+        It is compared with the archive again after a client write, for a new ticket, and every RENEW_S seconds.
+        """
         if (before := self.joiner.dormant_at) is None:
             return False
         now, _ = yield from newest_since(self._source, before, self._clocks.wall_ns())
         if now.last_write != before.last_write:
-            return False  # `dormant_at` stays, or the write would count as stored if the store is down now.
+            # Do not advance `dormant_at`. Otherwise, if the store is down now, the next round would take the new write
+            # for one that is already archived.
+            return False
         self.joiner.dormant_at = now
         if self.joiner.conflict is None:
             self.restorable = now
@@ -241,7 +256,7 @@ class Shipper:
 
     def _is_put_due(self, shipment: Shipment) -> bool:
         waiting = shipment.buffer
-        # The last read fails if the nodes have stopped first. What was read before must not wait for it.
+        # At shutdown, the final read fails if the nodes have already stopped. Upload the buffer without waiting for it.
         lacks_last_read = self._last_read_ticket(shipment) < self._final_ticket < inf
         is_urgent = shipment.has_ended or lacks_last_read or waiting.size_bytes >= buffer.OBJECT_BYTES
         goal_index = shipment.goals[-1].log_index if shipment.goals else 0
@@ -257,17 +272,21 @@ class Shipper:
 
     def _verify_timeline(self, shipment: Shipment, ticket: int, *, must_renew: bool, must_put: bool) -> Work[bool]:
         """Return whether the timeline is still the bank's own, and ends where this shipper has left it."""
-        looks = [self.joiner.has_news(shipment.timeline, is_thorough=bool(ticket) or must_renew)]
+        checks = [self.joiner.has_news(shipment.timeline, is_thorough=bool(ticket) or must_renew)]
         if must_renew or ticket:  # A copy of the bank may have continued the timeline while this bank was idle.
-            looks.append(self._catalog.has(objects.log_name(shipment.timeline, shipment.buffer.stored.index + 1)))
-        is_intact, *news = yield from together(self._look_for_loss(shipment, ticket, must_renew or must_put), *looks)
+            checks.append(self._catalog.has(objects.log_name(shipment.timeline, shipment.buffer.stored.index + 1)))
+        is_intact, *news = yield from together(self._check_intact(shipment, ticket, must_renew or must_put), *checks)
         if not is_intact:  # The next join finds out whether that is damage, or the work of a prune.
             self._note_loss()
             return False
         return not any(news) or (yield from self.joiner.review(shipment.timeline))
 
-    def _look_for_loss(self, shipment: Shipment, ticket: int, must_write: bool) -> Work[bool]:
-        """Return whether nothing is lost. The look before a ticket's put also serves its confirmation."""
+    def _check_intact(self, shipment: Shipment, ticket: int, must_write: bool) -> Work[bool]:
+        """Return whether the archive still has this shipper's last log object and its base.
+
+        A round that only confirms a ticket skips the requests if a check has passed since the ticket was issued. That
+        is usually the check before the ticket's put.
+        """
         if not must_write and ticket <= shipment.intact_for_ticket:
             return True
         last_ticket = self._last_ticket
@@ -279,7 +298,8 @@ class Shipper:
     def _put(self, shipment: Shipment) -> Work[None]:
         before, part, began_s = shipment.buffer.stored, shipment.buffer.next_object(), self._clocks.monotonic_s()
         first = before.index + 1
-        # No earlier serial is as large as `first`. So after objects without serials, no count matches by chance.
+        # If there is no previous serial, as after objects of version 0.4, start at `first`. That is larger than any
+        # earlier serial, so completeness.py cannot overlook a hole because two serials happen to match its count.
         summary = LogSummary(before, part.end, shipment.base, serial=shipment.serial + 1 if shipment.serial else first)
         data = yield from io_step(partial(objects.encode_log, summary, part.terms, part.types, part.bodies))
         if (yield from self._catalog.create(objects.log_name(shipment.timeline, first), data)):
@@ -287,9 +307,10 @@ class Shipper:
             self.counters.stored_bytes += len(data)
             shipment.put_at_s = began_s
             if part.end.last_write != before.last_write and shipment.site != self._notes.site:
-                # `list` must name the folder that wrote last, or an operator would stop the wrong bank.
+                # Renew CURRENT at once. `bankctl backup list` must show the folder that wrote last, or an operator
+                # could stop the wrong bank.
                 shipment.site, shipment.renewed_at_s = self._notes.site, -inf
-        elif (other := (yield from self._same_entries(shipment, first))) is not None:
+        elif (other := (yield from self._matching_summary(shipment, first))) is not None:
             summary = other
         else:
             if not shipment.is_behind(self._notes.position()):  # Otherwise the next round skips the object.
@@ -301,8 +322,8 @@ class Shipper:
         self._notes.note_position(shipment.position)
         self._note_restorable(shipment)
 
-    def _same_entries(self, shipment: Shipment, first: int) -> Work[LogSummary | None]:
-        """Return the head of an object that exists already, if the buffer proves that it has this bank's entries."""
+    def _matching_summary(self, shipment: Shipment, first: int) -> Work[LogSummary | None]:
+        """Return the summary of an existing log object, if its last digest shows that it has this bank's entries."""
         try:
             summary = yield from self._catalog.summary(shipment.timeline, first)
         except ArchiveDamaged:

@@ -1,7 +1,8 @@
 """Find out whether the archive still has the writes of a folder whose own timeline is pruned.
 
-A prune keeps each ORIGIN. So the ORIGINs still show which timeline began with the folder's writes, and which of the
-later ones began with all writes of such a timeline.
+A prune never deletes an ORIGIN, so the ancestry of the timelines can still be traced. A timeline is an *heir* of the
+folder if it began with the folder's last write, or with all writes of an earlier heir. The folder's writes are safe if
+an heir is a head that can be restored.
 """
 
 from collections.abc import Collection
@@ -42,8 +43,9 @@ def _origin(catalog: Catalog, number: int) -> Work[Origin | None]:
 
 
 def _continues(origin: Origin, numbers: Collection[int]) -> bool:
-    """Return whether a timeline began with all writes that one of these had by then."""
-    # A timeline that was passed over for want of a base has the last write of the new bank, which proves nothing.
+    """Return whether the timeline of `origin` began with all writes that one of the timelines `numbers` had then."""
+    # Equal last writes prove nothing without `lacks_no_write`. If a restore skipped a timeline that had no base, the
+    # entry for that timeline may carry the restored bank's own last write (`_before_writes_of` in joining.py).
     for then in [then for then in origin.earlier if then.timeline in numbers and then.lacks_no_write]:
         # After a restore, `lacks_no_write` may only mean that a person has given those writes up.
         is_same_bank = generation_of(then.index) == generation_of(origin.start.index) and not then.differs

@@ -1,7 +1,7 @@
 """Read what comparison.py needs from the archive, the bank and the notes.
 
-Only a few timelines are read, however many there are: the two newest, the bank's own or its source, and those
-that the marks name.
+Usually only a few timelines are read, however many there are: the two newest, the one that the bank last shipped to or
+was restored from, and those that FORKS and CHOICE name.
 """
 
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ from bankd.storage.replica.jobs import Work, io_step
 
 
 def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point | None) -> Work[ArchiveComparison]:
-    """Read the archive, and then ask the bank about the end of each timeline. `last_seen` is a recent state of it."""
+    """Read the archive, and ask the bank about the end of each timeline. `last_seen` is a recent state of the bank."""
     left_at = notes.position()
     page = yield from io_step(partial(source.read_log, NO_ENTRIES))
     timelines, marks = yield from _read_timelines(catalog, left_at, notes.restore, generation_of(page.applied_index))
@@ -51,7 +51,10 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
 def newest_since(
     source: LogSource, known: Point | None, asked_ns: int = 0, *, write_index: int = 0
 ) -> Work[tuple[Point, LogPage]]:
-    """Return the bank's state now, given one that it had. Until a client writes, the history keeps its name.
+    """Return the bank's current state, and the page that reported it.
+
+    `known` is an earlier state of the bank. If no client has written since, the result keeps its `last_write`, so that
+    both compare as the same history.
 
     `write_index` is that of a write which the bank is known to have. If it comes after `known`, the bank was not idle,
     and no page of entries is downloaded to find that out.
@@ -63,7 +66,7 @@ def newest_since(
 
 
 def _is_idle_since(known: Point, page: LogPage) -> bool:
-    """Return whether no client has written since a state. This needs no entries, so a snapshot hides nothing."""
+    """Return whether no client has written since `known`. This reads no entries, so it works after log compaction."""
     if known.digest in (page.digest, page.last_write):
         return True
     return 0 < page.write_index <= known.index and relation_of(known, page) is not Relation.DIFFERS
@@ -79,7 +82,8 @@ def _after_last_writes(timelines: list[Timeline]) -> Iterator[Point]:
 def _last_covered(source: LogSource, notes: Notes) -> Work[Point | None]:
     """Return the state in the folder's last report of progress, if the bank has or had that state.
 
-    A dormant bank ships nothing, so its position falls behind. The report then has the newer name of its history.
+    A dormant bank ships nothing, so its noted position gets stale. Its progress report is still updated, and links a
+    more recent digest to the same `last_write`.
     """
     covered = None if (progress := notes.progress()) is None else progress.covered
     if covered is None or not covered.write_digest:
@@ -95,7 +99,8 @@ def _read_timelines(
     wanted = {*numbers[-2:], *marks.numbers}
     if left_at is not None:
         wanted.add(left_at.timeline)
-    elif restore is not None:  # Its source may be a head that no mark names, if its shipper died before it reported.
+    # The source of the restore may be a head that FORKS does not name, if its shipper died before reporting.
+    elif restore is not None:
         wanted.add(restore.source)
     read = partial(catalog.timeline, may_stop_at_hole=left_at is not None)
     found: list[Timeline] = yield from together(*[read(number) for number in numbers if number in wanted])
@@ -121,12 +126,15 @@ def _read_restored_from(
 
 
 def _relate(source: LogSource, point: Point) -> Work[tuple[Relation, bool | None]]:
-    """Return what the bank shows about a state, and `ArchiveComparison.recorded` for it."""
+    """Return how the bank's log relates to `point`, and whether the stamp shows that the bank has its last write.
+
+    The second value is None if the stamp was not checked, or is inconclusive.
+    """
     relation = relation_of(point, (yield from io_step(partial(source.read_log, point.index))))
     if (stamp := point.stamp) is None or relation in HAD_STATE:
         return relation, None
-    # The digest after that write counts first, because it also covers the amounts, and all earlier writes.
-    # A later digest may differ only because a hold has expired in one of two copies.
+    # The digests at `point` may differ merely because a hold has expired in one of two copies, so compare at the last
+    # write. Prefer the digest there to the stamp's hash: only the digest covers the amounts and all earlier writes.
     page = yield from io_step(partial(source.read_log, stamp.index))
     at_write = relation_of(Point(stamp.index, stamp.digest), page)
     has_stamp = at_write in HAD_STATE
@@ -138,7 +146,11 @@ def _relate(source: LogSource, point: Point) -> Work[tuple[Relation, bool | None
 
 
 def _further_numbers(found: list[Timeline], generation: int) -> set[int]:
-    """Return what to read besides, if the newest ORIGIN is lost, or restores have left the bank far behind."""
+    """Return the numbers of the additional timelines to read.
+
+    If the newest ORIGIN is lost, these are all earlier timelines. Otherwise it is the last earlier timeline of the
+    bank's own generation, which may be far back if other copies have been restored since.
+    """
     if not found:
         return set()
     newest = found[-1]

@@ -1,4 +1,4 @@
-"""Keep a shipper's notes in the folder of its bank, where they outlast it, and where the other processes find them.
+"""Persist a shipper's notes in the bank's folder, so that they survive a restart and other processes can read them.
 
 storage/files/shipper_files.py lists the files.
 
@@ -65,8 +65,10 @@ class FolderNotes(ProcessNotes):
         self.run_path = self.lock_path.with_suffix(".run")
         self._folder = folder
         self._stem = self._find_stem()
-        self._hints: dict[str, BinaryIO] = {}  # They stay open, so that a folder that replaces this one gets none.
-        if os.path.lexists(folder / RESTORE_TIME):  # If that note is damaged, the bank gives up nothing.
+        # The hint files stay open. If another folder is moved to this path, our hints must not be written into it.
+        self._hints: dict[str, BinaryIO] = {}
+        # If the file is damaged, assume the time 0, so that the restore is not allowed to discard any archived write.
+        if os.path.lexists(folder / RESTORE_TIME):
             self.restored = _read(Point, folder / RESTORE_TIME) or Point(0, EMPTY_DIGEST)
         self._note = self._read(ArchiveNote, ".archive")
         if self._note is None:
@@ -75,7 +77,7 @@ class FolderNotes(ProcessNotes):
             self.has_shipped, self._mount, self.restore = self._note.has_shipped, self._note.mount, self._note.restore
 
     def _find_stem(self) -> Path:
-        """Return the name of the notes, without touching the archive's disk, which may hang.
+        """Return the path of the note files without their suffix. Avoid I/O on the archive's disk, which may hang.
 
         Version 0.5 named them after the archive's path without symbolic links.
         """
@@ -92,11 +94,15 @@ class FolderNotes(ProcessNotes):
 
     @property
     def has_certainly_shipped(self) -> bool:
-        """Version 0.4 left its lock file even if the archive had refused the bank."""
+        """Whether a note confirms that the bank has shipped to this archive.
+
+        `has_shipped` also trusts a lock file without a note. But version 0.4 left one even if the archive had refused
+        the bank.
+        """
         return self._note is not None and self._note.has_shipped
 
     def note_opening(self) -> None:
-        """Call this before the lock file is made, which alone would mean that the bank has shipped."""
+        """Write the first note. Call this before creating the lock file, which without a note means "has shipped"."""
         self._note = self._read(ArchiveNote, ".archive")
         if self._note is None and not self.has_shipped:
             with suppress(FileUnusable, OSError):
@@ -146,11 +152,13 @@ class FolderNotes(ProcessNotes):
     def note_position(self, position: Position) -> None:
         before = self._position or self.position()
         super().note_position(position)
-        # After a loss of power, the number of a timeline that `keep` has replaced could lock the real bank out.
+        # Sync when the timeline changes. Otherwise a power loss could bring back the old timeline number, and if `keep`
+        # has replaced that timeline, the real bank would be refused.
         self._write_hint(".position", position, must_sync=before is not None and before.timeline != position.timeline)
 
     def progress(self) -> Progress | None:
-        return self._read(Progress, ".progress") or self._read(Progress, ".progress")  # A write may tear one read.
+        # Try twice, because a concurrent write can tear a read.
+        return self._read(Progress, ".progress") or self._read(Progress, ".progress")
 
     def note_progress(self, progress: Progress) -> None:
         if self._note is not None or self.has_shipped:  # A first try that fails leaves no file.

@@ -13,15 +13,15 @@ from bankd.shipper.core import Shipper
 from bankd.shipper.notes import Progress
 from bankd.shipper.source import Clocks
 
-BEHIND_S: Final = 10.0  # A backup that lags so much more than its interval has a problem, even if no request fails.
-HANG_S: Final = 10.0  # A request that takes longer is reported. In a folder on a lost server it would never fail.
+BEHIND_S: Final = 10.0  # A lag of this much beyond the interval is a problem, even if no request fails.
+HANG_S: Final = 10.0  # A request that takes longer is reported. On a dead network mount it would hang, and never fail.
 WARN_AFTER_S: Final = 3.0  # An election is over by then, and is no reason for a warning.
 WARN_AGAIN_S: Final = 60.0
 
 
 @attrs.define(eq=False)
 class Health:
-    """The jobs report here. Any thread may read `failure` and `progress`."""
+    """Tracks the failures and the lag of the shipper's jobs. Any thread may read `failure` and call `progress`."""
 
     _core: Shipper
     _location: str
@@ -31,11 +31,12 @@ class Health:
     _inform: Callable[[str], None]
     failure_counts: Counter[str] = attrs.field(factory=Counter)
     working_since_s: float = inf  # when this shipper got the lock of its folder
-    asked_at_s: float = inf  # when `ship` sent the request that it waits for
+    asked_at_s: float = inf  # when `ship` sent the request that is in flight; inf if there is none
     warns_of_conflict: bool = True  # False while a command may end with the conflict as its error
     _failures: dict[str, Exception] = attrs.field(factory=dict)  # of the jobs whose last round failed
     _failing_since_s: float = inf
-    _warned: tuple[type, float] | None = None  # the kind of conflict then, and when; None: it has worked since
+    # The type of the conflict at the last warning, and the time of that warning. None once the backup has recovered.
+    _warned: tuple[type, float] | None = None
     _timeline: int = 0
 
     def note_round(self, job: str, error: Exception | None) -> None:

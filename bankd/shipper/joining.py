@@ -3,7 +3,7 @@
 A bank continues a timeline only if its digest at the timeline's last index is the archive's, and a node still has the
 entries after that. So histories are never mixed.
 
-Invariant: a shipper that has seen a later timeline reports to FORKS before it lets its own grow.
+Invariant: a shipper that has seen a later timeline records that in FORKS before it appends to its own.
 """
 
 from collections.abc import Callable
@@ -53,21 +53,26 @@ def require_same_bank(location: str, archived: Bank | None, own: FirstAccount | 
 
 @attrs.define(eq=False)
 class Joiner:
+    """Decides whether a bank may ship to an archive, and to which timeline."""
+
     _source: LogSource
     _catalog: Catalog
     _clocks: Clocks
     _notes: Notes
     _warn: Callable[[str], None]
     _must_repair: bool = False  # A person has asked for a new timeline, and it has not begun yet.
-    is_opening: bool = True  # The archive has not answered yet. Its first answer may stop a folder, however late.
-    is_kept: bool = False  # A person has said that this is the bank, so nothing stops it.
+    # True until the archive has accepted the bank once. Until then the stricter rules for opening a folder apply
+    # (verdict.py), however late the store responds, unless another process is already running the bank.
+    is_opening: bool = True
+    is_kept: bool = False  # An operator has chosen this bank with `keep`, so it is never refused.
     damaged: int = 0  # a timeline that must not be continued, although its ends are sound
     conflict: NodeError | None = None  # why a restore does not give this bank
     dormant_at: Point | None = None  # the bank's newest state, while it is dormant (`ArchiveComparison.is_dormant`)
     _joined: ArchiveComparison | None = None  # the archive as this shipper has last accepted it
     _is_probed: bool = False
-    _waits_for_account: bool = False  # The place is empty and usable, so it need not be asked again.
-    _stalled: tuple[int, float] = (0, 0.0)  # the end of a COMPACTED timeline, and since when it stands there
+    # The location is empty and usable. Only the bank is polled until it has an account.
+    _waits_for_account: bool = False
+    _stalled: tuple[int, float] = (0, 0.0)  # the last index of a COMPACTED timeline, and when it was first seen
 
     # Accepting the archive
 
@@ -85,13 +90,13 @@ class Joiner:
         own = yield from self._first_account()
         require_same_bank(self._catalog.store.location, archived, own)
         if archived is None:
-            self._require_no_note()
+            self._require_not_replaced()
             yield from self._begin_archive(own)
         self._waits_for_account = own is None
         if own is None:
             return None
         comparison = yield from self._compare()
-        if (replacement := (yield from self._judge(comparison))) is not None:
+        if (replacement := (yield from self._update_refusal(comparison))) is not None:
             self.conflict, error = error_of(replacement, comparison), error_of(replacement, comparison)
             error.can_restore = yield from can_restore(self._catalog, comparison)
             raise error
@@ -101,8 +106,8 @@ class Joiner:
             yield from io_step(self._notes.note_archive)
         return comparison
 
-    def _judge(self, comparison: ArchiveComparison) -> Work[Replacement | None]:
-        """Return why the folder must take no writes, if so. Its note and its node then agree with that."""
+    def _update_refusal(self, comparison: ArchiveComparison) -> Work[Replacement | None]:
+        """Return why the folder must refuse writes, or None. Update the folder's note, and make its node reread it."""
         if self.is_kept or not comparison.folder:
             return None
         notes, noted = self._notes, self._notes.replacement()
@@ -116,7 +121,7 @@ class Joiner:
             yield from io_step(partial(self._source.read_log, NO_ENTRIES))  # This makes the node read the note.
         return refusal
 
-    def _require_no_note(self) -> None:
+    def _require_not_replaced(self) -> None:
         if not self.is_kept and (noted := self._notes.replacement()) is not None:
             raise noted.error_of_folder(self._notes.site.folder)
 
@@ -182,10 +187,11 @@ class Joiner:
                 return own
             if comparison.relations[own.number] is Relation.COMPACTED and self._may_still_grow(own):
                 return None
-        # A server has no folder to keep. If a copy has continued its timeline, a person can ask for a new one to keep.
+        # `keep` needs a folder or a timeline, and a server whose timeline a copy has continued has neither. So an
+        # operator may force a new timeline with a repair (`--new-base`), and then keep that one.
         is_asked_for = self.is_kept or (self._must_repair and own is None and comparison.verdict is Verdict.OUTDATED)
         if isinstance(conflict := conflict_of(comparison), BankReplaced) and not is_asked_for:
-            raise conflict  # A new timeline would reopen the choice.
+            raise conflict  # A new timeline would compete with the bank that has replaced this one.
         comparison = yield from self._accept(comparison)
         return (yield from self._begin(comparison, _reason(comparison, is_damaged)))
 
@@ -202,7 +208,7 @@ class Joiner:
         return now_s < self._stalled[1] + PATIENCE_S
 
     def _begin(self, comparison: ArchiveComparison, reason: str) -> Work[Timeline | None]:
-        """Create the next timeline. If another shipper is faster, the next try judges that one's timeline."""
+        """Create the next timeline. Return None if another shipper wins the race, so that the next round retries."""
         start, page = yield from newest_since(self._source, comparison.now, self._clocks.wall_ns())
         require_same_bank(self._catalog.store.location, (yield from self._catalog.bank()), page.first_account)
         number = comparison.next_number
@@ -227,14 +233,18 @@ class Joiner:
         return timeline
 
     def _accept(self, comparison: ArchiveComparison) -> Work[ArchiveComparison]:
-        """Bring FORKS up to date. It also tells other shippers which timelines to read besides the newest."""
+        """Update FORKS, and remember the comparison as the baseline for `has_news`.
+
+        FORKS also tells other shippers which timelines to read besides the newest.
+        """
         sides = [head.number for head in comparison.heads_after]
         seen = comparison.reports | {Fork(*pair) for pair in combinations(sides, 2)}
-        # A lost ORIGIN only looks like a fork, and a repair ends that.
+        # A timeline with a lost ORIGIN looks like a fork until it is repaired. Do not record it as one.
         doubtful = {one.number for one in comparison.timelines if one.origin is None}
         pairs = comparison.marks.forks | {pair for pair in seen if pair.later not in doubtful}
-        # An older timeline may have confirmed a write since the comparison, and so have overtaken an idle head.
-        # Shippers and restores read that timeline only while FORKS names it. So old pairs stay until the heads write.
+        # Remove obsolete pairs only when every head has a write of its own. An idle head may have been overtaken since
+        # the comparison, by a confirmed write in an older timeline. Shippers and restores read that older timeline only
+        # while FORKS names it, so removing its pair could hide the write.
         if not any(head.is_idle for head in comparison.heads):
             pairs = frozenset(pair for pair in pairs if pair in seen or pair.earlier in sides or pair.later in sides)
         if pairs != comparison.marks.forks:
@@ -247,21 +257,23 @@ class Joiner:
     def has_news(self, timeline: int, *, is_thorough: bool) -> Work[bool]:
         """Return whether the verdict may have changed. This takes one round trip.
 
-        A thorough look also finds what other banks and persons have done without beginning a timeline.
+        The quick check looks for a new timeline, and during a conflict also for changes to FORKS and CHOICE. With
+        `is_thorough`, it always reads those two, and also looks for new log objects and first bases in other timelines.
+        During a conflict, a thorough check always returns True.
         """
         joined, catalog = self._joined, self._catalog
         assert joined is not None, "a timeline is joined first"
         if self.conflict is not None and is_thorough:
             return True
         # A get is cheaper than a listing, but misses a timeline whose ORIGIN is lost.
-        looks = [self._lists_newer(joined) if is_thorough else catalog.has(objects.origin_name(joined.next_number))]
+        checks = [self._lists_newer(joined) if is_thorough else catalog.has(objects.origin_name(joined.next_number))]
         if is_thorough or self.conflict is not None:
-            looks.append(self._have_marks_changed(joined))
+            checks.append(self._have_marks_changed(joined))
         if is_thorough:
             others = [one for one in joined.timelines if one.number != timeline and one.may_be_the_bank]
-            looks += [catalog.has(objects.log_name(one.number, one.end.index + 1)) for one in others]
-            looks += [self._has_base(one) for one in others if not one.has_had_base and one.last_object]
-        return any((yield from together(*looks)))
+            checks += [catalog.has(objects.log_name(one.number, one.end.index + 1)) for one in others]
+            checks += [self._has_base(one) for one in others if not one.has_had_base and one.last_object]
+        return any((yield from together(*checks)))
 
     def _lists_newer(self, joined: ArchiveComparison) -> Work[bool]:
         listed = objects.numbers_in((yield from self._catalog.names(objects.TIMELINES)))
@@ -282,13 +294,13 @@ class Joiner:
             return False
         if self.stays_dormant(comparison):
             return False
-        yield from self._judge(comparison)
+        yield from self._update_refusal(comparison)
         yield from self._accept(comparison)
         return True
 
 
 def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
-    """Return how far each timeline has come, and whether this bank lacks anything of it that counts."""
+    """Build `Origin.earlier` for a new timeline: where each timeline ends, and whether this bank has its writes."""
     previous = comparison.timelines[-1].origin if comparison.timelines else None
     inherited = () if previous is None else previous.earlier
     ends = {one.timeline: attrs.evolve(one, differs=False, is_inherited=True) for one in inherited}
@@ -315,7 +327,8 @@ def _before_writes_of(timeline: Timeline, comparison: ArchiveComparison) -> Earl
     start = timeline.end if timeline.origin is None else timeline.origin.start
     last_write = start.last_write
     if heads(comparison.timelines) == [timeline] and comparison.restore is not None:
-        last_write = comparison.restore.last_write or last_write  # After a gap, even its start has further writes.
+        # If the timeline began after a gap, even its start has writes that the restore lacks.
+        last_write = comparison.restore.last_write or last_write
     return Earlier(timeline.number, start.index - 1, objects.UNKNOWN_DIGEST, differs=True, write_digest=last_write)
 
 

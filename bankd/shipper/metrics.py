@@ -1,4 +1,4 @@
-"""Serve the figures of a shipper to Prometheus. They have no account, amount or key, so the port asks for no token."""
+"""Serve a shipper's metrics to Prometheus. They contain no account, amount or key, so the port needs no token."""
 
 import time
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""What a shipper knows of its archive from earlier work. A folder keeps these notes in files (folder_notes.py)."""
+"""The state that a shipper remembers about its archive. folder_notes.py persists it in the bank's folder."""
 
 import attrs
 
@@ -16,12 +16,12 @@ class RestoreNote:
     origins: tuple[int, ...] = ()  # the `origin_times` of the archive
     is_of_last_moment: bool = False
     start: Point | None = None  # the restored state, at `index`; None: version 0.6 or an earlier one wrote the note
-    given_up: tuple[bytes, ...] = ()  # the last write of each head that a named moment or timeline gives up
+    given_up: tuple[bytes, ...] = ()  # the last write of each head that the restore has discarded on purpose
     as_of_ns: int = 0  # the `newest_time_ns` of the archive; 0: version 0.6 or an earlier one wrote the note
 
     @property
     def last_write(self) -> bytes | None:
-        """The name of the restored history. The bank may have written since."""
+        """The `Point.last_write` of the restored state. The bank may have written since."""
         return None if self.start is None else self.start.last_write
 
     @property
@@ -36,7 +36,14 @@ class RestoreNote:
         return any((then.timeline, then.last_write) == (timeline.number, timeline.end.last_write) for then in self.ends)
 
     def accounts_for(self, head: Timeline, next_number: int, *, lacks_write: bool) -> bool:
-        """Return whether the restore has given up this head, or the archive is an older copy, with nothing new."""
+        """Return whether the restore explains any difference between the bank and this head.
+
+        It does if the restore has discarded the head's writes on purpose, or if the head has nothing new: it ends with
+        the restored write, or the archive is an older copy of the one that was restored from. The second reason does
+        not count if the latest state was restored, and the bank provably lacks the head's last write (`lacks_write`).
+
+        `next_number` is the number that the archive's next timeline would get.
+        """
         is_older = head.end.last_write == self.last_write or any(
             then.timeline >= next_number or (then.timeline == head.number and head.end.index < then.index)
             for then in self.ends
@@ -66,13 +73,15 @@ class Progress:
 
 
 class Notes:
-    """Notes that last as long as the shipper does. No method raises, or waits for the store."""
+    """Notes in memory, which subclasses may persist. No method raises, or waits for the store."""
 
     def __init__(self, site: Site) -> None:
         self.site = site
         self.has_shipped = False
         self.restore: RestoreNote | None = None
-        self.restored: Point | None = None  # what the bank was restored to; it may give up writes up to its `seen_ns`
+        # The state that the bank was restored to. The restore may discard writes that were archived up to its
+        # `seen_ns`.
+        self.restored: Point | None = None
         self._position: Position | None = None
 
     def position(self) -> Position | None:
@@ -87,10 +96,13 @@ class Notes:
         self.has_shipped = True
 
     def find_restore(self, origins: tuple[int, ...]) -> None:
-        """Adopt the note of a restore that has reached this archive by another path. This may block."""
+        """Set `restore` if the bank was restored from this archive under another path or URL. This may block.
+
+        `origins` are the archive's `origin_times`, which identify it.
+        """
 
     def is_running(self) -> bool:
-        """Return whether the bank was at work before this shipper came. A server always is."""
+        """Return whether the bank was already running when this shipper started. That is always true of a server."""
         return True
 
     def replacement(self) -> Replacement | None:
@@ -105,7 +117,7 @@ class Notes:
         return None
 
     def progress(self) -> Progress | None:
-        """Return what the shipper that works has last reported."""
+        """Return the last report of the active shipper, which may be in another process."""
         return None
 
     def note_progress(self, progress: Progress) -> None:

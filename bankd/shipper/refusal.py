@@ -1,6 +1,9 @@
-"""Turn a verdict into the note and the error that an operator reads, and decide when such a note ends.
+"""Turn a verdict into an error for the operator, and into the note (`Replacement`) that blocks a folder's writes.
 
-The operator acts minutes later, when either bank may have paid again. So no advice assumes that a bank has stayed idle.
+This module also decides when such a note is lifted.
+
+The operator may act on an error minutes later, when either copy of the bank may have accepted more payments. So no
+advice assumes that a copy has stayed idle.
 """
 
 from typing import Final
@@ -23,11 +26,14 @@ def refusal_at_opening(comparison: ArchiveComparison) -> Replacement | None:
     """Return why the folder must not open, or None if it may."""
     if comparison.may_open:
         return None
-    return refusal_while_running(comparison) or _gone_on_in(comparison.successor or comparison.heads[-1], comparison)
+    return refusal_while_running(comparison) or _superseded_by(comparison.successor or comparison.heads[-1], comparison)
 
 
 def refusal_while_running(comparison: ArchiveComparison) -> Replacement | None:
-    """Return why a running bank must stop. Only a person stops it, or else a rehearsal could halt production."""
+    """Return why a running bank must stop accepting writes, or None.
+
+    Only an operator's `keep` stops a running bank. Otherwise a restore drill could halt production.
+    """
     if comparison.verdict is not Verdict.REPLACED:
         return None
     choice = comparison.marks.choice
@@ -37,17 +43,18 @@ def refusal_while_running(comparison: ArchiveComparison) -> Replacement | None:
 
 
 def conflict_of(comparison: ArchiveComparison) -> NodeError | None:
-    """Return what `wait` raises: why a restore does not give this bank even if it ships everything."""
+    """Return the error for `bank.backup.wait` if a restore may not give this bank, even with all its writes shipped."""
     if (replacement := refusal_while_running(comparison)) is not None:
         return error_of(replacement, comparison)
     if comparison.verdict is Verdict.OUTDATED and comparison.is_dormant:
-        return error_of(_gone_on_in(comparison.heads[-1], comparison), comparison)
+        return error_of(_superseded_by(comparison.heads[-1], comparison), comparison)
     return fork_error(comparison.heads_after, f"{KEEP}; {comparison.decision}") if comparison.is_forked else None
 
 
 def error_of(replacement: Replacement, comparison: ArchiveComparison) -> BankReplaced:
     if not comparison.folder:
-        # The number of a timeline that a copy has continued would keep that copy.
+        # The error tells the operator which timeline to `keep`. It must not name one that a copy has continued, because
+        # that would keep the copy instead of this bank.
         own = comparison.own_or_former if comparison.verdict is Verdict.REPLACED else comparison.own
         return replacement.error_of_server(None if own is None else own.number)
     if comparison.may_open:  # Only the note is in the way.
@@ -66,7 +73,7 @@ def loss_of(head: Timeline, comparison: ArchiveComparison) -> str:
 
 
 def is_lifted(note: Replacement, comparison: ArchiveComparison) -> bool:
-    """Return whether a folder's note no longer holds. An empty or older archive lifts none."""
+    """Return whether a folder's refusal note is obsolete. An empty archive, or an older copy, never lifts a note."""
     if not comparison.may_open:
         return False
     choice = comparison.marks.choice
@@ -75,7 +82,10 @@ def is_lifted(note: Replacement, comparison: ArchiveComparison) -> bool:
 
 
 def _has_caught_up(note: Replacement, comparison: ArchiveComparison) -> bool:
-    """Return whether the other bank's files were copied over the folder's, which leaves the note behind."""
+    """Return whether the folder now has the other bank's writes, because that bank's files were copied over it.
+
+    Such a copy does not delete the refusal note.
+    """
     if note.archive != comparison.archive or comparison.left_at is None or not comparison.heads:
         return False
     if comparison.left_at.timeline < note.timeline or newest_time_ns(comparison.timelines) < note.as_of_ns:
@@ -83,7 +93,8 @@ def _has_caught_up(note: Replacement, comparison: ArchiveComparison) -> bool:
     return any(comparison.is_proven(head) and comparison.has_all(head) for head in comparison.heads)
 
 
-def _gone_on_in(other: Timeline, comparison: ArchiveComparison) -> Replacement:
+def _superseded_by(other: Timeline, comparison: ArchiveComparison) -> Replacement:
+    """Return the refusal note for a bank whose history has continued elsewhere, in the timeline `other`."""
     where = f"bank on {other.site or 'an unknown host'}"
     extent = f"timeline {other.number}, up to {rfc3339(other.end.time_ns)}"
     if other.origin is not None and comparison.is_later_restore(other):

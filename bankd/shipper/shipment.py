@@ -1,4 +1,4 @@
-"""The state of a shipper's work on one timeline, and the test that the archive still agrees with it."""
+"""The state of a shipper's work on one timeline, and the check that the archive still matches that state."""
 
 from collections import deque
 from collections.abc import Iterable
@@ -28,7 +28,10 @@ class Goal(NamedTuple):
 
 @attrs.define(eq=False)
 class Shipment:
-    """A job keeps its own reference, because `ship` may leave the timeline at any step."""
+    """The state of shipping to one timeline, which the three jobs share.
+
+    `ship` may replace `Shipper.shipment` whenever another job yields. So each job holds its own reference for a round.
+    """
 
     timeline: int
     buffer: Buffer
@@ -39,9 +42,10 @@ class Shipment:
     damage: ArchiveDamaged | None = None  # why the timeline must be given up
     has_ended: bool = False  # The bank cannot continue it.
     goals: deque[Goal] = attrs.field(factory=lambda: deque(maxlen=GOALS_MAX))  # not confirmed yet, ascending
-    intact_for_ticket: int = 0  # The end of the log was found in the archive after this ticket was given.
-    site: Site | None = None  # for CURRENT: where the last write came from. An idle copy must not put its name there.
-    read_at_s: float = -inf  # when the last read began that continued the buffer
+    intact_for_ticket: int = 0  # the newest ticket that was issued before the last successful `is_stored` check
+    # The site that shipped the last client write, for CURRENT. An idle copy must not replace it with its own site.
+    site: Site | None = None
+    read_at_s: float = -inf  # the start time of the last successful read into the buffer
     put_at_s: float = -inf
     renewed_at_s: float = -inf
     at_base: Point | None = None  # the state at about the base; None: not looked up yet
@@ -71,7 +75,7 @@ class Shipment:
         return other is not None and other.timeline == self.timeline and other.end.index > self.buffer.stored.index
 
     def skip_to(self, position: Position) -> None:
-        """Go on where another process of the same folder has left this timeline."""
+        """Skip ahead to `position`, up to which another process of the same folder has already shipped."""
         if self.buffer.digest_at(position.end.index) == position.end.digest:
             self.buffer.drop_through(position.end)
         else:  # Nothing is confirmed until a read shows that the bank had this state.
@@ -98,7 +102,11 @@ def is_stored(catalog: Catalog, position: Position) -> Work[bool]:
 
 
 def _has_end(catalog: Catalog, position: Position) -> Work[bool]:
-    """An older copy of the archive lacks the last object, and no restore would get past that hole."""
+    """Return whether the last log object, or the ORIGIN if there is none, still ends at `position`.
+
+    If the archive was replaced by an older copy, that object is missing. Appending would then leave a hole that no
+    restore can get past.
+    """
     if position.last_object:
         end = (yield from catalog.summary(position.timeline, position.last_object)).end
     else:
@@ -107,7 +115,11 @@ def _has_end(catalog: Catalog, position: Position) -> Work[bool]:
 
 
 def _has_base(catalog: Catalog, position: Position) -> Work[bool]:
-    """A prune deletes a base before its log. "Create only" would let a shipper that is far behind fill those names."""
+    """Return whether no prune has passed `position`.
+
+    A prune frees the names of old log objects. A shipper that is far behind could create them again, because its
+    conditional puts would succeed. A prune deletes a base before its log, so it is enough to check the base.
+    """
     if position.base:
         return bool((yield from catalog.get(objects.base_name(position.timeline, position.base), 1)))
     return min((yield from catalog.bases(position.timeline)), default=0) <= position.end.index

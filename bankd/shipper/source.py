@@ -23,7 +23,10 @@ class LogSource(Protocol):
         """Return the entries after an index. The page says "compacted" only if no node that answers has them."""
 
     def stamp_hash_at(self, index: int) -> bytes | None:
-        """Return `Stamp.hash` of the first write from this index on, or b"". Return None if damage hides it."""
+        """Return `Stamp.hash` of the first write at or after `index`, or b"" if there is no such write.
+
+        Return None if a damaged history file prevents the lookup.
+        """
 
     def state(self, at_least: int) -> State:
         """Return a sound snapshot that covers this index. A node takes one only if its newest is older."""

@@ -1,7 +1,8 @@
 """Run the three jobs of a shipper, each in a thread, and try again after their failures.
 
-A thread holds one lock while it runs the core, and releases it for each step. So the jobs alternate exactly where
-they do in the simulation. The threads are daemons: a store that hangs must not keep a program from ending.
+The threads share one lock. A thread holds it while it runs the core, and releases it during each I/O step. So the jobs
+interleave at exactly the same points as in the simulation. The threads are daemons, so that a store that hangs cannot
+keep the program from exiting.
 """
 
 import threading
@@ -29,21 +30,23 @@ POLL_S: Final = 0.1  # between two rounds of a job that had nothing more to do
 HURRIED_POLL_S: Final = 0.005  # the same during the first HURRY_S after `finish`, for which a program may be waiting
 HURRY_S: Final = 1.0
 FINISH_S: Final = 5.0  # how long a program that ends waits for the last writes to be shipped
-# A slow store that works gets the time for so many round trips, which the first base of a small bank needs.
+# `wait_for_store` extends its timeout to this many round trips, which is enough for the first base of a small bank.
 ROUND_TRIPS: Final = 30
-STEPS_TIMED: Final = 8  # The slowest of the last steps of `ship` counts as a round trip. Many steps only ask the bank.
+# The round-trip time is estimated as the maximum over this many recent steps of `ship`. An average would be too low,
+# because many steps only ask the bank.
+STEPS_TIMED: Final = 8
 SLOW_STORE_S_MAX: Final = 30.0
-FROZEN_S: Final = 1.0  # If a wait for POLL_S takes longer than this, the process was frozen.
+FROZEN_S: Final = 1.0  # If a wait for POLL_S takes longer than this, the process was suspended.
 RETRY_S_MAX: Final = 2.0  # After failures the pause doubles up to this.
 BASE_RETRY_S_MAX: Final = 20.0  # Each try of a base may make a node write and send a whole snapshot.
-NOTE_PROGRESS_S: Final = 0.5  # how often the other processes of a folder are told, if nothing changes
+NOTE_PROGRESS_S: Final = 0.5  # how often an unchanged progress report is rewritten for the other processes
 
 
 class RunningShipper:
-    """A shipper at work. It uses `bank`, `store` and `notes` until `stop`, and closes them when its last thread ends.
+    """Runs a `Shipper` in background threads. It owns `bank`, `store` and `notes`, and closes them after `stop`.
 
-    `warn` and `inform` get sentences for the log. While `may_ship` returns False, it only checks the archive, and ships
-    for the callers of `requesting`.
+    `warn` and `inform` receive log messages. `may_ship` says whether this process is the folder's active shipper. While
+    it returns False, the shipper checks the archive once, and ships only while a caller is inside `requesting`.
     """
 
     def __init__(
@@ -60,7 +63,8 @@ class RunningShipper:
     ) -> None:
         self._nodes, clocks = Nodes(bank), Clocks(real_monotonic, time.time_ns)
         self.core = Shipper(self._nodes, Catalog(store), clocks, notes, warn, interval_s, repair=repair)
-        if (earlier := notes.progress()) is not None:  # The first report must not erase what evidence.py needs.
+        # Carry over the last covered state. evidence.py needs it, and our first progress report would overwrite it.
+        if (earlier := notes.progress()) is not None:
             self.core.restorable = earlier.covered
         self.health = Health(self.core, store.location, interval_s, clocks, warn, inform)
         self.is_stopped = False
@@ -98,10 +102,12 @@ class RunningShipper:
             self._pause.notify_all()
 
     def wait_for_store(self, is_reached: Callable[[], object], timeout_s: float) -> bool:
-        """Wait as `wait_until` does, but longer for a store that is slow and works.
+        """Like `wait_until`, but extend the timeout if the store is slow and no job is failing.
 
-        Otherwise a short program would end before its first put, at every run. Time in which the process was frozen
-        does not count: the store would seem to be down, and an outdated folder would open unchecked.
+        With a fixed timeout, a short-lived program with a slow store would exit before its first upload, on every run.
+
+        A suspension of the process counts as at most FROZEN_S. Otherwise the store would seem to be down after a
+        resume, and an outdated folder would open without being checked.
         """
         waited_s, polled_at_s = 0.0, real_monotonic()
         while not self.wait_until(is_reached, min(timeout_s, POLL_S)):
@@ -139,7 +145,7 @@ class RunningShipper:
             while not self.is_stopped:
                 try:
                     has_more, failure = self._run_round(job), None
-                except Exception as error:  # Even a bug must not end the backup without a word.
+                except Exception as error:  # Report and retry even a bug, so that the backup never stops silently.
                     has_more, failure = False, error
                     _release_frames(error)
                 if self.is_stopped:
@@ -159,7 +165,10 @@ class RunningShipper:
                     used.close()
 
     def _back_off(self, pause_s: float) -> None:
-        """Only `finish` and `stop` end this pause. Otherwise many callers would flood a failing store."""
+        """Pause after a failure. Only `finish` and `stop` end the pause early.
+
+        New tickets do not, because many waiting callers would then flood a failing store with retries.
+        """
         hurry_until_s = self._hurry_until_s
         self._pause.wait_for(lambda: self.is_stopped or self._hurry_until_s != hurry_until_s, pause_s)
 
@@ -189,7 +198,7 @@ class RunningShipper:
             self._lock.acquire()
 
     def _report(self) -> None:
-        """Write to the log and to the notes. Only the one with the shipper lock does so."""
+        """Log the shipper's health and save its progress, if this process is the active shipper."""
         if not self._may_ship():
             return
         now_s = real_monotonic()

@@ -1,7 +1,8 @@
-"""Decide whether a bank is the one that its archive holds. Only a client's write counts.
+"""Decide whether a bank is up to date with its archive, or is a stale or diverged copy.
 
-A *head* is a history in the archive that no bank has extended, and no person has given up. An archive has one head, or
-several in a fork. Starts, snapshots, reports and expiries change none of the three facts below.
+A *head* is a history in the archive that no bank has extended, and no operator has discarded with
+`bankctl backup keep`. An archive has one head, or several in a fork. The verdict follows from three facts about the
+bank. Only client writes count: restarts, snapshots, reports and expiries change none of these facts.
 
 | `keep` has replaced it | it has all writes of a head | it has an unshipped write | verdict  |
 |------------------------|-----------------------------|---------------------------|----------|
@@ -31,14 +32,17 @@ class Verdict(Enum):
 
 
 class Row(Enum):
-    """The rows of the table that says whether a bank has all writes of a head. Refusals and forks name them."""
+    """The rules that decide whether a bank has all writes of a head. Messages about refusals and forks name them.
+
+    Each is a row of the table in docs/internals/backup.md.
+    """
 
     SAME_WRITES = auto()  # Yes: the head ends with the bank's last write.
     OWN_HISTORY = auto()  # Yes: the head is the bank's timeline, or ends with its last write in the archive.
     HAS_STAMP = auto()  # Yes: the bank has the head's last write, or the last one before a damaged object.
     RESTORED = auto()  # Yes: the bank's restore from this archive had the head's writes, or gave them up.
     BACK_TO_FILE = auto()  # Yes: a restore from a file gives up the writes that the archive had before it.
-    NO_STAMP = auto()  # Not known. A false refusal stops the real bank, so a folder opens, and makes a fork.
+    NO_STAMP = auto()  # Unknown. A wrong refusal would stop the real bank, so the folder opens and makes a fork.
     LACKS_STAMP = auto()  # No: the bank lacks the write that has the head's stamp.
     OTHER_HISTORY = auto()  # No: the bank's digests or notes show another history.
     # No: the archive got a write or a `keep` after this bank was restored. Or this bank was restored from a file, and
