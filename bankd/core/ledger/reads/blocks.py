@@ -1,7 +1,8 @@
-"""Hand out the accounts and the rows of the history in blocks, for a reader that wants all of them.
+"""Export all accounts or all rows of the history in blocks, for bulk readers.
 
-The blocks are those of snapshots and history files, so the node makes no record for a row, and does not even decode the
-rows that are in files. It keeps nothing for the reader: accounts and rows have the same numbers on every node.
+The blocks have the format of snapshots and history files. So the node builds no record per row, and does not even
+decode the rows that are in files. It keeps no cursor either, because accounts and rows have the same numbers on every
+node.
 """
 
 from typing import Final
@@ -21,14 +22,14 @@ def find_blocks(
     """Answer from the state that has this head, or return what is needed from history files."""
     if query.of_accounts:
         now = (accounts.balances, accounts.settings, accounts.usages)
-        parts = tuple([(accounts.rows(begin, end, *now),) for begin, end in _cuts(query.first, head.accounts)])
+        parts = tuple([(accounts.rows(begin, end, *now),) for begin, end in _block_ranges(query.first, head.accounts)])
         return BlocksFound(head, query.first, parts)
     if query.first < transfers.first_row:
         return BlocksWanted(head, query.first)
-    cuts = _cuts(query.first, head.transfers)
+    cuts = _block_ranges(query.first, head.transfers)
     pairs = tuple([(transfers.runs.rows(begin, end, ROWS_MAX)[0], transfers.rows(begin, end)) for begin, end in cuts])
     return BlocksFound(head, query.first, pairs)
 
 
-def _cuts(begin: int, end: int) -> list[tuple[int, int]]:
+def _block_ranges(begin: int, end: int) -> list[tuple[int, int]]:
     return [(first, min(first + ROWS_MAX, end)) for first in range(begin, end, ROWS_MAX)[:BLOCKS_MAX]]

@@ -1,18 +1,20 @@
 """List the changes of the bank in log order: accounts that were opened, and transfers that were decided.
 
-A position is a log index and a place in that entry (`ChangePosition`). It follows from the log alone, so it means the
-same on every node, after a restart, a snapshot and an upgrade. The changes after a position stay the same, and new ones
-come only at the end. Places count the rows of all kinds, also those that a page leaves out (K35).
+A position is a log index and a *place*, which is an offset among that entry's changes (`ChangePosition`). It depends
+only on the log, so it means the same on every node, and after a restart, a snapshot or an upgrade. The list of changes
+is append-only. Places count rows of every kind, so a position does not depend on the `kinds` that a query selects
+(K35).
 
 Transfers that have left the memory are read by the driver, as for `history`. The changes of one page are all from
 memory, or their transfers all from files.
 
-In an entry the openings come first, although a transaction may open an account after other rows of its entry. The
-ledger does not record that order.
+Within an entry, account openings are listed first. A transaction may really have opened an account after other rows of
+the entry, but the ledger does not record that order.
 
-A restore begins the log at a later multiple of INDEX_STEP, so the log consists of steps. A position in an earlier step,
-after the last change of that step, comes from a part of the log that the restore has dropped. Its page has a
-`Rollback`. That page ends in a later step, so a reader is told once.
+A restore continues the log at a later multiple of INDEX_STEP, which divides the indexes into ranges called *steps*. If
+a reader's position is in an earlier step, and after the last surviving change of that step, the restore has discarded
+that part of the log. The reader's next page then has a `Rollback`. That page ends in a later step, so the rollback is
+reported only once.
 """
 
 from bisect import bisect_right
@@ -60,7 +62,7 @@ class Changes:
     def page(self, query: ListChanges, applied_index: LogIndex) -> ChangesPage | NotFound | PageWanted:
         """Answer a query from the state after `applied_index`.
 
-        If it needs a `PageWanted`, `spilled_page` has the answer.
+        If the result is a `PageWanted`, the driver must read those rows and pass them to `spilled_page`.
         """
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and query.account is not None:
@@ -79,19 +81,20 @@ class Changes:
                 transfers_wanted, number, 0, end, 0, wants_balance=False, after=query.after, openings=openings_before
             )
             last_spilled_index, _ = self._transfers.runs.moment(end - 1)
-            # If the files end within the step, their last row has survived after the position.
+            # If the files end within this step, a row after the position has survived, so there is no rollback to find.
             return attrs.evolve(wanted, step_end=step_end) if step_end < last_spilled_index else wanted
         rollback = self._rollback(query.after, self._last_row(step_end)) if step_end < applied_index else None
-        first_number, first_row = self._behind(query.after)
+        first_number, first_row = self._next_after(query.after)
         openings = range(first_number, len(self._accounts.ids))[: limit + 1] if number is None else (number,)
         position = Position(applied_index, len(self._transfers), first_row)
         rows_wanted = ListTransfers(query.account, limit=limit, position=position, kinds=query.kinds)
         transfers = self._history.page(rows_wanted, applied_index)
         assert isinstance(transfers, TransfersPage), f"{query.account} exists"
         found = [self._opening(opened, number) for opened in openings if opened >= first_number]
-        found = sorted([*found, *self._decided(transfers)], key=_order)
-        behind = latest if transfers.next is None else self._position_behind(transfers.next.row - 1)
-        del found[bisect_right(found, (behind.index, behind.place), key=_order) :]  # unread rows may precede later ones
+        found = sorted([*found, *self._transfer_changes(transfers)], key=_order)
+        behind = latest if transfers.next is None else self._position_after(transfers.next.row - 1)
+        # Drop the openings after the last row that was read, because unread rows may come before them.
+        del found[bisect_right(found, (behind.index, behind.place), key=_order) :]
         if len(found) > limit:
             return ChangesPage(tuple(found[:limit]), found[limit - 1].position, more=True, rollback=rollback)
         return ChangesPage(tuple(found), behind, more=transfers.next is not None, rollback=rollback)
@@ -99,10 +102,11 @@ class Changes:
     def spilled_page(
         self, wanted: PageWanted, after: ChangePosition, read: PageRead, applied_index: LogIndex
     ) -> ChangesPage:
-        """Return the page behind `after`, whose transfers the driver has read from history files."""
+        """Build a page of changes from the transfers that the driver has read from history files."""
         rollback = None if wanted.step_end is None else self._rollback(after, read.last_of_step)
         page = self._spilled_changes(wanted, after, read, applied_index)
-        # A scan goes on only where the files end, because its next part begins to count again.
+        # A scan that stopped inside the files ends the page. Another part would restart the count of scanned rows, and
+        # so defeat the scan's limit.
         goes_on = read.end.next_row is None or not wanted.plan.is_scan
         return attrs.evolve(page, rollback=rollback, is_unfinished=page.more and goes_on)
 
@@ -112,7 +116,7 @@ class Changes:
         assert read.behind is not None, f"{read} says not where it ends"
         index, decided_there = read.behind
         limit, number = wanted.query.limit, wanted.number
-        first_number, end_number = self._behind(after)[0], self._accounts.first_opened_at(LogIndex(index + 1))
+        first_number, end_number = self._next_after(after)[0], self._accounts.first_opened_at(LogIndex(index + 1))
         openings = range(first_number, end_number)[: limit + 1] if number is None else (number,)
         found = [self._opening(opened, number) for opened in openings if first_number <= opened < end_number]
         balances = read.balances or repeat(None)
@@ -133,14 +137,16 @@ class Changes:
         """Return the accounts of the changes after a position, or None if that needs history files."""
         if self._is_spilled(position):
             return None
-        first_number, first_row = self._behind(position)
+        first_number, first_row = self._next_after(position)
         ids, pairs = self._accounts.ids, self._transfers.accounts_of(first_row, len(self._transfers))
         return {*ids[first_number:], *map(ids.__getitem__, set(chain.from_iterable(pairs)))}
 
     def newest_stamp(self, index: int) -> Stamp | None:
-        """Return the stamp of the first change in the last entry with a write. An expiry does not count.
+        """Return the stamp of the entry at `index`, which is the last entry with a client write.
 
-        Return None if the entry has only refused to open an account, or was in a history file at the node's start.
+        A backup uses the stamp to recognize this write later. It is a hash of the entry's first change that is not an
+        expiry. Return None if the entry only refused to open an account, or if its rows were spilled before the stamp
+        was cached.
         """
         if self._stamp is None or self._stamp.index != index:
             self._stamp = self._find_stamp(index)
@@ -150,7 +156,7 @@ class Changes:
         accounts, transfers = self._accounts, self._transfers
         if (number := accounts.first_opened_at(index)) < len(accounts.ids):
             return Stamp(index, stamp_hash(*accounts.created(number), accounts.ids[number]))
-        for row in range(self._first_row_behind(index - 1), self._first_row_behind(index)):
+        for row in range(self._first_row_after(index - 1), self._first_row_after(index)):
             if row < transfers.first_row:
                 return None
             if transfers.value(row, "kind") != LegKind.EXPIRE:
@@ -158,7 +164,10 @@ class Changes:
         return None
 
     def _rollback(self, after: ChangePosition, row: LastRow | None) -> Rollback | None:
-        """Return what a reader in an earlier step has lost, if anything. `row` is the last one up to the step's end."""
+        """Return the rollback for a position in an earlier step, or None if the restore discarded nothing before it.
+
+        `row` is the last row up to the end of that step.
+        """
         opened_index, opened_ns = self._accounts.created(self._accounts.first_opened_at(_step_end(after) + 1) - 1)
         if row is not None and row.index >= opened_index:
             last, time_ns = ChangePosition(row.index, self._openings_at(row.index) + row.rows), row.time_ns
@@ -171,27 +180,27 @@ class Changes:
 
     def _last_row(self, until: LogIndex) -> LastRow | None:
         """Return the last row up to this log index, if there is one. No later row may be in a history file."""
-        end = self._first_row_behind(until)
+        end = self._first_row_after(until)
         if not end:
             return None
         index, time_ns = self._transfers.runs.moment(end - 1)
-        return LastRow(index, end - self._first_row_behind(index - 1), time_ns)
+        return LastRow(index, end - self._first_row_after(index - 1), time_ns)
 
     def _is_spilled(self, position: ChangePosition) -> bool:
-        """Whether the next transfer behind this position is in a history file."""
+        """Whether the first transfer after this position is in a history file."""
         transfers = self._transfers
         if not transfers.first_row:
             return False
         last_index, _ = transfers.runs.moment(transfers.first_row - 1)
         if position.index != last_index:
             return position.index < last_index
-        return self._behind(position)[1] < transfers.first_row
+        return self._next_after(position)[1] < transfers.first_row
 
     def _openings_at(self, index: LogIndex) -> int:
         """Return how many accounts this entry opened."""
         return self._accounts.first_opened_at(LogIndex(index + 1)) - self._accounts.first_opened_at(index)
 
-    def _first_row_behind(self, index: int) -> int:
+    def _first_row_after(self, index: int) -> int:
         """Return the first row that was recorded after this log index.
 
         The result is correct only if the next entry has a row in memory.
@@ -199,15 +208,16 @@ class Changes:
         row = self._transfers.runs.first_row_behind(LogIndex(index))
         return len(self._transfers) if row is None else row
 
-    def _behind(self, position: ChangePosition) -> tuple[int, int]:
-        """Return the number of the next account, and the next row."""
+    def _next_after(self, position: ChangePosition) -> tuple[int, int]:
+        """Return the numbers of the first account and of the first row after a position."""
         index, place = position.index, position.place
         first_number, end_number = self._accounts.first_opened_at(index), self._accounts.first_opened_at(index + 1)
         openings = end_number - first_number
-        row = self._first_row_behind(index - 1) + max(place - openings, 0)
+        row = self._first_row_after(index - 1) + max(place - openings, 0)
         # A client sent the position. It may come from another bank, where this entry had more changes.
-        next_number = max(first_number + min(place, openings), OPENING_NUMBER + 1)  # that one was always there
-        return next_number, min(row, self._first_row_behind(index))
+        # `@opening` exists from the start, so it is never listed as a change.
+        next_number = max(first_number + min(place, openings), OPENING_NUMBER + 1)
+        return next_number, min(row, self._first_row_after(index))
 
     def _opening(self, number: int, asked: int | None) -> ChangeRecord:
         account = self._accounts.as_opened(number)
@@ -215,18 +225,18 @@ class Changes:
         balance = None if asked is None else account.balance
         return ChangeRecord(ChangePosition(account.created_index, place), account, balance)
 
-    def _decided(self, page: TransfersPage) -> list[ChangeRecord]:
+    def _transfer_changes(self, page: TransfersPage) -> list[ChangeRecord]:
         rows = zip(page.rows, page.records, page.balances or repeat(None), strict=False)
-        shifts = {index: self._shift(index) for index in {record.index for record in page.records}}
+        shifts = {index: self._place_offset(index) for index in {record.index for record in page.records}}
         return [
             ChangeRecord(ChangePosition(record.index, row + shifts[record.index]), record, balance)
             for row, record, balance in rows
         ]
 
-    def _position_behind(self, row: int) -> ChangePosition:
+    def _position_after(self, row: int) -> ChangePosition:
         index, _ = self._transfers.runs.moment(row)
-        return ChangePosition(index, row + self._shift(index))
+        return ChangePosition(index, row + self._place_offset(index))
 
-    def _shift(self, index: LogIndex) -> int:
-        """Return what must be added to a row of this entry to get the place behind it."""
-        return self._openings_at(index) - self._first_row_behind(index - 1) + 1
+    def _place_offset(self, index: LogIndex) -> int:
+        """Return the offset that converts a row number in this entry to the place just after that row."""
+        return self._openings_at(index) - self._first_row_after(index - 1) + 1

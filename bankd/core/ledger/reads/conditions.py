@@ -20,9 +20,9 @@ Payment = tuple[int, int, int, int]  # a row, the numbers of its source and its 
 
 
 def indexed_keys(query: ListTransfers) -> tuple[tuple[str, str], ...]:
-    """Return the query's reference and each pair of its labels, each after the name of its column.
+    """Return the query's indexed conditions as (column, key) pairs: its reference, and each of its labels.
 
-    The first one is usually the rarest: the reference, or else the longest label.
+    The first pair is likely to be the most selective: the reference, or else the longest label.
     """
     pairs = sorted(query.labels.split(PAIR_END), key=len, reverse=True)
     keys = [("reference", query.reference), *[("labels", pair) for pair in pairs]]
@@ -30,14 +30,14 @@ def indexed_keys(query: ListTransfers) -> tuple[tuple[str, str], ...]:
 
 
 def tests_payments(query: ListTransfers) -> bool:
-    """Whether `matching_payments` can leave out a row."""
+    """Whether the query filters by prefix or amount, so that `matching_payments` is needed."""
     return bool(query.prefix) or query.has_amounts
 
 
 def matching_payments(query: ListTransfers, ids: Sequence[AccountId], payments: Iterable[Payment]) -> Iterator[int]:
     """Yield the rows that meet the conditions on the amount and the prefix. `ids` has the accounts by number.
 
-    The number 0 stands for an account that did not exist, which has no rows.
+    A row has the account number 0 where it named an account that did not exist. That number matches no prefix.
     """
     least, most = query.amount_min or 0, BALANCE_MAX if query.amount_max is None else query.amount_max
     if not query.prefix:
@@ -52,12 +52,12 @@ def matching_payments(query: ListTransfers, ids: Sequence[AccountId], payments: 
 
 
 def tests_moved(query: ListTransfers) -> bool:
-    """Whether `places_by_moved` is likely to leave out most rows."""
+    """Whether the query's amount or status filter is selective enough to be worth a call of `places_by_moved`."""
     return query.has_amounts or bool(query.statuses and Reason.OK not in reasons_of(query.statuses))
 
 
 def places_by_moved(query: ListTransfers, amounts: Any, statuses: bytes) -> list[int]:
-    """Return the places in these two whole columns that meet the conditions on the amount and the status."""
+    """Return the offsets in the columns `amounts` and `statuses` that pass the query's amount and status filters."""
     least, most = query.amount_min or 0, BALANCE_MAX if query.amount_max is None else query.amount_max
     is_wanted = bytes(map(reasons_of(query.statuses).__contains__, range(256))) if query.statuses else b"\1" * 256
     return places_between(amounts, least, most, statuses.translate(is_wanted))
@@ -70,7 +70,7 @@ def row_matches(query: ListTransfers, reason: int, value_of: ValueOf) -> bool:
 
 @cache
 def reasons_of(statuses: tuple[int, ...]) -> Collection[int]:
-    """Return the status bytes of the rows that answers show with one of these statuses."""
+    """Return the stored status bytes (`Reason`) that clients see as one of these statuses."""
     return frozenset(int(reason) for reason in Reason if reason.status in statuses)
 
 
@@ -89,7 +89,10 @@ def tests_values(query: ListTransfers, columns: Collection[str]) -> bool:
 
 
 def deciding_kinds(query: ListTransfers) -> Collection[str | None]:
-    """Return the matching values of the column `kind` if the query has no other condition, and otherwise nothing."""
+    """Return the accepted values of the column `kind`, if that column alone decides a match. Otherwise return ().
+
+    The values include None if transfers match, because a row without a kind is a transfer.
+    """
     has_values = query.text or query.reference or query.caller or query.labels
     has_dates = query.value_date_min or query.value_date_max
     if has_values or has_dates or query.statuses or query.within or tests_payments(query):
@@ -122,7 +125,7 @@ def keys_match(query: ListTransfers, value_of: ValueOf) -> bool:
 
 
 def has_value_date(query: ListTransfers, value_of: ValueOf) -> bool:
-    day = value_of("value_date")  # these texts sort as their days do
+    day = value_of("value_date")  # ISO dates sort chronologically as strings.
     return day is not None and query.value_date_min <= day <= (query.value_date_max or day)
 
 

@@ -1,16 +1,17 @@
-"""Answer dry runs: copy what their commands name, as of one log index, and decide them on the copy (K37).
+"""Answer dry runs: copy the state that their commands refer to, and apply the commands to that copy (K37).
 
-1. Ask history files for the ids that they may have.
-2. Copy the currencies, the accounts and the holds in one step. That fixes the log index and the time.
-3. Copy the recorded rows and requests, step by step. They never change, so later ones only have to be left out.
-4. End the holds that the next entry would end first, on a copy of their own. That may free money of the accounts.
-5. Overwrite the copy with what the client carries from its earlier requests, and decide (`partial_ledger`). For a
-   tenant, first remove all that it does not see.
+1. Look up the ids that may be in history files.
+2. Copy the currencies, accounts and holds in one atomic step. This pins the log index and the time.
+3. Copy the recorded rows and requests, in several steps. They are immutable, so it is enough to skip those that were
+   recorded after the pinned index.
+4. Expire the holds that are due, as the next real entry would. This uses a separate copy, and may free funds.
+5. Apply the commands (`partial_ledger`). A long dry run takes several requests, so the copy is first overwritten with
+   the changes that the client *carries* over from the earlier ones. For a tenant, what it may not see is removed.
 
-The ledger applies further entries between any two steps. If it gets a new history file during the first three, rows may
-have left the memory that were not asked for, so these steps begin again.
+The ledger keeps applying entries between steps. If it writes a history file during steps 1 to 3, rows that step 1 did
+not look up may have left the memory, so these steps start over.
 
-The work of a dry run belongs to its query, and ends with it. So a call that is abandoned leaves nothing behind.
+A dry run keeps all its state in `query.progress`, so an abandoned call needs no cleanup.
 """
 
 from collections import defaultdict
@@ -30,11 +31,11 @@ from bankd.core.ledger.state.accounts import OPENING_NUMBER
 from bankd.core.ledger.state.read_back import NOTHING_READ, ReadBack
 from bankd.types import EXPIRIES_MAX, LogIndex, TimeNs
 
-# To begin with an earlier state, the rows since then are undone in one step. This many rows take about 10 ms.
+# A dry run at an earlier log index must undo all later rows in one step. This many rows take about 10 ms.
 UNDONE_ROWS_MAX: Final = 50_000
 
 T = TypeVar("T")
-# After a step it yields nothing, or what it wants from history files. Then it is sent their rows.
+# A generator that yields None after each step, or yields a `RowsWanted` and is then sent those rows.
 Steps = Generator[RowsWanted | None, ReadBack | None, T]
 
 
@@ -51,7 +52,7 @@ class _Run:
 class _Copy:
     """What a dry run begins with."""
 
-    excerpt: Excerpt  # it has no hold that is due, because no leg can use one
+    excerpt: Excerpt  # without the holds that are due, since no leg can use them
     due: Excerpt  # the holds that the next entry would end, with their accounts
     index: LogIndex
     end: int  # the first row after that index
@@ -68,10 +69,11 @@ class DryRuns:
     def step(
         self, query: DryRun, index: LogIndex, time_ns: TimeNs, supplied: RowsWanted | None, clock_ns: int
     ) -> DryRunDone | RowsWanted | None:
-        """Do one step, if one can be done. Return the answer, what history files must be asked, or None.
+        """Advance a dry run by one step. Return its result, the rows that it needs from history files, or else None.
 
-        The ledger has this index and time, and has read back what `supplied` names. `clock_ns` is the time that a new
-        entry would get, or 0 if that is not known. Only that of the first step counts.
+        `index` and `time_ns` are the ledger's current ones. `supplied` is the request whose rows the ledger has just
+        loaded, if any. `clock_ns` is the time that a new entry would get, or 0 if that is unknown. Only the `clock_ns`
+        of the first step is used.
         """
         clock_ns = query.progress.setdefault("clock_ns", clock_ns)
         run: _Run | None = query.progress.get("run")
@@ -101,7 +103,7 @@ class DryRuns:
         if query.within:
             hide_records(query.within, excerpt, query.commands)
         excerpt.overwrite(query.carried, names)
-        for record in retried:  # With a hidden field, a retry would look like an id conflict.
+        for record in retried:  # Restore the hidden fields of retried rows, or a retry would look like an id conflict.
             excerpt.rows[record.tx_id] = attrs.evolve(excerpt.rows[record.tx_id], record=record)
         if query.within:
             hide_accounts(query.within, excerpt)
@@ -115,26 +117,27 @@ class DryRuns:
         read_back = NOTHING_READ if spilled is None else (yield from _read_files(spilled, names))
         if state.transfers.spilled is not spilled:
             return None
-        copy = self._copy_changing(query, names, clock_ns)
+        copy = self._copy_mutable(query, names, clock_ns)
         excerpt, index, end = copy.excerpt, copy.index, copy.end
         excerpt.requests.update(state.copy_requests(names.requests, read_back, index))
         for ids in cut(names.rows, STEP_ROWS):
             copied = len(excerpt.rows)
             excerpt.rows.update(state.copy_rows(ids, read_back, end))
-            if len(excerpt.rows) > copied:  # new ids take hardly any time
+            if len(excerpt.rows) > copied:  # Looking up unused ids is so cheap that it needs no step of its own.
                 yield None
             if state.transfers.spilled is not spilled:
                 return None
         return copy
 
-    def _copy_changing(self, query: DryRun, names: Names, clock_ns: int) -> _Copy:
-        """Copy all that a later entry may change."""
+    def _copy_mutable(self, query: DryRun, names: Names, clock_ns: int) -> _Copy:
+        """Copy the mutable state: currencies, accounts, holds and totals. Rewind it to `query.at_index` if possible."""
         state, gains, at_index = self._state, defaultdict[int, int](int), query.at_index
         accounts, transfers = state.accounts, state.transfers
         numbers, index, end = state.numbers(names.accounts), self._index, len(transfers)
-        # The index of the answer must not tell a tenant when other accounts have changed.
+        # Only a tenant's own accounts may prevent the rewind. Otherwise the index in the response would reveal that
+        # another account has changed.
         seen = [one for one in numbers if accounts.ids[one].startswith(query.within)] if query.within else numbers
-        if 0 < at_index < index and self._can_go_back(at_index, seen):
+        if 0 < at_index < index and self._can_rewind(at_index, seen):
             index, end, count = at_index, transfers.first_row_behind(at_index), accounts.first_opened_at(at_index + 1)
             numbers = [number for number in numbers if number < count]
             transfers.undo(gains, end)
@@ -154,7 +157,7 @@ class DryRuns:
             excerpt, Excerpt(excerpt.currencies, freed, holds={**state.copy_holds(due)}, totals=totals), index, end
         )
 
-    def _can_go_back(self, index: LogIndex, numbers: Sequence[int]) -> bool:
+    def _can_rewind(self, index: LogIndex, numbers: Sequence[int]) -> bool:
         """Whether these accounts can be rebuilt as of this log index. Past settings, holds and usages are not kept."""
         accounts, transfers = self._state.accounts, self._state.transfers
         row, count = transfers.first_row_behind(index), accounts.first_opened_at(index + 1)
@@ -177,7 +180,7 @@ class DryRuns:
 
 
 def _read_files(spilled: Spilled, names: Names) -> Steps[ReadBack]:
-    """Return what history files have under these names."""
+    """Look up these row ids and request ids in the history files."""
     ids: list[str] = []
     for some in cut(sorted(names.rows), STEP_ACCOUNTS):
         ids += spilled.ids.in_doubt(some)

@@ -1,10 +1,11 @@
 """Make a full page out of parts.
 
-The ledger answers a list with a *part* of a page. A part takes a few milliseconds, and has rows from memory or from
-history files, never from both. So it may be short, or empty. The replica then asks for the rest, after other reads have
-been answered, and the client gets the joined parts.
+The ledger answers a list query with a *part* of a page, so that no query blocks the node for more than a few
+milliseconds. A part has rows from memory or from history files, never from both, so it may be short or empty. The
+replica serves other reads, asks for the rest, and sends the joined parts to the client.
 
-All parts show the log index of the first one, as all pages of a list do. Only a page of changes reaches further.
+All parts are read as of the first part's log index, as all pages of a list are. The exception is a page of changes,
+whose later parts may include newer entries.
 """
 
 from typing import Final
@@ -33,7 +34,9 @@ MANY_PARTS: Final = 8  # Only a page that passes over tens of thousands of rows 
 def rest_of(query: Query, part: Answer, index: LogIndex) -> Query | None:
     """Return the query for the rest of a page, or None if this part ends it. The part was read at `index`."""
     match query, part:
-        case ListTransfers(has_hints=False), TransfersPage(is_unfinished=True):  # Sifted rows count against no bound.
+        # A query with hints gets only one part. The rows that sieve.py drops may not count against the scan's limit, so
+        # nothing would bound the work for a full page.
+        case ListTransfers(has_hints=False), TransfersPage(is_unfinished=True):
             found = query.found + len(part.records)
             return evolve(query, position=part.next, mark=None, found=found, scanned=part.scanned)
         case ListChanges(), ChangesPage(is_unfinished=True):
@@ -50,10 +53,11 @@ def rest_of(query: Query, part: Answer, index: LogIndex) -> Query | None:
 
 
 def may_stop_early(query: Query, parts: int) -> bool:
-    """Whether a page may end after so many parts, if half of the caller's time is gone.
+    """Whether a page may be returned short after this many parts, once half of the caller's timeout has passed.
 
-    Millions of holds may lie between two payments. If that page timed out, no reader would ever get past them. A
-    search by reference or label does time out, because its caller would take an empty page for "not paid".
+    Millions of holds may lie between two payments. If that page always timed out, no reader could get past them. A
+    search by reference or label never stops early, and times out instead, because its caller could take an empty page
+    for "not paid".
     """
     if isinstance(query, ListTransfers):
         return parts >= MANY_PARTS and not (query.reference or query.labels)

@@ -57,8 +57,10 @@ ROWS_READ_MAX: Final = 100_000  # for one part of a page, if one column is searc
 VALUES_READ_MAX: Final = 5_000  # the same if each row is tested, which takes twenty times as long
 PAYMENTS_READ_MAX: Final = 20_000  # the same if texts, or amounts and the ids of accounts are compared
 COLUMN_ROWS_MIN: Final = 5_000  # A small bank does not import numpy for a search.
-COPIED_IDS_MAX: Final = 50_000  # With more reversed rows, a search for refunds does not sift files.
-MERGED_ACCOUNTS_MAX: Final = 1_000  # For each, a read of a history file keeps 10 KB of its table by account in memory.
+# With more reversed rows in memory, their ids are not copied for the driver, and `only_refunded` does not filter files.
+COPIED_IDS_MAX: Final = 50_000
+# The most accounts of a prefix whose rows are merged. Each takes 10 KB of memory while a history file is read.
+MERGED_ACCOUNTS_MAX: Final = 1_000
 
 
 @attrs.define(eq=False)
@@ -71,7 +73,7 @@ class History:
     _keys: KeyIndex = attrs.field(init=False, factory=KeyIndex)
 
     def prepare(self, query: ListTransfers | ListChanges) -> bool:
-        """Do a part of the work that must be done before `page`. Return whether nothing is left of it."""
+        """Do one step of the indexing that `page` needs. Return True when it is complete."""
         if isinstance(query, ListTransfers) and (query.reference or query.labels) and not query.within:
             in_memory = range(self._transfers.first_row, len(self._transfers))
             return self._prepare_accounts(query) and self._keys.catch_up(in_memory, self._keys_of)
@@ -83,10 +85,12 @@ class History:
     def _prepare_accounts(self, query: ListTransfers | ListChanges) -> bool:
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and isinstance(query, ListTransfers) and query.prefix:
-            return self._accounts.prepare_page() and (self._merged(query) is None or self._index.index_rows())
+            return self._accounts.prepare_page() and (
+                self._accounts_to_merge(query) is None or self._index.index_rows()
+            )
         return number is None or self._index.catch_up(number)
 
-    def _merged(self, query: ListTransfers) -> tuple[int, ...] | None:
+    def _accounts_to_merge(self, query: ListTransfers) -> tuple[int, ...] | None:
         """Return the numbers of the accounts with the query's prefix, or None if their rows are not to be merged."""
         if not query.prefix or query.account is not None:
             return None
@@ -95,14 +99,14 @@ class History:
         return None if len(first) > MERGED_ACCOUNTS_MAX else tuple([self._accounts.numbers[id_] for id_ in first])
 
     def forget(self, end: int) -> None:
-        """The transfers are about to forget the rows before row `end`."""
+        """Drop the rows before `end` from the indexes. Call this before `Transfers` evicts them from memory."""
         self._index.forget(end)
         self._keys.forget(end)
 
     def page(self, query: ListTransfers, applied_index: LogIndex) -> TransfersPage | NotFound | PageWanted:
         """Answer a query from the state after `applied_index`.
 
-        If it needs a `PageWanted`, `spilled_page` has the answer.
+        If the result is a `PageWanted`, the driver must read those rows and pass them to `spilled_page`.
         """
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and query.account is not None:
@@ -116,7 +120,7 @@ class History:
         has_work = begin < end or query.position is None  # the first page has a balance, even if no transfer matches
         if in_files and has_work and (end <= first if query.newest_first else begin < first):
             return self._wanted(evolve(query, position=position), number, begin, min(end, first), query.position)
-        plan = Plan.of(query, self._merged(query) if number is None else (number,))
+        plan = Plan.of(query, self._accounts_to_merge(query) if number is None else (number,))
         found, ended, rows_read = self._select(plan, in_page_order(query, max(begin, first), end))
         next_row = ended.next_row
         if next_row is None and in_files and begin < min(end, first):
@@ -145,11 +149,12 @@ class History:
         [opening] = (0,) if number is None else self._accounts.initial_balances(number, number + 1)
         opened_index, _ = self._accounts.created(number or 0)
         reversed_ids = self._transfers.reversed_ids
-        # What files know of reversals is inexact, and a false match would tell a tenant about the rows of others (K49).
+        # The files' test for reversed rows has false positives, which depend on other callers' rows. That could leak
+        # information to a tenant (K49), so its `only_refunded` hint is not applied to files.
         copies_ids = query.only_refunded and not query.within and len(reversed_ids) <= COPIED_IDS_MAX
         return PageWanted(
             query, number, begin, end, opening, has_balance,
-            numbers=self._merged(query), ids=self._accounts.ids, opened_index=opened_index,
+            numbers=self._accounts_to_merge(query), ids=self._accounts.ids, opened_index=opened_index,
             reversed_in_memory=frozenset(reversed_ids) if copies_ids else None,
         )  # fmt: skip
 
@@ -170,10 +175,10 @@ class History:
         )
 
     def _bounds(self, query: ListTransfers, position: Position) -> tuple[int, int]:
-        """Return the first row that may match and was not on a page before, and the one after the last.
+        """Return the half-open range of rows that may match, and that no earlier page has covered.
 
-        If the first one can be in a history file, it is row 0, and the driver finds it by its time. Likewise, the end
-        may be too late, and the driver corrects it.
+        Times can be looked up only for rows in memory. So if the range may begin in a history file, it begins at row 0,
+        and if it ends in one, its end may be too late. The driver narrows both bounds.
         """
         transfers = self._transfers
         # A client sent the position. It may come from another bank, or from this one before an older backup
@@ -192,13 +197,13 @@ class History:
         return (min(begin, end), end) if query.newest_first else (begin, max(begin, end))
 
     def _select(self, plan: Plan, rows: range) -> tuple[Sequence[int], PartEnd, int]:
-        """Return the rows of a part in order, where it ends, and how many rows were read.
+        """Return the matching rows of a part in page order, where the part ends, and its cost in rows read.
 
-        A row that was tested counts as several rows, because it takes that much longer.
+        Testing a row by itself is slower than searching a column, so each tested row counts as several.
         """
         part, found, tested = Part(plan, rows), list[int](), 0
         candidates, covered, searched = self._candidates(plan, part.window)
-        matches, selects_values = self._test_for(plan.query), plan.selects_values
+        matches, selects_values = self._predicate_for(plan.query), plan.selects_values
         for tested, row in enumerate(candidates, 1):
             if selects_values and not self._is_selected(plan, row):
                 part.pass_over(row)
@@ -213,12 +218,13 @@ class History:
         return found, part.end(), searched + tested * (ROWS_READ_MAX // VALUES_READ_MAX)
 
     def _candidates(self, plan: Plan, rows: range) -> tuple[Iterable[int], range, int]:
-        """Return the rows that may match among the first of these, these first rows, and how many are searched.
+        """Find the candidates for a match in a leading slice of `rows`.
 
-        A value is searched for in its column, unless the accounts have so few rows that all can be tested.
+        Return the candidates, the slice that they cover, and the number of rows that were searched by column. A value
+        is searched for in its column, unless the query's accounts have so few rows that each can be tested.
         """
         query = plan.query
-        if plan.sifts and self._are_many(plan, first := rows[:SIFTED_ROWS_MAX]):
+        if plan.sifts and self._is_worth_sifting(plan, first := rows[:SIFTED_ROWS_MAX]):
             sieve = Sieve(query, self._accounts.ids, partial(map, self._transfers.reversed_ids.__contains__))
             kept, numbers = sieve.keep(self._transfers, first), set(plan.accounts or ())
             if numbers:
@@ -233,7 +239,7 @@ class History:
         found = self._search(plan, rows)
         return (rows, rows, 0) if found is None else (found, rows, len(rows))
 
-    def _are_many(self, plan: Plan, rows: range) -> bool:
+    def _is_worth_sifting(self, plan: Plan, rows: range) -> bool:
         own = rows if plan.accounts is None else self._rows_of(plan.accounts, rows)
         return len([*islice(own, SIFTED_ROWS_MIN)]) == SIFTED_ROWS_MIN
 
@@ -247,7 +253,7 @@ class History:
         return of_each[0] if len(of_each) == 1 else _merge_rows(of_each, newest_first=newest_first)
 
     def _search(self, plan: Plan, rows: range) -> Iterable[int] | None:
-        """Return the rows that pass one condition, which is tested on a whole column. None: there is no such test."""
+        """Filter `rows` by one condition that can be tested on a whole column. Return None if the query has none."""
         query, rows_with = plan.query, self._transfers.rows_with
         if plan.keys:
             chunks = self._keys.chunks_with([key for _, key in plan.keys], rows[:: rows.step])[:: rows.step]
@@ -277,13 +283,14 @@ class History:
     def _matching_payments(self, query: ListTransfers, rows: Iterable[int]) -> Iterable[int]:
         return matching_payments(query, self._accounts.ids, self._transfers.payments_in(rows))
 
-    def _test_for(self, query: ListTransfers) -> Callable[[int], bool]:
-        """Return the test of whether a row matches. It leaves out what no row in memory can fail."""
+    def _predicate_for(self, query: ListTransfers) -> Callable[[int], bool]:
+        """Return a predicate for the matching rows. It skips the checks that no row in memory can fail."""
         transfers, reasons = self._transfers, reasons_of(query.statuses)
         by_payment, by_values = tests_payments(query), tests_values(query, transfers.columns)
         if by_values and (kinds := deciding_kinds(query)):
             return lambda row: transfers.value(row, "kind") in kinds
-        # A short page would show that a hidden row matches.
+        # Drop the rows that a tenant may not see before they count towards the page. If they were removed afterwards,
+        # the short page would reveal that a hidden row matches.
         may_be_hidden = query.within and not LOWERING_FLAGS.isdisjoint(transfers.columns)
 
         def matches(row: int) -> bool:
@@ -302,7 +309,7 @@ class History:
         return tuple(self._index.balances_after(number, rows[order])[order])
 
     def _first_balance(self, query: ListTransfers, number: int, begin: int, end: int) -> int | None:
-        """Return what the account held where the first page begins, or None if it was not open yet."""
+        """Return the account's balance where the first page begins, or None if it was not open yet."""
         if not self._was_open(query, number):
             return None
         return self._index.balance_before(number, end if query.newest_first else begin)
@@ -317,6 +324,7 @@ class History:
 
 
 def _starts(query: ListTransfers, position: Position, rows: Iterable[int]) -> tuple[Position, ...]:
+    """Return the position at which to resume from each row. Only a query with hints needs these."""
     return tuple([evolve(position, row=row + query.newest_first) for row in rows]) if query.has_hints else ()
 
 

@@ -1,7 +1,7 @@
 """Read the state of a hold, and list the open holds (K41).
 
-One hold is read from its rows, so that an open one and an ended one are read in the same way. A list is read from the
-open holds alone, and needs no history file.
+A single hold is rebuilt from its rows in the history, which works for both open and ended holds. A list uses only the
+table of open holds, so it never needs a history file.
 """
 
 from collections.abc import Mapping, Sequence
@@ -25,7 +25,7 @@ _ENDED_BY: Final[Mapping[LegKind, HoldState]] = {
 
 
 def find_hold(transfers: Transfers, hold_id: TxId, time_ns: TimeNs) -> HoldFound | NotFound:
-    """Return a hold as it stands at this time. What history files have under its id must have been read back."""
+    """Return the state of a hold at `time_ns`. Any of its rows in history files must have been loaded already."""
     row = transfers.find_row(hold_id)
     if row is None or (own := transfers.record_at(row)).kind is not LegKind.HOLD:
         return NotFound()
@@ -34,13 +34,13 @@ def find_hold(transfers: Transfers, hold_id: TxId, time_ns: TimeNs) -> HoldFound
 
 
 def prepare_holds(holds: Holds, accounts: Accounts, query: ListHolds) -> bool:
-    """Do a part of the work that `holds_page` would do first. Return whether nothing is left of it."""
+    """Do one step of the indexing that `holds_page` needs. Return True when it is complete."""
     number = None if query.account is None else accounts.numbers.get(query.account)
     return number is None or not _has_holds(accounts, number) or holds.index_some()
 
 
 def holds_page(holds: Holds, accounts: Accounts, query: ListHolds, time_ns: TimeNs) -> HoldsPage | NotFound:
-    """Return a page of the open holds. The limit of the query is cut to 1 to 1,000."""
+    """Return a page of the open holds. The query's limit is clamped to the range from 1 to 1,000."""
     number = None if query.account is None else accounts.numbers.get(query.account)
     if number is None and query.account is not None:
         return NotFound()

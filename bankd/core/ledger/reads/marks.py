@@ -8,8 +8,8 @@ A position alone is a log index, and every bank has those. So it comes with a `M
   one bank have the same first account, and may use the same log indexes. If this ledger has a newer change before the
   position, the reader has never seen that change, and would skip it.
 
-Both follow from the recorded state, so they are the same on every node. A position from before a restore still fits if
-its change was lost: all changes before it that are left are older.
+Both are derived from replicated state, so they are the same on every node. A position from before a restore stays valid
+even if the restore has discarded its change, because all surviving changes before it are older than its mark.
 
 Limits: a bank without accounts cannot be told from another one. The times of transfers in history files are
 not compared.
@@ -67,7 +67,7 @@ class Marks:
         return is_same_bank and own.time_ms <= query.mark.time_ms
 
     def _newest_before_ns(self, query: ListChanges | ListTransfers) -> int:
-        """Return the time of the newest change in memory that the reader counts as known, or 0."""
+        """Return the time of the newest change in memory before the query's position, or 0."""
         if isinstance(query, ListTransfers):
             return 0 if query.position is None else self._time_before_row_ns(query.position.rows)
         if query.after is None:

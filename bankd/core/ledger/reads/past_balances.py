@@ -1,4 +1,4 @@
-"""Find what all accounts held at a past moment (K48), and list them as they were then.
+"""Compute the balances of all accounts at a past time or log index, and list the accounts as they were then (K48).
 
 Usually few rows were recorded since that moment, and they are simply undone. Otherwise a *walk* starts at a row where
 all balances are known, and replays or undoes rows until it reaches the moment. The balances are known before the bank's
@@ -6,11 +6,11 @@ first row, and before the first row in memory, and the walk begins at the nearer
 history, and for a recent month only the rows since. It goes in steps: some rows in memory, or one history file, which
 the driver reads (`BalancesWanted`). Other reads are answered in between.
 
-The columns of the last moments are kept, so all pages of a list and its sums share one walk. A call that is repeated
+The most recently used walks are cached, so all pages of a list and its sums share one walk. A call that is retried
 after a timeout continues the same walk.
 
-Limits: MOMENTS_MAX columns, each with 8 bytes for an account. If that many walks are unfinished, a query for another
-moment first helps to finish one of them.
+Limits: the cache has MOMENTS_MAX walks, each with 8 bytes per account. If all of them are unfinished, a query for
+another moment first helps to finish one.
 """
 
 from array import array
@@ -40,7 +40,9 @@ class Past:
     index: LogIndex  # the last entry that counts
     row: int  # the first row that does not count
     count: int  # how many accounts there were, `@opening` included
-    walked: "array[int] | None"  # the balances by number, except that of `@opening`; None: the rows since are few
+    # The balances by account number, valid for all but `@opening`. None if the moment is so recent that the later rows
+    # are undone on demand.
+    walked: "array[int] | None"
 
 
 @attrs.define(eq=False)
@@ -57,7 +59,7 @@ class _Walk:
         return self.row == self.goal
 
     def leads_to(self, moment: Moment) -> bool:
-        """Whether this is the moment of the walk. Later pages of a list name it by the index of the first page."""
+        """Whether this walk computes `moment`. Later pages of a list identify it by the first page's log index."""
         is_same_index = self.goal is not None and moment.index == self.index
         return moment == self.moment or (is_same_index and moment.time_ns in (0, self.moment.time_ns))
 
@@ -66,12 +68,12 @@ class _Walk:
 class PastBalances:
     _accounts: Accounts
     _transfers: Transfers
-    _walks: list[_Walk] = attrs.field(init=False, factory=list)  # the one that was used last comes last
+    _walks: list[_Walk] = attrs.field(init=False, factory=list)  # least recently used first
 
     def step(self, moment: Moment, applied_index: LogIndex) -> Past | BalancesWanted | None:
         """Do one step towards a moment. Return None if more are needed, or what the driver must read for the next."""
         transfers = self._transfers
-        row = self._first_row_behind(moment)
+        row = self._first_row_after(moment)
         if row >= transfers.first_row and len(transfers) - row <= UNDONE_ROWS_MAX:
             last = applied_index if row == len(transfers) else transfers.runs.moment(row)[0] - 1
             return self._past(self._last_index(moment, last), row, None)
@@ -83,7 +85,7 @@ class PastBalances:
         return self._past(walk.index, walk.row, walk.balances) if walk.is_done else self._advance(walk)
 
     def supply(self, read: BalancesRead) -> None:
-        """Take what the driver has read. It may be outdated, if the walk has moved on or the ledger was replaced."""
+        """Advance the walk that asked for this read. Ignore a stale read, for which no walk is waiting."""
         for walk in self._walks:
             if walk.wanted is read.wanted:
                 walk.balances, walk.row, walk.goal, walk.wanted = read.balances, read.row, read.goal, None
@@ -92,7 +94,7 @@ class PastBalances:
                     walk.balances, walk.row = self._accounts.initial_balances(0), 0
 
     def balances_of(self, past: Past, numbers: Sequence[int]) -> list[int]:
-        """Return what these accounts held."""
+        """Return the past balances of the accounts with these numbers."""
         if past.walked is None:
             now, undone = self._accounts.balances, self._undone(past.row)
             found = [now[number] + undone.get(number, 0) for number in numbers]
@@ -122,15 +124,18 @@ class PastBalances:
     def _past(self, index: LogIndex, row: int, walked: "array[int] | None") -> Past:
         return Past(index, row, self._accounts.first_opened_at(index + 1), walked)
 
-    def _first_row_behind(self, moment: Moment) -> int:
-        """Return the first row that does not count. If that is in a history file, it may be a later one in a file."""
+    def _first_row_after(self, moment: Moment) -> int:
+        """Return the first row after the moment. If that row is spilled, the result may be a later spilled row."""
         runs = self._transfers.runs
         by_index = runs.first_row_behind(LogIndex(moment.index)) if moment.index else None
         by_time = runs.first_row_at(moment.time_ns) if moment.time_ns else None
         return min([row for row in (by_index, by_time, len(self._transfers)) if row is not None])
 
     def _last_index(self, moment: Moment, last: int) -> LogIndex:
-        """Return the last entry that counts. `last` is the one before the first row that does not count."""
+        """Return the index of the last entry that the moment includes.
+
+        `last` is the entry before the first excluded row. An excluded account opening, or `moment.index`, may lower it.
+        """
         if moment.time_ns and (opened := self._accounts.index_of_opening_since(moment.time_ns)) is not None:
             last = min(last, opened - 1)
         return LogIndex(min(last, moment.index or last))
@@ -171,7 +176,8 @@ class PastAccounts:
     A list asks for its first page as of now or of a time, and for the others as of the index of that page. Any node
     that has applied this index gives the same answer. `PastBalances` finds the balances.
 
-    What was held is known only if few rows were recorded since, which are then undone (K41).
+    The past `held` and `incoming` are known only if the later rows are few enough to be undone. Otherwise the page has
+    their current values, and says so in its `holds_index` (K41).
     """
 
     _accounts: Accounts
@@ -180,7 +186,7 @@ class PastAccounts:
     _holds: Holds
 
     def prepare(self, query: ListAccounts, applied_index: LogIndex) -> bool:
-        """Do a part of the work that must be done before `page`. Return whether nothing is left of it."""
+        """Do one step of the work that `page` needs. Return True when no more can be done in memory."""
         return self._accounts.prepare_page() and self._step(query, applied_index) is not None
 
     def page(self, query: ListAccounts, applied_index: LogIndex, time_ns: TimeNs) -> AccountsPage | BalancesWanted:
@@ -204,7 +210,7 @@ class PastAccounts:
         return self._balances.step(Moment(query.at_index, query.at_ns), applied_index)
 
     def _undo_holds(self, records: dict[int, AccountRecord], begin: int) -> None:
-        """Give these accounts what was held and incoming before a recent row."""
+        """Rewind `held` and `incoming` in `records` to their values before the row `begin`, which must be in memory."""
         transfers, end = self._transfers, len(self._transfers)
         pairs = list(transfers.accounts_of(begin, end))
         held, incoming = Counter[int](), Counter[int]()

@@ -1,10 +1,11 @@
-"""Match the ids of accounts with the patterns of groups (K51).
+"""Assign accounts to the groups of a turnover report, by matching their ids against patterns (K51).
 
 A pattern is an id, a prefix followed by `*`, or a *wildcard* such as `loan:*:principal`. An exact id wins over all
 other patterns. Among those, the one with the most characters besides its stars wins, and then the earlier group.
 
-No account is compared with every pattern. To try all wildcards that have their stars in the same parts, those parts of
-the id are replaced by stars, and the result is looked up like an id.
+Matching uses dictionary lookups instead of trying each pattern. Wildcards are grouped by the positions of their stars.
+For each such set, the same parts of the id are replaced by stars, and the result is looked up: `loan:17:principal`
+becomes `loan:*:principal`.
 """
 
 from collections.abc import Iterator, Sequence
@@ -19,7 +20,7 @@ _SPLIT_LOOKUPS: Final = 8  # Putting stars into an id takes about as long as thi
 class Wildcard(str):
     """A pattern in which a `*` between two colons stands for one part of an id. It may also end with `*`.
 
-    An id may contain stars. So in a plain text, a `*` before the end stands for itself.
+    Account ids may contain stars. So in a pattern that is a plain `str`, a `*` before the end is a literal character.
     """
 
     __slots__ = ()
@@ -55,7 +56,7 @@ def _starred_parts(pattern: str) -> tuple[int, ...]:
 
 
 class _Table:
-    """Whole texts and prefixes, each with the place of its group."""
+    """Maps exact patterns and prefixes to the index of their group."""
 
     def __init__(self, places: dict[str, int]) -> None:
         self.whole = {pattern: place for pattern, place in places.items() if not pattern.endswith("*")}
@@ -70,7 +71,7 @@ class _Table:
 
 
 class Patterns:
-    """Finds the group of an account. `lookups` says about how much work that is."""
+    """Finds the group of an account. `lookups` estimates the cost per account, in dictionary lookups."""
 
     def __init__(self, groups: Sequence[AccountGroup]) -> None:
         self._plain = _Table({pattern: place for place, group in enumerate(groups) for pattern in group.patterns})
@@ -85,7 +86,7 @@ class Patterns:
             self.lookups += _SPLIT_LOOKUPS + len(stars) + len(table.lengths)
 
     def group_of(self, account: str) -> int:
-        """Return the place of the account's group, or the number of groups if no pattern matches."""
+        """Return the index of the account's group, or the number of groups if no pattern matches."""
         if account in self._plain.whole:
             return self._plain.whole[account]
         prefix = self._plain.longest_prefix(account)

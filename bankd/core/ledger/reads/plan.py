@@ -15,8 +15,8 @@ from bankd.core.ledger.reads.conditions import ValueOf, has_value_date, indexed_
 from bankd.types import LegKind, TransferStatus
 from bankd.values.classes import value_class
 
-# The bounds of a scan, for one page. The manual states both. Either takes about a second at worst.
-SELECTED_ROWS_MAX: Final = 5_000  # Each of these rows may be in another block of a file.
+# The most rows that a scan examines for one page. The manual states both limits. Either takes about a second at worst.
+SELECTED_ROWS_MAX: Final = 5_000  # if an index selects rows, each of which may be in another block of a file
 BANK_ROWS_MAX: Final = 100_000  # if no index selects rows
 
 
@@ -32,7 +32,11 @@ class Plan:
 
     @classmethod
     def of(cls, query: ListTransfers, accounts: tuple[int, ...] | None) -> "Plan":
-        """A tenant's query looks up no value in the whole bank, which would show where others have used it (K49)."""
+        """Plan a query. `accounts` has the numbers of the accounts whose rows it selects, or is None for all rows.
+
+        A tenant's query never looks up a value across the whole bank, because that could reveal where other tenants
+        have used the same value (K49).
+        """
         has_dates = bool(query.value_date_min or query.value_date_max)
         if query.within:
             return cls(query, accounts, (), has_dates and accounts is not None)
@@ -52,7 +56,10 @@ class Plan:
 
     @property
     def is_scan(self) -> bool:
-        """Most rows are transfers that took effect. So kinds and statuses that include these make no scan."""
+        """Whether the query has a filter without an index that may reject nearly all rows.
+
+        Most rows are successful transfers, so a filter on kinds or statuses that accepts those does not count.
+        """
         query = self.query
         return bool(
             query.text
@@ -66,7 +73,7 @@ class Plan:
         )
 
     def selects(self, value_of: ValueOf) -> bool:
-        """Whether a row has the selected values. An index may also name rows that lack them."""
+        """Whether a row really has the selected values. An index may return false positives."""
         if self.keys and not keys_match(self.query, value_of):
             return False
         if self.caller and value_of("caller") != self.caller:
@@ -79,7 +86,7 @@ class PartEnd:
     """Where a part of a page has ended."""
 
     next_row: int | None  # as `Position.row`; None: no other row of the part's range matches
-    scanned: int = 0  # what this part and the earlier ones count against the bound of a scan
+    scanned: int = 0  # the rows that count against the scan's limit, in this part and the earlier ones
     ends_page: bool = False  # The next row does not fit on the page, or is beyond that bound.
 
 

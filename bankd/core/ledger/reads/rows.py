@@ -15,22 +15,27 @@ from bankd.core.ledger.reads.within import Within, row_as_seen, rows_as_seen, se
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import TimeNs
 
-HOLD_ROWS_MAX: Final = 256  # No further hold is added after so many rows, so that the longest answer fits a frame.
+# Once a response has this many rows of holds, no further hold is added, so that it always fits into a frame.
+HOLD_ROWS_MAX: Final = 256
 
 
 def find_rows(transfers: Transfers, query: GetRows) -> tuple[TransferRecord, ...]:
-    """Return the rows that the reader lacks. What history files have under their ids must have been read back."""
+    """Return the requested rows. Those in history files must have been loaded already.
+
+    The client already has the rows in `query.listed`, so they are normally sent again only if they have been reversed.
+    """
     within, end = query.within, len(transfers)
     unchanged = {id_ for id_ in query.listed if not transfers.returned(id_, transfers.read_back, end)[0]}
     if not within:
         return tuple(filter(None, [transfers.find_with_sum(id_) for id_ in query.ids if id_ not in unchanged]))
     seen = _as_seen(within, filter(None, map(transfers.find_with_sum, dict.fromkeys(query.ids))))
-    # A list shows a tenant less of a chain's legs than their whole transaction does.
+    # Also resend the legs with `asked`. A list hides some fields of a chain's legs from a tenant, which it may see when
+    # it reads the whole transaction.
     return tuple([row for row in seen if row.tx_id not in unchanged or "asked" in row.optional])
 
 
 def find_holds(transfers: Transfers, query: GetRows, time_ns: TimeNs) -> tuple[HoldFound, ...]:
-    """Return the first holds of the query. The result ends before a hold that is missing."""
+    """Return the requested holds in order. Stop at the first missing or hidden one, or after HOLD_ROWS_MAX rows."""
     holds, rows, within = list[HoldFound](), 0, query.within
     for hold_id in query.hold_ids:
         found = find_hold(transfers, hold_id, time_ns)
@@ -48,7 +53,10 @@ def find_holds(transfers: Transfers, query: GetRows, time_ns: TimeNs) -> tuple[H
 
 
 def _as_seen(within: Within, rows: Iterable[TransferRecord]) -> Iterator[TransferRecord]:
-    """Only all legs together decide what a tenant sees of their header."""
+    """Filter and redact rows for a tenant.
+
+    What it may see of a header depends on all legs, so a header is returned only if its whole transaction is in `rows`.
+    """
     transactions = defaultdict[str, list[TransferRecord]](list)
     for row in rows:
         transactions[row.tx_id.rpartition("#")[0] if "leg" in row.optional else row.tx_id].append(row)

@@ -1,16 +1,19 @@
-"""Leave out the rows of payments that a search cannot want, thousands of rows at a time, with numpy.
+"""Prefilter the rows for a search of payments, thousands at a time, with numpy.
 
-Clients decide what fits, and read a payment whole if one of its rows is listed. So a row too many does no harm.
+The client makes the final decision, and reads a whole payment if any of its rows is listed. So false positives are
+harmless, but a matching payment must keep a row. A query can have two *hints*:
 
-`totals`: only clients know what a person may call the amount of a payment (`amounts_in`). But each such figure comes
-from adding some legs and subtracting others. So a transaction is left out if no such sum is a wanted total. A sum that
-wraps around can only keep a transaction too many. In doubt, all legs stay: if they are many, if some are outside the
-rows at hand, or if one reserves money, because later rows change the figures of a hold.
+`totals` has the amounts that are searched for. Only the client knows which figures count as the amount of a payment
+(`amounts_in`), but each of them results from adding some legs and subtracting others. So a transaction is dropped if no
+such sum is in `totals`. Integer overflow can only cause a false positive. A transaction is kept if the test cannot
+decide: if it has too many legs, if some legs are outside this batch of rows, or if a leg places a hold, whose figures
+later rows can change.
 
-`only_refunded`: a row stays if a reversal may name it, or if it reserves money, whose capture may be refunded.
+`only_refunded` keeps the rows that may have been reversed. It also keeps holds, whose captures may have been refunded.
 
-A hold whose last capture is at hand causes no doubt, because a list has its captures in its place. For a tenant, the
-legs of others count as empty, so that its page tells nothing about them (K49).
+The exceptions for holds do not apply once the sieve has seen a hold's final capture, because a list of payments shows
+the captures instead of that hold. For a tenant, legs between other accounts count as 0, so that the result reveals
+nothing about their amounts (K49).
 """
 
 from __future__ import annotations
@@ -30,16 +33,17 @@ from bankd.values import late_numpy as np
 if TYPE_CHECKING:
     import numpy.typing as npt
 
-SIFTED_ROWS_MIN: Final = 32  # Fewer are just listed.
+SIFTED_ROWS_MIN: Final = 32  # Fewer rows are listed without filtering.
 SIFTED_ROWS_MAX: Final = 8_192  # in one step
-SIFTED_LEGS_MAX: Final = 5  # They have 3**5 sums. With many more, nearly every total is among them.
+SIFTED_LEGS_MAX: Final = 5  # Five legs have 3**5 signed sums. With many more, nearly any total would match.
 
 _Column: TypeAlias = "npt.NDArray[Any]"
-MayBeReversed: TypeAlias = Callable[[Sequence[str]], Iterable[int]]  # says for each id of a row: 0 if surely not
+# Takes row ids, and returns a flag for each: 0 if the row has certainly not been reversed.
+MayBeReversed: TypeAlias = Callable[[Sequence[str]], Iterable[int]]
 
 
 class Rows(Protocol):
-    """Rows in memory, or in some blocks of a history file. A range ascends."""
+    """Column access to rows in memory, or in some blocks of a history file. All ranges must be ascending."""
 
     def amounts_and_statuses(self, rows: range) -> tuple[npt.ArrayLike, bytes]: ...
     def sources_and_targets(self, rows: range) -> tuple[npt.ArrayLike, npt.ArrayLike]: ...
@@ -57,7 +61,9 @@ class Sieve:
     _query: ListTransfers
     _account_ids: Sequence[str]  # by number
     may_be_reversed: MayBeReversed | None = None  # None: that is not known
-    _captured: set[str] = attrs.field(init=False, factory=set)  # Newest first, earlier steps have seen them, too.
+    # The holds whose final capture was seen. It is kept between batches, because in a list with the newest row first, a
+    # capture comes before its hold.
+    _captured: set[str] = attrs.field(init=False, factory=set)
 
     def keep(self, source: Rows, in_page_order: range) -> list[int]:
         """Return those of these rows whose payment may fit the hints of the query."""
@@ -74,10 +80,12 @@ class Sieve:
         if query.totals:
             is_refused = np.frombuffer(statuses, np.uint8) != int(Reason.OK)
             is_in_doubt = reserves | (is_empty & (is_refused | (_whole_column(source, "released", rows) > 0)))
-            if query.within:  # It also sees legs whose account does not exist, and so has no number.
+            # A tenant also sees refused legs that name a nonexistent account with its prefix. Such an account has no
+            # number, so `is_seen` misses those legs, and the sums of a refused transaction may be incomplete.
+            if query.within:
                 is_in_doubt |= is_seen & is_refused
             stays = self._may_have_total(source, rows, amounts, is_in_doubt) & ((amounts > 0) | is_in_doubt)
-            # The line of a leg without a figure has the total of the others.
+            # A leg without an amount can still be listed, and its payment then shows the total of the other legs.
             lists_other_kinds, is_empty_hold = {*query.kinds} - {*PAYMENT_KINDS, LegKind.HOLD}, is_empty & (held == 0)
             stays |= is_empty if lists_other_kinds else is_empty_hold
         if query.only_refunded and self.may_be_reversed is not None:
@@ -99,7 +107,7 @@ class Sieve:
         for count in range(2, SIFTED_LEGS_MAX + 1):
             firsts = np.flatnonzero(((leg == 1) & (legs == count))[: 1 - count])
             if len(firsts):
-                places = firsts[:, None] + np.array(range(count))  # a line for each transaction
+                places = firsts[:, None] + np.array(range(count))  # one matrix row per transaction
                 sums = amounts[places] @ np.array([*product((-1, 0, 1), repeat=count)]).T
                 stays[places] = (_is_in(sums, totals).any(1) | is_in_doubt[places].any(1))[:, None]
         return stays

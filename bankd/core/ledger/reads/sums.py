@@ -25,16 +25,18 @@ from bankd.core.ledger.state.settings import DEFAULT_BOUNDS, ends_by
 from bankd.types import LogIndex
 
 STEP_ACCOUNTS: Final = 8_192  # 2 to 5 ms
-FINISHED_MAX: Final = 1_024  # sums that were not fetched yet; the caller of an older one has probably given up
+FINISHED_MAX: Final = 1_024  # results that wait to be fetched; the caller of an evicted one has probably given up
 
 
 class Summation:
-    """One sum, of the accounts as they are when it is made, or of the `past` balances as of an earlier `index`.
+    """One sum in progress, over a copy of the current balances, or over the `past` balances at an earlier `index`.
 
-    `provisional` is decided when it is made, too. If its time comes between two steps, it may still lack transfers.
-    With `time_ns` it also adds up what is available at that time.
+    `provisional` says that the requested time was still in the future when the sum began. It is not updated if that
+    time passes between two steps, because the copy still lacks the newer transfers. With `time_ns`, the funds that are
+    available at that time are added up, too.
 
-    With `few`, it looks only at the accounts with these numbers. Then it has one step, which must follow at once.
+    `few` restricts the sum to the accounts with these numbers. Nothing is copied then, so the caller must run the
+    single `step` before the ledger changes.
     """
 
     def __init__(
@@ -57,9 +59,9 @@ class Summation:
         self._few = few
         reads_settings_later = few is None and (query.labels or query.expires_before_ns or time_ns is not None)
         settings = accounts.settings.copy() if reads_settings_later else accounts.settings
-        self._balances = self._kept(accounts.balances) if past is None else past
-        self._held = () if self._is_past else self._kept(accounts.held)
-        self._incoming = () if self._is_past else self._kept(accounts.incoming)
+        self._balances = self._copy_if_needed(accounts.balances) if past is None else past
+        self._held = () if self._is_past else self._copy_if_needed(accounts.held)
+        self._incoming = () if self._is_past else self._copy_if_needed(accounts.incoming)
         self._labels = settings.labels
         self._next = OPENING_NUMBER if query.system else OPENING_NUMBER + 1
         self._sums, self._positive_sums = [0] * len(self._currencies), [0] * len(self._currencies)
@@ -69,7 +71,7 @@ class Summation:
         self._unavailable_sums = Counter[int]()  # the balances less what is available
         self._without_floor: set[int] = set()  # currencies in which an account can pay any amount
 
-    def _kept(self, column: Sequence[int]) -> Sequence[int]:
+    def _copy_if_needed(self, column: Sequence[int]) -> Sequence[int]:
         return column[:] if self._few is None else column
 
     def step(self) -> SumsFound | None:
@@ -93,7 +95,7 @@ class Summation:
         return SumsFound(tuple(map(self._sum_of, sorted(self._counts))), self._index, self._provisional)
 
     def _add_columns(self, numbers: Sequence[int]) -> None:
-        """Add many accounts. Every node does that again and again, for its metrics."""
+        """Add many accounts with numpy. This is a hot path, because every node sums its balances for its metrics."""
         pick = picker(numbers)
         currencies, balances = pick(self._currency_numbers), pick(self._balances)
         self._counts.update(count_by_group(currencies))
@@ -119,7 +121,7 @@ class Summation:
         self._counts.update(map(currencies.__getitem__, numbers))
 
     def _add_unavailable(self, numbers: Sequence[int], time_ns: int) -> None:
-        """Most accounts can pay exactly their balance, so only the others are looked at."""
+        """Add up the balances less the available funds. The two are equal for most accounts, which are skipped."""
         balances, held, bounds = self._balances, self._held, self._bounds
         for number in [one for one in numbers if bounds[one] is not DEFAULT_BOUNDS or held[one] or balances[one] < 0]:
             expired = has_ended(bounds[number].spend_until, time_ns)
@@ -155,9 +157,9 @@ class Summation:
 
 @attrs.define(eq=False)
 class Sums:
-    """Computes the sums that clients ask for, one after the other. A step for any of them helps the one in progress.
+    """Computes the sums that clients ask for, one at a time.
 
-    A sum of a few accounts waits for no other.
+    A step for a waiting query advances the sum that is in progress. A sum of only a few accounts does not wait.
     """
 
     _accounts: Accounts
@@ -189,7 +191,7 @@ class Sums:
         return self._finished.get(query)
 
     def _prepare(self, query: SumBalances) -> bool:
-        """Do a part of the work that `_few` needs. Return whether nothing is left of it."""
+        """Do one step of the indexing that `_few` needs. Return True when it is complete."""
         if (query.prefix or query.within) and not self._accounts.prepare_page():
             return False
         return self._accounts.prepare_settings(query)
@@ -210,7 +212,10 @@ class Sums:
     def _begin(
         self, query: SumBalances, index: LogIndex, time_ns: int, few: Sequence[int] | None
     ) -> Summation | BalancesWanted | None:
-        """The balances of a past moment are found first, so that other sums need not wait for that."""
+        """Start a sum, or do one step towards the past balances that it needs.
+
+        The `Summation` is created only once those balances are known, so that computing them does not block other sums.
+        """
         if not (query.at_index or query.at_ns):
             return Summation(self._accounts, query, index, time_ns=None if query.system else time_ns, few=few)
         past = self._past.step(Moment(query.at_index, query.at_ns), index)

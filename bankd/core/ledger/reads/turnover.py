@@ -1,11 +1,12 @@
 """Find the turnover of a period: each account's opening balance, debits, credits and closing balance (K51).
 
-A tally is the work for one question, as of one log index. It goes in steps, and other calls are answered between:
+A `Tally` computes one report as of one log index. It works in steps, between which the node serves other calls:
 
-1. `past_balances` finds what all accounts held at the beginning of the period, by record time.
-2. Each selected account is assigned to a *line*: that of its group and its currency.
-3. The rows that were recorded in the period are added (`turnover_columns`). By value date, so are the rows outside it
-   that are dated across one of its ends. An opening balance is added as a payment from `@opening`.
+1. `past_balances` finds all balances at the beginning of the period, by record time.
+2. Each selected account is assigned to a *line* of the report, by its group and its currency.
+3. The rows that were recorded in the period are added (`turnover_columns`). A report by value date also needs the rows
+   from outside the period whose value date crosses one of its ends. An account's initial balance is added as a payment
+   from `@opening`.
 4. The accounts are added up into their lines.
 
 Rows and accounts never change up to a log index, so a tally needs no copy of the ledger. The last tallies are kept for
@@ -90,7 +91,7 @@ class _Line:
 
 
 class Tally:
-    """The work for one question, and then its result. `question` has the log index, and names no page."""
+    """Computes one report, and keeps the result. `question` is the query with a pinned index, and without paging."""
 
     _columns: TurnoverColumns
 
@@ -101,7 +102,7 @@ class Tally:
         self._since, self._until = question.since or _BEGINNING, question.until or _NO_END
         self._count = accounts.first_opened_at(self._index + 1)
         self._line_of, self._is_listed = array("i"), bytearray()  # by account number
-        self.group_of = array("h")  # the same. It only grows, so tallies with the same selection share it.
+        self.group_of = array("h")  # by account number; append-only, so tallies with the same selection share it
         self._lines = [_Line(_NOT_SELECTED, "", 0)]  # by number
         self._shown: list[_Line] = []  # those with an account, in the order of the answer
         self._totals: dict[int, _Line] = {}  # by currency
@@ -162,14 +163,14 @@ class Tally:
             some = ids[done : done + (STEP_ACCOUNTS // (1 + patterns.lookups // 8) or 1)]
             self.group_of.extend([patterns.group_of(id_) if id_.startswith(prefixes) else _NO_GROUP for id_ in some])
             yield None
-        for numbers in _cut(self._count, STEP_ROWS):
+        for numbers in _chunks(self._count, STEP_ROWS):
             part = slice(numbers.start, numbers.stop)
             self._line_of += map_pairs(line_for, self.group_of[part], currencies[part])
             yield None
         return [lines[key] for key in sorted(lines)]
 
     def _add_openings(self) -> _Steps:
-        for numbers in _cut(self._count, STEP_ROWS):
+        for numbers in _chunks(self._count, STEP_ROWS):
             amounts = self._accounts.initial_balances(numbers.start, numbers.stop)
             if any(amounts):
                 times = self._accounts.created_times(numbers.start, numbers.stop)
@@ -178,7 +179,7 @@ class Tally:
             yield None
 
     def _add_rows(self) -> _Steps:
-        """Rows may leave the memory between two steps, so each step looks where the next one is."""
+        """Add the rows of the period. Rows may be spilled between steps, so each step checks where its first row is."""
         transfers, by_value_date, row = self._transfers, self.question.by_value_date, 0
         while row < (end := transfers.first_row_behind(self._index)):
             if row < transfers.first_row:
@@ -203,9 +204,9 @@ class Tally:
         return read.next_row
 
     def _add_up_accounts(self) -> _Steps:
-        """An account that was opened after the period is left out, unless value dates give it a part in the period."""
+        """Add the accounts to their lines. Skip those opened after the period, unless backdating affects them."""
         ids, opened = self._accounts.ids, self._accounts.count_opened_before(self._until.time_ns)
-        for numbers in _cut(self._count, STEP_ACCOUNTS):
+        for numbers in _chunks(self._count, STEP_ACCOUNTS):
             is_listed, sums = self._columns.add_up(numbers, opened)
             self._is_listed += is_listed
             for line_number, figures, accounts in sums:
@@ -220,7 +221,7 @@ class Tally:
             yield None
 
     def _find_funded(self, numbers: range) -> None:
-        """Give each line its first account that has an opening balance, and ends above 0."""
+        """Set each line's `funded_account`: the first with an initial balance, and a closing balance above 0."""
         funded = [*compress(numbers, self._accounts.initial_balances(numbers.start, numbers.stop))]
         for number, (opening, debits, credits, _) in zip(funded, self._columns.figures(funded), strict=True):
             line = self._lines[self._line_of[number]]
@@ -228,7 +229,10 @@ class Tally:
                 line.funded_account = self._accounts.ids[number]
 
     def _find_late_openings(self, opened_later: range) -> None:
-        """An opening balance has no value date, so payments that are dated back may count without it."""
+        """Note the accounts that were opened with a balance after the period, but have payments dated before its end.
+
+        An initial balance has no value date. So the report counts those payments, but not the initial balance.
+        """
         initial_balances = self._accounts.initial_balances(opened_later.start, opened_later.stop)
         for number in self._columns.with_dated_payments(opened_later):
             if initial_balances[number - opened_later.start] and self._line_of[number] != _NOT_SELECTED:
@@ -278,13 +282,13 @@ def _result(
     return TurnoverLine(name, currency, opening, debits, credits, count, closing, accounts, changes, funded_account)
 
 
-def _cut(count: int, step: int) -> Iterable[range]:
+def _chunks(count: int, step: int) -> Iterable[range]:
     return (range(first, min(first + step, count)) for first in range(0, count, step))
 
 
 @attrs.define(eq=False)
 class _Progress:
-    """What was decided when a query arrived. It holds on to its tally, which may be dropped before its next step."""
+    """The state of one query. It references its tally, which the cache may evict before the query's next step."""
 
     question: GetTurnover
     provisional: bool
@@ -300,7 +304,7 @@ class Turnovers:
     _transfers: Transfers
     _past: PastBalances
     _periods: Periods
-    _tallies: list[Tally] = attrs.field(init=False, factory=list)  # the one that was used last comes last
+    _tallies: list[Tally] = attrs.field(init=False, factory=list)  # least recently used first
 
     def step(self, query: GetTurnover, applied_index: LogIndex, time_ns: int) -> bool | _Wanted:
         """Do one step. Return whether `page` has nothing more to do, or what the driver must read for the next step."""
@@ -338,7 +342,10 @@ class Turnovers:
         return _Progress(question, provisional, closed=closing is not None and closing.index <= index)
 
     def _closing_of(self, until: Boundary | None) -> Closing | None:
-        """Return the first closing after which nothing can count before this boundary (K46)."""
+        """Return the first closing of the books that made the figures before `until` final, or None.
+
+        The ledger refuses value dates on closed days (K46), so no entry after that closing can change the report.
+        """
         if until is None or not until.date:
             return None
         closings, needed_ns = self._periods.closings, ended_everywhere_ns(until.date) - DAY_NS
@@ -346,7 +353,10 @@ class Turnovers:
         return closings[place] if place < len(closings) and until.time_ns <= closings[place].time_ns else None
 
     def _tally_for(self, question: GetTurnover) -> Tally | None:
-        """Find the tally, or begin one in place of the least recently used finished one. None: all are unfinished."""
+        """Return the cached tally for a question, or start a new one.
+
+        A full cache evicts its least recently used finished tally. Return None if it is full of unfinished ones.
+        """
         tally = next((tally for tally in self._tallies if tally.question == question), None)
         if tally is not None:
             self._tallies.remove(tally)

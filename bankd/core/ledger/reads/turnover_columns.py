@@ -3,7 +3,7 @@
 The boundaries of a period cut time into *parts*: part 0 is all that comes before the period, and the last part all that
 comes after it. A payment is recorded in one part, and counts in the same one unless its value date says otherwise.
 
-Only plain numbers leave this module, and all of them are exact.
+The figures of a report are returned as Python integers, and are exact even beyond 64 bits.
 """
 
 from __future__ import annotations
@@ -30,16 +30,17 @@ Figures: TypeAlias = tuple[int, int, int, int]
 
 
 def map_pairs(function: Callable[[int, int], int], firsts: array[int], seconds: array[int]) -> array[int]:
-    """Map two columns of small numbers, with one call for each distinct pair. No second number is negative."""
+    """Like `map(function, firsts, seconds)`, but with one call per distinct pair. `seconds` must not be negative."""
     pairs, places = np.unique(np.asarray(firsts, np.int64) << _LOW_BITS | np.asarray(seconds), return_inverse=True)
     results = np.array([function(pair >> _LOW_BITS, pair & _LOW_MASK) for pair in pairs.tolist()], "i")
     return array("i", results[places].tobytes())
 
 
 class WideSums:
-    """A column of sums that may pass 64 bits. The lower and the upper halves of the amounts are added separately.
+    """A column of sums that may exceed 64 bits. The low 32 bits and the high bits of amounts are added separately.
 
-    Most banks have no amount with an upper half, and the system gives no memory to a column that is never written.
+    In most banks all amounts fit into 32 bits. The high column is then not written, so the OS allocates no pages for
+    it.
     """
 
     def __init__(self, length: int) -> None:
@@ -58,7 +59,7 @@ class WideSums:
             self._added = 0
 
     def halves(self, places: slice) -> tuple[_Column, _Column]:
-        """Return the upper and the lower halves, carried so that thousands of them can be added."""
+        """Return the high and the low halves after the carry, so that thousands can be added without overflow."""
         return self._high[places] + (self._low[places] >> _LOW_BITS), self._low[places] & _LOW_MASK
 
     def values(self, places: slice | list[int]) -> list[int]:
@@ -120,9 +121,11 @@ class TurnoverColumns:
         return zip([recorded + correction for recorded, correction in openings], *others, strict=True)
 
     def add_up(self, numbers: range, opened: int) -> tuple[bytes, list[tuple[int, Figures, int]]]:
-        """Return which of these accounts are listed, and for each of their lines the figures and the accounts.
+        """Add up these accounts by line.
 
-        Line 0 is not listed, nor is an account from the number `opened` on whose figures are all 0.
+        Return a flag for each account that says whether the report lists it, and (line, figures, number of accounts)
+        for each line. Line 0 has the accounts that the query does not select, which are never listed. Accounts from the
+        number `opened` on were opened after the period, and are listed only if one of their figures is not 0.
         """
         part, later = slice(numbers.start, numbers.stop), slice(max(numbers.start, opened), numbers.stop)
         is_listed = self._line_of[part] != 0

@@ -1,8 +1,16 @@
-"""Show the ledger to a reader that sees only the accounts *within* some prefixes (K49).
+"""Filter and redact the ledger for a *tenant*: a caller that may read only the accounts within some prefixes (K49).
 
-A row belongs to both of its accounts, so such a reader sees each row that names one of its own. It does not see the
-figures that the row has recorded of the other account, nor a payment that may be empty because of that account.
-`bankd/server/auth/tenants.py` applies this to calls and answers.
+A tenant sees the rows whose source or target is one of its accounts. But it must not learn the balance or the limits of
+another account, and a row can leak those in two ways:
+
+- A refused row records the figure that caused the refusal, in `available` or `exceeded`.
+- Some legs move only as much as they can: with `up_to` what the source has, and with `to_ceiling` what fits below the
+  target's ceiling. The flag and the amount together reveal that balance. In a *chain*, each leg with `continues` pays
+  what the legs before it left unpaid, so it reveals their balances, too. A *waterfall* is a chain from one source to
+  several targets.
+
+This module removes such fields, and hides a row if its mere existence is a leak. `bankd/server/auth/tenants.py` applies
+it to requests and responses.
 """
 
 from collections import Counter
@@ -37,9 +45,9 @@ from bankd.types import (
     TxId,
 )
 
-Within = tuple[str, ...]  # None of them is empty or begins with "@".
+Within = tuple[str, ...]  # a tenant's prefixes, none of which is empty or begins with "@"
 
-# The columns that both sides of a row see. One that is missing here is not shown.
+# The allowlist of optional columns that a tenant may see. A new column is hidden until it is added here.
 SHOWN_COLUMNS: Final = frozenset(
     {"memo", "reference", "reverses", "currency", "kind", "leg", "legs", "value_date", "labels", "caller", "asked"}
     | {"up_to", "sweep", "force", "floor", "ceiling", "state", "account_labels", "exist_ok", "velocity", "undone"}
@@ -50,20 +58,25 @@ SHOWN_COLUMNS: Final = frozenset(
 
 # With one of these, a leg may move less than its amount, or nothing.
 LOWERING_FLAGS: Final = frozenset({"up_to", "continues", "to_ceiling"})
-# These tell how much the sources had, or the targets owed.
-_OF_OPEN_AMOUNTS: Final = LOWERING_FLAGS | {"sweep", "asked", "at_most", "left_over"}
+# These columns show that an amount was limited by the funds of a source, or by the ceiling of a target.
+_REVEALING_COLUMNS: Final = LOWERING_FLAGS | {"sweep", "asked", "at_most", "left_over"}
+# Which account the `available` of a refused row describes, by the reason for the refusal.
 _ABOUT_SOURCE: Final = {Reason.INSUFFICIENT_FUNDS, Reason.CHECK_FAILED}
 _ABOUT_TARGET: Final = {Reason.CEILING_EXCEEDED}
 _ABOUT_BOTH: Final = {Reason.INVALID_REVERSAL, Reason.HOLD_EXCEEDED}  # The figure follows from rows between the two.
 
 
 def sees(within: Within, source: str, target: str) -> bool:
-    """Whether one of these accounts is the reader's."""
+    """Whether the source or the target belongs to the tenant."""
     return source.startswith(within) or target.startswith(within)
 
 
 def sees_row(within: Within, record: TransferRecord) -> bool:
-    """Whether the reader sees a row. One that gave nothing may say that its source is empty, or its target full."""
+    """Whether the tenant may see a row.
+
+    It sees the rows that name one of its accounts, with one exception. A successful leg of amount 0 is hidden if it
+    could reveal that another tenant's source is empty, or that another tenant's target is at its ceiling.
+    """
     has_source, has_target = record.source.startswith(within), record.target.startswith(within)
     if has_source and (has_target or "to_ceiling" not in record.optional):
         return True
@@ -74,11 +87,12 @@ def sees_row(within: Within, record: TransferRecord) -> bool:
     )
     if not is_empty:
         return has_source or has_target
-    return has_target and record.optional.keys().isdisjoint(("up_to", "continues"))  # Only the target was the cause.
+    # With `to_ceiling` alone, the amount is 0 because the target is full, which the target's owner may know.
+    return has_target and record.optional.keys().isdisjoint(("up_to", "continues"))
 
 
 def sees_available(within: Within, reason: int | None, source: str, target: str) -> bool:
-    """Whether the reader sees the figure of a refusal between these accounts."""
+    """Whether the tenant may see the `available` amount of a refused payment between these accounts."""
     return (
         (reason in _ABOUT_SOURCE and source.startswith(within))
         or (reason in _ABOUT_TARGET and target.startswith(within))
@@ -87,15 +101,16 @@ def sees_available(within: Within, reason: int | None, source: str, target: str)
 
 
 def sees_limit(within: Within, use: LimitUse | None, source: str, target: str) -> bool:
-    """Whether the reader sees the velocity limit that refused a payment between these accounts."""
+    """Whether the velocity limit that refused a payment is on one of the tenant's accounts."""
     return use is not None and (source if use.limit.direction == "out" else target).startswith(within)
 
 
 def row_as_seen(within: Within, record: TransferRecord, own_legs: Container[TxId] = ()) -> TransferRecord:
-    """Return a row that the reader sees, without what it says about other accounts.
+    """Return a visible row without the fields that reveal the figures of other accounts.
 
-    A leg of a chain also says what the sources before it had, or what the targets before it owed. So it looks like a
-    plain transfer or hold, unless it is among `own_legs`, which only the other rows of its transaction can tell.
+    A leg of a chain also reveals how much the earlier sources had, or how much the earlier targets could take. So it is
+    made to look like a plain transfer or hold, unless it is in `own_legs`. Only a caller that has the other rows of the
+    transaction can compute that set, with `_own_legs`.
     """
     source, target = record.source, record.target
     if record.available is None and not record.optional:
@@ -107,18 +122,19 @@ def row_as_seen(within: Within, record: TransferRecord, own_legs: Container[TxId
     needs_others = "continues" in values or ("to_ceiling" in values and "leg" in values)
     is_own = record.tx_id in own_legs if needs_others else _owns(within, record, in_waterfall="to_ceiling" in values)
     if not is_own and ("at_most" in values or not LOWERING_FLAGS.isdisjoint(values)):
-        for name in _OF_OPEN_AMOUNTS:
+        for name in _REVEALING_COLUMNS:
             values.pop(name, None)
         if record.kind is LegKind.HOLD and (asked := values.get("held", record.optional["asked"])):
             values["asked"] = asked
-        # Even a figure of the reader's own account shows what the other accounts gave or took.
+        # In a chain, even a figure of the tenant's own account reveals what the other accounts paid or received.
         if "continues" in record.optional or "to_ceiling" in record.optional:
             available = None
             values.pop("exceeded", None)
     return attrs.evolve(record, available=available, optional=values)
 
 
-def _without_figures_of_others(within: Within, record: TransferRecord) -> TransferRecord:
+def _redact_refusal(within: Within, record: TransferRecord) -> TransferRecord:
+    """Remove the figures that a refusal has recorded about other accounts, but keep the fields of the request."""
     values = {name: value for name, value in record.optional.items() if name in SHOWN_COLUMNS}
     if not sees_limit(within, exceeded_limit(values), record.source, record.target):
         values.pop("exceeded", None)
@@ -129,12 +145,12 @@ def _without_figures_of_others(within: Within, record: TransferRecord) -> Transf
 
 
 def _owns(within: Within, row: TransferRecord, *, in_waterfall: bool) -> bool:
-    """Whether the accounts of a row that decide its amount are the reader's."""
+    """Whether the tenant owns the accounts that limit a leg's amount: the source, and in a waterfall the target too."""
     return row.source.startswith(within) and (not in_waterfall or row.target.startswith(within))
 
 
 def _own_legs(within: Within, rows: Iterable[TransferRecord]) -> set[TxId]:
-    """Return the ids of the legs that the reader `_owns`, together with all earlier legs of their chains."""
+    """Return the ids of the legs for which `_owns` is true of both the leg and every earlier leg of its chain."""
     own, with_ceiling = set[TxId](), set[TxId]()
     for row in sorted([row for row in rows if "leg" in row.optional], key=lambda row: row.optional["leg"]):
         before = f"{row.tx_id.rpartition('#')[0]}#{row.optional['leg'] - 1}"
@@ -148,7 +164,7 @@ def _own_legs(within: Within, rows: Iterable[TransferRecord]) -> set[TxId]:
 
 
 def rows_as_seen(within: Within, rows: Sequence[TransferRecord]) -> tuple[TransferRecord, ...]:
-    """Return what the reader sees of the rows of one transaction: its own legs, and then also the header."""
+    """Filter and redact the rows of one transaction. The header comes first, and is included if any leg is visible."""
     own_legs = _own_legs(within, rows)
     legs = [row_as_seen(within, row, own_legs) for row in rows if sees_row(within, row)]
     if not legs or len(rows) == 1:
@@ -163,29 +179,30 @@ def rows_as_seen(within: Within, rows: Sequence[TransferRecord]) -> tuple[Transf
 
 
 def retried_rows(within: Within, excerpt: Excerpt, commands: Iterable[Write]) -> list[TransferRecord]:
-    """Return the recorded rows of the transactions that a dry run repeats exactly.
+    """Return the recorded rows of the transactions that a dry run retries with identical fields.
 
-    The reader has just sent all their fields, and the real retry would tell it their amounts. So they lack only the
-    figures of other accounts.
+    These rows need less redaction than others. The tenant has just sent all their fields, and a real retry would return
+    their amounts. So only the refusal figures of other accounts are removed.
     """
     found: list[TransferRecord] = []
     for command in commands:
         for transaction in command.transactions if isinstance(command, SubmitTransactions) else ():
             records = [excerpt.rows[id_].record for id_ in transaction.row_ids if id_ in excerpt.rows]
             if records and is_retry(transaction, records, excerpt.currencies[0].code):
-                found += [_without_figures_of_others(within, record) for record in records]
+                found += [_redact_refusal(within, record) for record in records]
     return found
 
 
 def hide_records(within: Within, excerpt: Excerpt, commands: Iterable[Write]) -> None:
-    """Remove the rows, requests and holds of others from the excerpt for a dry run, before carried values are added.
+    """Remove other tenants' rows, requests and holds from `excerpt`, the copy of the ledger that a dry run works on.
 
-    If the commands use an id that others have used, they only find that it is taken.
+    If the commands reuse the id of a hidden row or request, a placeholder remains, which reveals only that the id is
+    taken. Call this before adding the values that the client carries over from its earlier requests.
     """
     rows, used = excerpt.rows, _used_ids(commands)
     seen = {id_: row for id_, row in rows.items() if _sees_whole(within, row.record, rows)}
     own_legs = _own_legs(within, [row.record for row in seen.values()])
-    excerpt.rows = {id_: _taken(id_) for id_ in rows if id_ in used and id_ not in seen} | {
+    excerpt.rows = {id_: _placeholder_row(id_) for id_ in rows if id_ in used and id_ not in seen} | {
         id_: RecordedRow(row_as_seen(within, row.record, own_legs), row.returned, row.reversals)
         for id_, row in seen.items()
     }
@@ -196,11 +213,12 @@ def hide_records(within: Within, excerpt: Excerpt, commands: Iterable[Write]) ->
 
 
 def hide_accounts(within: Within, excerpt: Excerpt) -> None:
-    """Strip the other accounts of an excerpt to their currency, whether they can be paid, and the excerpt's holds.
+    """Blank out the accounts of other tenants in the excerpt for a dry run.
 
-    Filtering the outcomes would not be enough. A dry run is free, leaves no trace, and may carry any balance for the
-    reader's own accounts. So it could find another account's balance by trying which amounts pass that account's
-    bounds.
+    Such an account keeps only its currency, whether it can be paid, and the amounts of the holds in the excerpt.
+
+    Redacting the results would not be enough. A dry run is free, leaves no trace, and may assume any balance for the
+    tenant's own accounts. So a tenant could find another account's balance by probing which amounts its bounds allow.
     """
     held, incoming = Counter[AccountId](), Counter[AccountId]()
     for source, target, hold in filter(None, excerpt.holds.values()):
@@ -232,15 +250,15 @@ def _used_ids(commands: Iterable[Write]) -> set[TxId]:
 
 
 def _sees_whole(within: Within, record: TransferRecord, rows: Mapping[TxId, RecordedRow]) -> bool:
-    """Whether the reader sees a row. A header counts only if all its legs are among these rows, and it sees them."""
+    """Like `sees_row`, but a header is visible only if all its legs are in `rows`, and all are visible."""
     if record.kind is not LegKind.TRANSACTION:
         return sees_row(within, record)
     legs = (rows.get(TxId(f"{record.tx_id}#{leg}")) for leg in range(1, record.optional["legs"] + 1))
     return all(leg is not None and sees_row(within, leg.record) for leg in legs)
 
 
-def _taken(tx_id: TxId) -> RecordedRow:
-    """Return a row that no write can equal or reverse."""
+def _placeholder_row(tx_id: TxId) -> RecordedRow:
+    """Return a row that only occupies its id: no write can match it as a retry, or reverse it."""
     nobody, values = AccountId(""), {"kind": LegKind.TRANSACTION.value}
     return RecordedRow(
         TransferRecord(tx_id, nobody, nobody, 0, Reason.OK.status, LogIndex(0), TimeNs(0), optional=values)
