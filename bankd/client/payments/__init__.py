@@ -1,4 +1,8 @@
-"""Payments: the transactions of the history as people see them, line by line (docs/guide/history.md).
+"""List and undo payments: the transactions of the history as a statement shows them (docs/guide/history.md).
+
+A node lists *rows*: single transfers, legs, and the headers of transactions. The client assembles them into *lines*,
+each of which is a `Payment`. The *texts* of a row are its memo, reference and labels. The *original* of a refund is the
+payment that it pays back. A *tenant* is a caller that may read only the accounts with certain prefixes.
 
 | module | its job |
 |---|---|

@@ -1,6 +1,7 @@
 """Say where a list of payments continues, and convert that from and to a page token.
 
-People save addresses with page tokens. So a stage keeps its number, and the conditions with which it lists rows.
+Page tokens end up in bookmarked URLs, so they must stay valid across releases. Never renumber a `Stage`, or change the
+conditions with which it lists rows.
 """
 
 import re
@@ -45,15 +46,15 @@ class Cursor:
     """Where a list continues. That may be in the middle of a node's page."""
 
     stage: Stage = Stage.SCAN
-    until_index: int = 0  # 0: none. The node's token is valid only with the same one.
+    until_index: int = 0  # 0: no limit. The node's page token is valid only with the same `until_index`.
     since_ns: int = 0  # If `until_ns` is set, a scan covers only this period.
     until_ns: int = 0
-    rows_done: int = 0  # after the node's token
-    payments_done: int = 0  # Release 0.5.0 wrote this in place of `lines_done`. It knew fewer lines.
-    token: str = ""  # of the node
+    rows_done: int = 0  # how many rows to skip after `token`
+    payments_done: int = 0  # only in tokens of release 0.5.0; search.py converts it to `lines_done`
+    token: str = ""  # the node's page token
     last_id: str = ""  # of the last transaction that is done. The node's next page may have more of its legs.
     rival_token: str = ""  # while two lists are measured alternately, the node's token for the other list
-    lines_done: int = 0  # of those that the next row leads to
+    lines_done: int = 0  # how many of the next row's lines to skip
 
     def encode(self, selection: Selection) -> str:
         """Return the page token, which is valid only with this selection."""

@@ -1,11 +1,12 @@
 """Find the captures with `beyond_hold` that named a hold after it had ended.
 
-The ledger does not link such a *late capture* to its hold (K63), and has no index for it. It has the accounts of its
-hold, so any one of three lists has all that are wanted: the later captures of the holds' sources, those of their
-targets, or those of the whole bank. Any of these can be long while another is short. So they are read alternately, and
-the first one that ends is used.
+The ledger does not add such a *late capture* to the rows of its hold (K63), and has no index for it. But it has the
+same source and target as the hold. So any one of three listings finds them all: the later captures of the holds'
+sources, of their targets, or of the whole bank. We cannot know in advance which listing is short. So the one that looks
+cheapest always reads the next page, and the first to finish is used.
 
-A `settle` that pays with transfers after the expiry names its hold in the memo of one leg. It is found in the same way.
+A `settle` after the expiry may pay with plain transfers instead, and then names its hold in the memo of one leg. These
+*late charges* are found in the same way.
 """
 
 from collections.abc import Callable, Sequence
@@ -25,9 +26,9 @@ CALL_COST_ROWS: Final = 50  # A call takes about as long as so many rows of a pa
 
 @attrs.define
 class _Listing:
-    """The rows of some accounts that name a hold, each from a time on. The account None stands for the whole bank."""
+    """One listing in progress. It pages through the histories of some accounts, and collects rows that name a hold."""
 
-    since_by_account: dict[str | None, int]  # those that are not read to their end
+    since_by_account: dict[str | None, int]  # the start time for each unfinished account; None is the whole bank
     _kinds: Sequence[LegKind]
     _hold_of: Callable[[Transfer], str]
     late: list[Transfer] = attrs.field(factory=list)
@@ -36,7 +37,7 @@ class _Listing:
 
     @property
     def least_cost(self) -> int:
-        """The least that the whole list costs, in rows."""
+        """A lower bound for the total cost of this listing, in rows."""
         return self._cost_so_far + CALL_COST_ROWS * len(self.since_by_account)
 
     async def read_page(self, node: NodeReads) -> None:
@@ -61,7 +62,8 @@ async def find_late_captures(node: NodeReads, holds: Sequence[Transfer], since_n
 async def find_late_charges(node: NodeReads, holds: Sequence[Transfer], prefix: str) -> list[Transfer]:
     """Return a leg of each `settle` that has charged for one of these expired holds with transfers.
 
-    `prefix` is that of the search. It stands for what the caller may read, if the node is too old to say that.
+    `prefix` is the prefix of the search. It is taken for the caller's read prefix if the node is too old to report
+    that.
     """
     if not holds:
         return []
@@ -102,4 +104,5 @@ async def _list_later(
         await cheapest.read_page(node)
         if not cheapest.since_by_account:
             break
-    return [*{row.tx_id: row for row in cheapest.late}.values()]  # A row between two listed accounts has come twice.
+    # Deduplicate: a row between two listed accounts is in the histories of both.
+    return [*{row.tx_id: row for row in cheapest.late}.values()]

@@ -1,4 +1,4 @@
-"""Decide which texts a payment shows, and which texts find it. This module reads nothing.
+"""Decide which texts a payment displays, and which texts a search matches it by. This module does no I/O.
 
 The texts are the memo, the reference and the labels. A capture often has none, because the merchant's name is on its
 hold. A refund often has none, because the order's number is on the original payment. So both inherit texts.
@@ -42,7 +42,7 @@ class LinkedTransaction:
     def shown_texts(self, legs: Sequence[Transfer], party: Party) -> ShownTexts:
         """Return the texts of a line whose amount comes from these legs."""
         rows = [*self.rows, *self._captured_holds(self.rows), *(self.rows_of_originals if self.originals else ())]
-        # To rank the texts takes much longer than to see that there are none.
+        # Ranking the texts is slow, so skip it for a field that is empty in all rows.
         return ShownTexts(
             self._shown("memo", legs, party) if any(map(_MEMO, rows)) else "",
             self._shown("reference", legs, party) if any(map(_REFERENCE, rows)) else "",
@@ -50,18 +50,22 @@ class LinkedTransaction:
         )
 
     def reference_of(self, leg: Transfer) -> str:
-        """Return the reference of a leg, or else that of its hold, or of the one purchase that it helps to settle."""
+        """Return a leg's reference, or else that of the hold which it captures.
+
+        A leg that is not a capture inherits from the transaction's first captured hold, if all captures are of one
+        purchase.
+        """
         holds = self._captured_holds([leg] if leg.kind is LegKind.CAPTURE else self._captures_of_purchase)
         return leg.reference or (holds[0].reference if holds else "")
 
     def _shown(self, field: TextField, legs: Sequence[Transfer], party: Party) -> Any:
-        """Return the transaction's text if it describes these legs, and else the first text that they have."""
+        """Return the header's text if it applies to these legs, or if they have none. Otherwise return their best."""
         of_header = _text_of(self.transaction, field)
-        if of_header and (any(_text_of(leg, field) == of_header for leg in legs) or self._are_all_amounts(legs)):
+        if of_header and (any(_text_of(leg, field) == of_header for leg in legs) or self._are_whole_payment(legs)):
             return of_header
         return next(filter(None, self._texts_by_rank(field, legs, party)), of_header)
 
-    def _are_all_amounts(self, legs: Sequence[Transfer]) -> bool:
+    def _are_whole_payment(self, legs: Sequence[Transfer]) -> bool:
         """Whether the transaction pays and reserves nothing besides these legs."""
         numbers = {leg.leg for leg in legs}
         return all(leg.leg in numbers for leg in self.transaction.legs if leg.kind in LISTED_KINDS and figure(leg))
@@ -73,7 +77,8 @@ class LinkedTransaction:
             for row in (*captures, *self._captured_holds(captures)):
                 yield getattr(row, field)
         for leg in legs:
-            # An undo copies each leg's reference, last leg first. It must show the same one as its original.
+            # Skip a text that was copied from the refunded leg. An undo copies the references in reverse order, so it
+            # would otherwise show the last leg's reference, while its original shows the first.
             original = self.earlier_rows[leg.reverses] if leg.reverses in self.originals else None
             if original is None or _text_of(leg, field) != getattr(original, field):
                 yield _text_of(leg, field)
@@ -85,7 +90,7 @@ class LinkedTransaction:
             for row in self._purchase_settled_by(legs):
                 yield getattr(row, field)
 
-    # What finds a payment
+    # What a search matches
 
     @cached_property
     def rows_with_holds(self) -> list[Transfer]:
@@ -94,12 +99,16 @@ class LinkedTransaction:
 
     @cached_property
     def rows_of_originals(self) -> list[Transfer]:
-        """The rows of the payments that it refunded, as far as their texts find this refund."""
+        """The rows of the refunded payments whose texts also match this refund in a search."""
         refunded_legs = self._refunded_legs(self.transaction.legs)
-        return [row for linked, refunded in refunded_legs for row in linked._rows_that_find_refunds_of(refunded)]
+        return [row for linked, refunded in refunded_legs for row in linked._rows_inherited_by_refund(refunded)]
 
-    def _rows_that_find_refunds_of(self, legs: Sequence[Transfer]) -> list[Transfer]:
-        """Return all searched rows, except those of other orders. Such an order would seem to have been refunded."""
+    def _rows_inherited_by_refund(self, legs: Sequence[Transfer]) -> list[Transfer]:
+        """Return the rows whose texts a refund of these legs inherits in a search.
+
+        If the transaction is a batch of separate orders, the other orders are left out. Otherwise a search for one of
+        them would find this refund, and that order would seem to have been refunded.
+        """
         if not self._are_separate_orders(legs):
             return self.rows_with_holds
         without_money = [row for row in self.rows if not has_moved(row)]
@@ -137,7 +146,10 @@ class LinkedTransaction:
 
     @cached_property
     def _captures_of_purchase(self) -> list[Transfer]:
-        """Its captures, if they and their holds agree in their texts. Otherwise they are of several purchases."""
+        """The transaction's captures if they belong to a single purchase, and otherwise an empty list.
+
+        They do if all captures have the same memo and reference, and all their holds do, too.
+        """
         captures = [leg for leg in self.transaction.legs if leg.kind is LegKind.CAPTURE]
         for rows in captures, self._captured_holds(captures):
             if len({(row.memo, row.reference) for row in rows}) > 1:
@@ -145,7 +157,10 @@ class LinkedTransaction:
         return captures
 
     def _purchase_settled_by(self, legs: Sequence[Transfer]) -> list[Transfer]:
-        """Return the captures and holds of the one purchase, if one of these legs pays it or passes its money on."""
+        """Return the captures and holds of the transaction's single purchase, if one of `legs` is part of it.
+
+        A leg is part of the purchase if it helps to pay for it, or passes its money on, as a fee does.
+        """
         if not (captures := self._captures_of_purchase):
             return []
         purchase = [*captures, *self._captured_holds(captures)]
@@ -165,10 +180,10 @@ class LinkedTransaction:
 
 
 def is_capture_of(capture: Transfer, hold: Transfer) -> bool:
-    """Whether a capture belongs to the order of the row that it names as its hold.
+    """Whether `capture` moved money, and really belongs to the row that it names as its hold.
 
-    The ledger checks that name only while the hold is open. A refused capture, and one with `beyond_hold`, may name
-    anything, such as the hold of another customer.
+    The ledger validates the hold id only while the hold is open. A refused capture, or one with `beyond_hold`, can name
+    any id, including the hold of another customer.
     """
     was_placed = hold.kind is LegKind.HOLD and hold.ok and hold.index <= capture.index
     return has_moved(capture) and was_placed and (hold.source, hold.target) == (capture.source, capture.target)
@@ -185,7 +200,10 @@ def refunded_ids(legs: Iterable[Transfer]) -> list[str]:
 
 
 def _text_of(row: Transfer | Transaction, field: TextField) -> Any:
-    """The client's own label is no text of a refund, or it would hide the labels that the refund inherits."""
+    """Return a text of a row, without the label `bankd.refund`, which the client adds by itself.
+
+    If that label counted, the refund would have labels of its own, and would not inherit those of its original.
+    """
     if field == "labels" and refund_label.LABEL in row.labels:
         return Fields({key: value for key, value in row.labels.items() if key != refund_label.LABEL})
     return getattr(row, field)

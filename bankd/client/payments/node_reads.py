@@ -1,4 +1,4 @@
-"""Make the reads of one list or one undo, so that none of them sees an older bank than the first did."""
+"""Make the reads of one list or one undo monotonic: no read sees an older state than the rows already listed."""
 
 from collections.abc import Callable
 from typing import TypeVar
@@ -31,13 +31,14 @@ class NodeReads:
         return await run(self.client, call, self._left_s())
 
     def note_index(self, index: int) -> None:
-        """Let only nodes that have applied this log index answer the further calls."""
+        """Require all further reads to come from a node that has applied this log index."""
         self.mode = AtLeast(LogIndex(index))
 
     async def read_prefixes(self) -> tuple[str, ...] | None:
         """Return the caller's read prefixes, which are empty unless it is a tenant, or None if the node is too old.
 
-        Asking is better than trying, because a node logs each call that it denies to a tenant.
+        Check these before a read of the whole bank instead of catching the denial, because a node logs each denied
+        call.
         """
         if self._prefixes is None:
             response, _ = await self.run(calls.get_rows(GetRows(), self.mode))
@@ -45,7 +46,7 @@ class NodeReads:
         return self._prefixes
 
     async def list_rows(self, account: str | None, conditions: Conditions, token: str = "") -> TransfersPage:
-        """Return a page of the history of an account, or of the bank, that is as long as a page can be."""
+        """Return a page of the maximum size from the history of an account, or of the whole bank for None."""
         page = await self.run(history_call(account, PAGE_RECORDS_MAX, token, conditions | Conditions(read=self.mode)))
         self.note_index(page.index)
         return page

@@ -1,7 +1,8 @@
 """Learn when the open holds of a selection were placed, so that a list of held payments can skip all other rows.
 
-A node lists open holds from memory, but in the order of their ids. So no row can be skipped before all are known. There
-may be a million, and then a plain scan fills its page sooner. So they are read in steps that alternate with that scan.
+A node lists open holds quickly from memory, but by id and not by time. So no row can be skipped until all open holds
+are known. With a million of them, a plain scan of the history would fill its page sooner. The holds are therefore read
+in steps that alternate with that scan.
 """
 
 from bisect import bisect_left, bisect_right
@@ -50,7 +51,10 @@ class OpenHolds:
                 self._times_ns.sort()
 
     def period_left(self, reached_ns: int | None) -> range:
-        """Return the shortest period with all holds that a list has not passed yet. It may include `reached_ns`."""
+        """Return the range of times of the open holds that remain for a list that has got to `reached_ns`.
+
+        Holds placed at exactly that time count as remaining. Pass None if the list has not started.
+        """
         times_ns = self._times_ns
         begin, end = 0, len(times_ns)
         if reached_ns is not None and self._selection.newest_first:
@@ -64,7 +68,8 @@ class OpenHolds:
         after, prefix = self._after_account or "", self._selection.prefix
         page = await self._node.run(calls.list_accounts(after, PAGE_RECORDS_MAX, False, self._node.mode, prefix=prefix))
         self._note_index(page.index)
-        if page.more and await self._node.read_prefixes() == ():  # A tenant may not list the holds of the bank.
+        # With many accounts, list the holds of the whole bank instead. A tenant is not allowed to do that.
+        if page.more and await self._node.read_prefixes() == ():
             self._accounts_left, self._after_account = [None], None
             return 0
         self._accounts_left = [account.account for account in page.accounts if account.held or account.incoming]

@@ -81,7 +81,7 @@ class PaymentOperations(Client, Protocol):
         timeout_s: float | None = None,
         **conditions: Unpack[PaymentConditions],
     ) -> AsyncIterator[Payment]:
-        """Yield the payments of all pages of `list_payments`, whose conditions and errors it has."""
+        """Yield the payments of all pages. The conditions and errors are those of `list_payments`."""
         from bankd.client.payments.search import Search
 
         search = await Search.begin(self, account, conditions, lambda: timeout_s)

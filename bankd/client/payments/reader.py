@@ -1,7 +1,7 @@
-"""Read what makes rows into payments, and make their lines.
+"""Fetch the related rows and holds that are needed to turn listed rows into `Payment` lines.
 
-A listed row does not say all that its line shows. `read` gets the rest in seven steps. Each step asks for ids that only
-the steps before it have brought, so their order is fixed:
+A listed row has only part of what its line shows. `read` fetches the rest in seven steps. Each step needs ids from the
+results of earlier steps, so their order is fixed:
 
     step  reads                                       named by         needed for
     1     the other legs of each transaction          the given rows   the amount, and whose line it is
@@ -42,7 +42,7 @@ from bankd.client.rules.totals import has_moved
 from bankd.client.toolkit.argument_types import Conditions
 from bankd.types import HOLD_PARTS_MAX, HoldState, LegKind
 
-SEARCHED_LEGS_MIN: Final = 20  # For fewer legs, a call each costs less than a full page of a search.
+SEARCHED_LEGS_MIN: Final = 20  # For fewer legs, one call per leg is cheaper than a search by label.
 
 
 class PaymentReader(RowCache):
@@ -99,7 +99,10 @@ class PaymentReader(RowCache):
             await self.read([refund for leg in refunded for refund in self.refunds_of(leg)])
 
     async def _search_labelled(self, legs: Sequence[Transfer]) -> Sequence[Transfer]:
-        """Find the labelled refunds of many legs with one search. Return the legs that still need a call each."""
+        """Fetch the refunds of these legs that have the label `bankd.refund`, by a search instead of a call per leg.
+
+        Return the legs that no complete search has covered, whose refunds must still be read one by one.
+        """
         if len(legs) < SEARCHED_LEGS_MIN or (readable := await self._node.read_prefixes()) is None:
             return legs
         by_account = defaultdict[str | None, list[Transfer]](list)
@@ -124,7 +127,7 @@ class PaymentReader(RowCache):
             self._late_captures[capture.named_hold].append(capture)
 
     def _may_have_late_captures(self, leg: Transfer) -> bool:
-        """Whether a leg placed a hold that takes no more captures, which includes one that reserved nothing."""
+        """Whether a leg placed a hold that accepts no more captures: it is no longer open, is full, or was empty."""
         if leg.kind is not LegKind.HOLD or not leg.ok:
             return False
         hold = self._holds.get(leg.tx_id)
@@ -147,10 +150,14 @@ class PaymentReader(RowCache):
         if len(legs) == 1 and is_unrefunded_charge(legs[0]) and (party.account or len(linked.transaction.legs) == 1):
             return [fast_line(linked.transaction, legs[0], party, balance, linked.shown_texts(legs, party))]
         holds = self.holds_placed_by(legs if party.account else linked.transaction.legs)
-        return make_lines(linked.transaction, holds, party, balance, linked.shown_texts, self._buyers(row))
+        return make_lines(linked.transaction, holds, party, balance, linked.shown_texts, self._refunds_to_payers(row))
 
     def linked(self, row: Transfer, *, is_original: bool = False) -> LinkedTransaction:
-        """Return the transaction of a row. An original has no originals, because texts pass through only one refund."""
+        """Return a row's transaction with its related rows.
+
+        With `is_original`, the payments that it refunded are not linked, because texts are inherited only one level
+        deep.
+        """
         key = transaction_id(row), is_original
         if key not in self._linked:
             rows = self._known(self._ids_of_transaction(row))
@@ -176,8 +183,12 @@ class PaymentReader(RowCache):
         """Return the reference of a leg, or else that of the hold which it settles."""
         return leg.reference or self.linked(leg).reference_of(leg)
 
-    def _buyers(self, row: Transfer) -> dict[str, int]:
-        """Return what each account that kept money of a row's transaction has got back as its payer."""
+    def _refunds_to_payers(self, row: Transfer) -> dict[str, int]:
+        """Return how much was refunded to each account that both paid and gained money in a row's transaction.
+
+        The rows alone do not show whether such an account is a buyer whose price was refunded, or a shop whose fee was
+        waived. So only refunds with the label `bankd.refund` count (rules/refund_label.py).
+        """
         legs = self.linked(row).transaction.legs
         in_doubt = legs_in_doubt(legs) if any(leg.reversed for leg in legs) else []
         refunds = one_per_transaction(refund for leg in in_doubt for refund in self.refunds_of(leg))

@@ -91,7 +91,8 @@ class Payment:
     # Comparisons ignore these two, which follow from the legs and from the list's account or prefix.
     net_amounts: Mapping[str, int] = attrs.field(default=NO_FIELDS, eq=False, repr=False)
     counterparty: str = attrs.field(default="", eq=False)
-    _prefix: str = attrs.field(default="", eq=False, repr=False)  # of its list; a refund must know whose line it gets
+    # The prefix that the list was filtered by. A refund of this line needs it to know which accounts the line covers.
+    _prefix: str = attrs.field(default="", eq=False, repr=False)
 
     @property
     def time(self) -> datetime:

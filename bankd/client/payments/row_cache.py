@@ -1,7 +1,8 @@
-"""Read rows and holds by their ids, in as few calls as possible, and keep them.
+"""Fetch rows and holds by id in batches, and cache them.
 
-A call for each payment would take many times as long as the list of the rows. So one call, `GetRows`, asks for all of
-them, and the node does not send the listed rows again. A node of version 0.4.0 or older gets the single calls.
+One call per payment would take many times as long as listing the rows. So a single `GetRows` call asks for many, and
+tells the node which rows the client already has. Nodes of version 0.4.0 or older lack `GetRows`, and get one call per
+transaction or hold.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -24,7 +25,8 @@ from bankd.errors import HoldNotFound, TransferNotFound
 from bankd.types import LegKind, TxId
 
 T = TypeVar("T")
-Ids = tuple[str, ...]  # of rows that go into one call. A tenant gets a header only if it asks for all legs, too.
+# Row ids that must be requested in the same call, because a tenant gets a header only together with all its legs.
+Ids = tuple[str, ...]
 
 
 class RowCache:
@@ -48,8 +50,9 @@ class RowCache:
     async def read_refunds(self, legs: Sequence[Transfer]) -> None:
         """Read all that `refunds_of` needs for these legs, whose `reversed` is set.
 
-        A node names the refunds of only one leg in a call. But one refund often pays back all legs of a transaction.
-        So each round asks for one leg of each transaction, and reads its refunds whole.
+        Finding the refunds of a leg takes one call. But one refund often reverses all legs of a transaction. So each
+        round asks about one leg per transaction, and fetches all legs of its refunds, which often accounts for the
+        other legs, too.
         """
         while legs := [leg for leg in legs if sum(row.amount for row in self.refunds_of(leg)) < leg.reversed]:
             asked = {leg.tx_id for leg in one_per_transaction(legs)}
@@ -61,7 +64,7 @@ class RowCache:
             legs = [leg for leg in legs if leg.tx_id not in asked]
 
     def add_transaction(self, rows: Sequence[Transfer]) -> None:
-        """Keep all rows of a transaction, which were read with their refunds."""
+        """Cache all rows of a transaction, so that they are not fetched again. Their `reversed` must be filled in."""
         self._keep(rows)
         self._asked.add(self._ids_of_transaction(rows[-1]))
 

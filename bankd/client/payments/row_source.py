@@ -1,4 +1,4 @@
-"""List the rows that may lead to the payments of a selection. There are three methods.
+"""List the candidate rows for a selection of payments, by a scan, by jumps between open holds, or by a text search.
 
 A *scan* lists the rows of the account, the prefix or the bank, and the client compares the texts. The node cannot do
 that, because the text may be on a header, on the leg of another account, on a hold, or on a refunded payment.
@@ -8,16 +8,18 @@ also lists the transfers beside them (SCAN_WITH_TRANSFERS).
 
 A scan for an amount or for refunded payments gives the node a hint, so that it can leave out most other rows.
 
-A *search by text* asks the node for the rows of the whole bank that have the text, whatever their kind. A match leads
-to its captures and refunds. This is much faster than a scan, but it has no balances.
+A *search by text* (BY_TEXT) asks the node for the rows of the whole bank that have the text, whatever their kind. The
+client then follows each match to its captures and refunds. This is much faster than a scan, but gives no balances.
 
 With `since`, a capture or a refund in the period may match only through a row before the period. Either of two lists
-finds these: the matches before the period (EARLIER_MATCHES), or the captures and refunds in it (LINKS_IN_PERIOD). Each
-can have millions of rows while the other has none. So they are measured page by page, alternately, and the one that
-ends first is used. The cost is then bounded by the size of the period, however old the bank is.
+finds these: the matches before the period (EARLIER_MATCHES, or EARLIER_HOLDS for an undo), or the captures and refunds
+in it (LINKS_IN_PERIOD). Each can have millions of rows while the other has none. So the client *measures* them: it
+reads a page of each in turn (MEASURE_EARLIER, MEASURE_PERIOD), and uses the list that ends first. The cost is then
+bounded by the size of the period, however old the bank is.
 
-A tenant may search only the rows of a prefix (K49), and no header is among them. That is enough for labels, which each
-leg inherits. But the prefix must cover all accounts of the tenant, or a matching hold could be outside it.
+A tenant may not search the whole bank (K49). A search of its prefix misses the headers of transactions, which name no
+account. It still works for labels, which each leg inherits from its header (BY_LABELS_IN_PREFIX). But the prefix must
+cover all of the tenant's accounts, or a matching hold could be outside it.
 """
 
 from collections.abc import Sequence
@@ -41,12 +43,15 @@ from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.types import PAYMENT_KINDS, LegKind
 
 KINDS_WITH_TEXTS: Final = sorted(set(LegKind) - {LegKind.EXPIRE})
-FEW_MATCHES: Final = 100  # A reference or a label that no more rows of the bank have is rare.
-# The rows of one step of measuring. An earlier match must be read whole, so it costs more than a row of the period.
+FEW_MATCHES: Final = 100  # A reference or a label is rare if at most this many rows of the bank have it.
+# The page sizes while measuring. An earlier match needs its whole transaction, so it costs more than a row of the
+# period.
 STEP_PERIOD_ROWS: Final = PAGE_RECORDS_MAX
 STEP_EARLIER_ROWS: Final = 250
 FIRST_STEP_EARLIER_ROWS: Final = 10  # enough for one order
-SIFTED_PAGE_MIN: Final = 500  # Pages grow. The few rows of a customer come more quickly unsifted.
+# A list of an account or a prefix sends hints only once its pages have grown to this size. For the few rows of a
+# typical customer, the node is faster without them.
+SIFTED_PAGE_MIN: Final = 500
 ROWS_PER_OPEN_HOLD: Final = 4  # If open holds are further apart, each gets a call of its own.
 
 
@@ -99,7 +104,7 @@ class RowSource:
                 self._open_holds = None
         if self._open_holds is not None:
             await self._open_holds.read_some()
-            self._fix_index(self._open_holds.index)
+            self._pin_index(self._open_holds.index)
             if self._open_holds.are_known:
                 self._jump_to(self._open_holds.period_left(None))
                 return
@@ -133,13 +138,13 @@ class RowSource:
         reader = PaymentReader(self.node, matches, with_originals=self.with_refunds)
         await reader.read_with_followers(matches, self.selection.since_ns)
         times_ns = [row.time_ns for row in reader.rows.values() if self.selection.is_in_period(row.time_ns)] or [0]
-        self._fix_index(self.index)
+        self._pin_index(self.index)
         self.cursor.since_ns, self.cursor.until_ns = min(times_ns), max(times_ns) + 1
 
     # Pages
 
     async def list_rows(self, count: int, *, with_hints: bool = True) -> TransfersPage | None:
-        """Return the page at the cursor, with about `count` unused rows. Return None after a step of measuring."""
+        """Return the page at the cursor, with about `count` new rows, or None if this call has only measured a list."""
         stage = self.cursor.stage
         if stage in (Stage.MEASURE_EARLIER, Stage.MEASURE_PERIOD):
             return await self._measure()
@@ -153,14 +158,18 @@ class RowSource:
         )
 
     def stay_on_page(self, page: TransfersPage) -> None:
-        """Prepare the cursor to list the same page again. New payments must not shift the rows that are done."""
+        """Prepare the cursor to resume in the middle of this page.
+
+        The cursor's offset must still mean the same row then. A page that was filtered by hints has no stable offsets,
+        so the row's own token is used. A first page has no token, so its log index is pinned to keep new payments out.
+        """
         if isinstance(page, SiftedPage):
             self.cursor.token, self.cursor.rows_done = page.row_tokens[self.cursor.rows_done], 0
         elif not self.cursor.token:
-            self._fix_index(self.index)
+            self._pin_index(self.index)
 
     def pass_page(self, page: TransfersPage) -> None:
-        """Move the cursor behind a page whose rows are all done."""
+        """Advance the cursor past a page whose rows are all processed."""
         cursor, texts = self.cursor, self.selection.texts
         relevant = [*filter(self.is_relevant, page.transfers[cursor.rows_done :])]
         if relevant:
@@ -182,7 +191,8 @@ class RowSource:
         reached_ns = rows_done[-1].time_ns
         period = holds.period_left(reached_ns)
         self._rows_near_holds = ROWS_PER_OPEN_HOLD * max(open_count, 1)
-        if reached_ns in period:  # All rows of a log entry have one time, so only the node's token can go on there.
+        # All rows of a log entry share one time, so a jump by time cannot resume inside it. Keep the node's token.
+        if reached_ns in period:
             self._rows_near_holds = max(self._rows_near_holds, 2 * len(rows_done))
         else:
             self._jump_to(period)
@@ -192,7 +202,7 @@ class RowSource:
         self.is_done = not period
 
     async def _measure(self) -> TransfersPage | None:
-        """Read one page of one of the two rival lists. If the list ends, begin its stage, and else let the other go on.
+        """Read a page of one of the two measured lists. If the list ends, start its stage, or else switch lists.
 
         Return the page if it is the whole list, so that it is not read twice.
         """
@@ -219,7 +229,8 @@ class RowSource:
             return conditions
         if stage is Stage.SCAN_WITH_TRANSFERS:
             return conditions | Conditions(kinds=[*selection.kinds, LegKind.TRANSFER])
-        if stage is Stage.OPEN_HOLDS:  # To fill a page with holds alone, the node might scan far beyond the open one.
+        # Ask for more kinds than holds. To fill a page with holds alone, the node might scan far past the open one.
+        if stage is Stage.OPEN_HOLDS:
             return conditions | Conditions(kinds=LISTED_KINDS)
         prefix = selection.prefix if stage is Stage.BY_LABELS_IN_PREFIX else ""
         conditions |= Conditions(prefix=prefix, amount_min=None, amount_max=None)
@@ -234,9 +245,13 @@ class RowSource:
         return conditions
 
     def _may_sift(self, count: int) -> bool:
-        """Whether the node gets hints for the next page. A cursor within a page counts the rows of an unsifted one."""
+        """Whether to send hints, with which the node prefilters the next page (core/ledger/reads/sieve.py).
+
+        A cursor in the middle of a page rules them out, because its offset refers to the unfiltered page.
+        """
         cursor, selection = self.cursor, self.selection
-        needs_holds = self._open_holds is not None or not self.with_refunds  # An undo lists captured ones, too.
+        # The node's filter may drop captured holds, which an undo needs.
+        needs_holds = self._open_holds is not None or not self.with_refunds
         if not self.is_scan or needs_holds or cursor.rows_done or cursor.lines_done or cursor.payments_done:
             return False
         return selection.leg_amount is None and (not selection.party.name or count >= SIFTED_PAGE_MIN)
@@ -254,6 +269,6 @@ class RowSource:
         self.node.note_index(page.index)
         return page
 
-    def _fix_index(self, index: int) -> None:
+    def _pin_index(self, index: int) -> None:
         """End the list at this log index, unless it ends earlier."""
         self.index = self.cursor.until_index = min(self.cursor.until_index or index, index)

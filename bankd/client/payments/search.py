@@ -28,7 +28,7 @@ from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.arguments import page_start, whole
 from bankd.types import LEGS_MAX, LINEARIZABLE
 
-STEP_PAYMENTS: Final = 100  # A filtered list reads so many together, and then looks at the clock.
+STEP_PAYMENTS: Final = 100  # A filtered list reads this many candidates between two checks of its deadline.
 STEP_PAYMENTS_MIN: Final = 4  # Some candidates are captured holds, and a further call costs more than a few rows.
 STEP_LEGS_MAX: Final = 2 * LEGS_MAX  # A thousand payments of a thousand legs each would take minutes.
 
@@ -44,16 +44,19 @@ class Candidate(NamedTuple):
 class Search:
     """One list of payments, and how far it has been read.
 
-    An undo pays whole transactions back. So a list `for_undo` has the first line of each as the whole bank sees it,
-    also with a prefix, and it has the holds that were captured. No refund matches through its original there: a new
-    charge beside that refund would be paid back.
+    An undo reverses whole transactions, so a search `for_undo` differs in three ways:
+
+    - It returns only the first line of each transaction, from the view of the whole bank, even with a prefix.
+    - It includes holds that were captured.
+    - A refund does not match through its original. Otherwise the undo would also reverse any new charge in the refund's
+      transaction.
     """
 
     node: NodeReads
     selection: Selection
     _source: RowSource
     _for_undo: bool
-    _may_have_listed: bool  # a payment, on this page or an earlier one
+    _may_have_listed: bool  # whether this page or an earlier one may have returned a payment
     _reached_ns: int = 0
 
     @classmethod
@@ -69,7 +72,8 @@ class Search:
     ) -> Self:
         """Begin a list, or resume it at a page token. `left_s` returns the timeout of the next call."""
         selection = Selection.of(account, conditions)
-        if page_token := page_start(page_token):  # A stale node may lack some of the rows that are done.
+        # Resume with a linearizable read, because a stale node may lack rows that earlier pages have covered.
+        if page_token := page_start(page_token):
             node = NodeReads(client, LINEARIZABLE, left_s)
             cursor = Cursor.decode(page_token, selection)
         else:
@@ -92,18 +96,20 @@ class Search:
         payments: list[Payment] = []
         source, now = self._source, self.node.client._driver.now
         deadline_s = now() + search_s
-        # A card purchase has two rows. After a page that ended within a node's page, few rows are read twice.
+        # Ask for two rows per payment, since a card purchase has a hold and a capture. Ask for fewer when resuming
+        # inside a node's page, whose first `rows_done` rows are fetched again.
         rows_wanted, rows_read = max(2 * limit - source.cursor.rows_done, limit), 0
         is_late = False
         while not source.is_done and len(payments) < limit:
             if (page := await source.list_rows(1 if is_late else rows_wanted, with_hints=not is_late)) is not None:
                 rows_read += max(len(page.transfers) - source.cursor.rows_done, 0)
-                # Even after a slow call, the rows that it has found get some time.
-                if await self._take(page, payments, limit, max(deadline_s, now() + search_s / 3)):
+                # Even if the call has used up the deadline, allow some time to process its rows.
+                if await self._consume_page(page, payments, limit, max(deadline_s, now() + search_s / 3)):
                     source.pass_page(page)
                 else:
                     source.stay_on_page(page)
-            # A sifted page does not show how far the search has come, so one more row follows it.
+            # A page that was filtered by hints does not show how far the node has scanned. So after the deadline, fetch
+            # one more row without hints, whose time becomes `reached_ns`.
             if (is_late := now() >= deadline_s) and not source.has_sent_hints:
                 break
             rows_per_payment = rows_read // max(len(payments), 1) + 1
@@ -116,9 +122,9 @@ class Search:
         stopped_early = not source.is_done and len(payments) < limit
         return PaymentsPage(tuple(payments), token, source.index, stopped_early, self._reached_ns)
 
-    async def _take(self, page: TransfersPage, payments: list[Payment], limit: int, deadline_s: float) -> bool:
-        """Add the payments of a node's page until there are `limit`, or the time is up. Return whether none is left."""
-        cursor, balances = self._source.cursor, _take_balances(page)
+    async def _consume_page(self, page: TransfersPage, payments: list[Payment], limit: int, deadline_s: float) -> bool:
+        """Append the matches in a node's page to `payments`. Return False if stopped by `limit` or the deadline."""
+        cursor, balances = self._source.cursor, _pop_balances(page)
         reader = PaymentReader(
             self.node, page.transfers, with_originals=not self._for_undo, with_hold_headers=bool(self.selection.texts)
         )
@@ -146,7 +152,10 @@ class Search:
         return True
 
     def _convert_old_cursor(self, reader: PaymentReader, lines: Sequence[Payment]) -> None:
-        """Convert the count in a token of release 0.5.0, which had one line a transaction, and followed no refunds."""
+        """Convert `payments_done` in a page token of release 0.5.0 to `lines_done`.
+
+        That release listed one line per transaction, and did not match refunds through their originals.
+        """
         cursor, searched = self._source.cursor, self.selection.texts.rarest
         ends = {
             line.transaction.tx_id: end
@@ -159,7 +168,7 @@ class Search:
     def _candidates(self, page: TransfersPage) -> Iterator[Candidate]:
         """Yield the transactions of a page that are not done, and may fit."""
         source, rows = self._source, page.transfers
-        # A scan need not read a single hold whose last capture it has listed.
+        # A scan can skip a stand-alone hold whose final capture is on this page: the list shows the captures instead.
         skips_captured = source.is_scan and not self._for_undo
         captured = {row.hold for row in rows if row.held == 0 and row.amount} if skips_captured else set()
         previous_id, leads_to_others = source.cursor.last_id, source.lists_matches
@@ -203,7 +212,7 @@ class Search:
                 if is_led_by_row and follower.index <= source.index:
                     yield follower
         elif (lead := texts.lead_of(reader.linked(row))) is not None and lead.time_ns < self.selection.since_ns:
-            yield row  # A lead in the period has listed it already.
+            yield row  # If the lead were in the period, the stage BY_TEXT would have listed this row already.
 
     def _fits(self, reader: PaymentReader, payment: Payment) -> bool:
         """Whether a line belongs in the list."""
@@ -218,8 +227,11 @@ class Search:
         return selection.fits(payment, payment.legs if has_own_legs else payment.transaction.legs)
 
 
-def _take_balances(page: TransfersPage) -> list[int | None]:
-    """Remove the balances from rows that no caller has seen yet, so that they equal the legs of `get_transaction`."""
+def _pop_balances(page: TransfersPage) -> list[int | None]:
+    """Clear the `balance` of each row, so that it equals the leg from `get_transaction`. Return the balances.
+
+    Mutating the frozen rows is safe, because they have not been handed to the application yet.
+    """
     balances = [row.balance for row in page.transfers]
     for row in page.transfers:
         object.__setattr__(row, "balance", None)

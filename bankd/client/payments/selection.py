@@ -1,4 +1,4 @@
-"""Decide whether a payment belongs in a list. This module reads nothing.
+"""Decide whether a payment belongs in a list. This module does no I/O.
 
 Nodes select rows, and know neither the total nor the present state of a payment. So a selection has three steps, from
 the cheapest to the most expensive: conditions for the node, `may_fit` for the rows that it lists, and `fits`.
@@ -36,13 +36,14 @@ from bankd.types import BALANCE_MAX, LegKind
 
 @attrs.frozen(slots=False)
 class Texts:
-    """The conditions that any row of a payment can meet, and also a row whose texts it inherits (links.py)."""
+    """The conditions on texts and the caller. A payment can meet each in its own rows, or inherited ones (links.py)."""
 
     reference: str = ""
     labels: Mapping[str, str] = NO_FIELDS
     words: tuple[str, ...] = ()
     caller: str = ""
-    caller_since_ns: int = 0  # A hold that the caller placed before the period is not its work of that period.
+    # `caller` matches only rows from this time on, so a capture does not match through a hold from before the period.
+    caller_since_ns: int = 0
 
     def __bool__(self) -> bool:
         return bool(self.reference or self.labels or self.words or self.caller)
@@ -54,7 +55,11 @@ class Texts:
 
     @cached_property
     def rarest(self) -> "Texts":
-        """The one condition that a node is asked for. Each of the others may be met by a different row."""
+        """The condition that is likely to be the most selective.
+
+        Only this one is sent to the node. The node tests each row by itself, but a payment may meet its conditions in
+        different rows.
+        """
         if self.reference:
             return Texts(reference=self.reference)
         if self.labels:
@@ -130,7 +135,8 @@ class Selection:
             newest_first=flag("newest_first", given.get("newest_first", True)),
             where=given.get("where"),
         )
-        # No node sees all conditions, so validate them as a node would. An empty account must not list the whole bank.
+        # The node gets only some of the conditions, so build a call with all of them, just to validate them. This also
+        # rejects `account=""`, which would otherwise list the whole bank.
         if texts or account == "" or selection.state == PaymentState.HELD:
             history_call(account, 1, "", {**selection.conditions, **texts.conditions})
         return selection
@@ -157,7 +163,7 @@ class Selection:
 
     @property
     def needs_transfers(self) -> bool:
-        """Whether `kinds` is not enough, because a transfer beside a capture may have the leg's amount."""
+        """Whether to list transfers, too: `leg_amount` may match a transfer in the same transaction as a capture."""
         return self.leg_amount is not None and LegKind.CAPTURE in self.kinds and LegKind.TRANSFER not in self.kinds
 
     @property
@@ -176,20 +182,20 @@ class Selection:
 
     @property
     def totals(self) -> tuple[int, ...]:
-        """The amounts as a hint for the node, if it can take them all."""
+        """The amounts as a hint for the node's prefilter, or () if they are too many or out of range."""
         amounts = self.amounts or ()
         return amounts if len(amounts) <= TOTALS_MAX and all(0 < amount <= BALANCE_MAX for amount in amounts) else ()
 
     @property
     def only_refunded(self) -> bool:
-        """Whether some money of each fitting payment has gone back."""
+        """Whether only refunded or partly refunded payments are selected."""
         return bool(self.states) and {*self.states} <= {PaymentState.REFUNDED, PaymentState.PARTLY_REFUNDED}
 
     def is_in_period(self, time_ns: int) -> bool:
         return time_ns >= self.since_ns and (self.until_ns is None or time_ns < self.until_ns)
 
     def may_fit(self, row: Transfer) -> bool:
-        """Whether a row is worth looking up. A single transfer can be judged without that."""
+        """Whether a row's payment may match. Only a stand-alone transfer can be ruled out without further reads."""
         if row.legs or row.reverses or row.kind is not LegKind.TRANSFER:
             return True
         if self.state == PaymentState.REFUND:
@@ -213,14 +219,14 @@ class Selection:
         is_capture = payment.state is PaymentState.PAID and any(leg.kind is LegKind.CAPTURE for leg in payment.legs)
         if is_capture and PaymentState.CAPTURED in self.states:
             return True
-        # A refund beside a new charge has the state of that charge.
+        # A transaction with both a refund and a new charge has the state of the charge, but also counts as a refund.
         if PaymentState.REFUND in self.states and refunded_ids(payment.legs):
             return True
         return payment.state in self.states and payment.state is not PaymentState.CAPTURED
 
     def _selects(self, leg: Transfer, state: PaymentState) -> bool:
         has_prefix = leg.source.startswith(self.prefix) or leg.target.startswith(self.prefix)
-        # A list has the transactions that were no payments only if it asks for their state.
+        # Transactions that are not payments, such as openings, are listed only if their state is selected.
         is_listed = leg.kind in LISTED_KINDS or (state in self.states and leg.kind in KINDS_BY_STATE[state])
         return has_prefix and is_listed and self.leg_amount in (None, leg.amount)
 
@@ -234,9 +240,11 @@ def _valid_states(given: object) -> list[str]:
 
 
 def is_replaced_by_captures(payment: Payment, index: int) -> bool:
-    """Whether a payment only placed holds, which had ended at this log index, and not without a capture.
+    """Whether to omit a line of holds, because the list shows their captures instead.
 
-    A list has no capture that came after its first page. So the hold stays in that list, or the money would be missing.
+    That is the case if the line moved no money, at least one of its holds was captured, and all had ended by `index`,
+    the log index of the list's first page. A later capture is not in the list, so its hold must stay, or the money
+    would not appear at all.
     """
     holds = holds_of(payment.legs, payment.holds)
     if payment.moved or not captures_of(holds):

@@ -1,4 +1,4 @@
-"""Find what an undo cannot correct, so that its plan and its result can name it."""
+"""Find what an undo leaves uncorrected, so that its plan and its result can report it."""
 
 from collections.abc import Container, Iterable, Mapping, Sequence
 from datetime import date, tzinfo
@@ -21,14 +21,14 @@ from bankd.values.times import to_datetime
 
 
 def booking_day(row: Transfer, zone: tzinfo) -> date:
-    """Return the day on which a row counts."""
+    """Return a row's value date, or else the day on which it was recorded."""
     return row.value_date or to_datetime(row.time_ns).astimezone(zone).date()
 
 
 async def months_of_earlier_refunds(
     node: NodeReads, payments: Sequence[Payment], known_rows: Iterable[Transfer], zone: tzinfo
 ) -> set[str]:
-    """Return the months that stay changed, because a payment counts in one, and an earlier refund of it in another."""
+    """Return the months that an undo cannot even out, because a payment and an earlier refund are in different ones."""
     cache = RowCache(node, known_rows)
     refunded = [leg for payment in payments for leg in payment.legs if leg.reversed]
     await cache.read_refunds(refunded)
@@ -41,22 +41,23 @@ async def months_of_earlier_refunds(
 
 
 async def unselected_captures(node: NodeReads, matches: Sequence[Payment], selected: Container[str]) -> list[Payment]:
-    """Return what names the captures of matching holds that are not `selected`, such as those after the period.
+    """Report the captures that are not `selected` although their hold matches, such as those after the period.
 
-    A capture counts while any charge of its transaction is not paid back, because a fee may stand beside it. It is
-    named by the payment of its hold. A late capture is not among the rows of its hold, and is named by itself.
+    A capture is reported while any charge in its transaction is not fully refunded, because the transaction may also
+    charge a fee. The result normally has the payment that placed the hold. For a late capture, which is not among the
+    rows of its hold, it has the capture's own payment.
     """
     with_holds = [payment for payment in matches if any(leg.kind is LegKind.HOLD for leg in payment.transaction.legs)]
     reader = PaymentReader(node, with_originals=False)
     await reader.read_with_followers([payment.transaction.legs[0] for payment in with_holds])
-    named: dict[str, Payment] = {}
+    reported: dict[str, Payment] = {}
     for payment in with_holds:
         for capture in reader.followers(payment.transaction.legs[0]):
             line = reader.lines(capture)[0]
             if capture.tx_id not in selected and has_unrefunded_charge(line):
-                name = line if capture.named_hold else payment
-                named[name.tx_id] = name
-    return [*named.values()]
+                to_report = line if capture.named_hold else payment
+                reported[to_report.tx_id] = to_report
+    return [*reported.values()]
 
 
 async def unselected_charges(node: NodeReads, matches: Sequence[Payment], prefix: str) -> list[Payment]:
@@ -74,9 +75,10 @@ def has_unrefunded_charge(payment: Payment) -> bool:
 
 
 async def as_carried_out(node: NodeReads, reversals: Sequence[Reversal]) -> tuple[list[Reversal], list[Payment]]:
-    """Return these sent reversals with what they have really released, and the captures of their holds since the plan.
+    """Return the sent reversals with the amounts really released, and any unrefunded captures since the plan.
 
-    A refund names its amount, but a release takes whatever the hold has by then.
+    A refund has a fixed amount, but a release frees whatever is left of the hold. That is less than planned if part of
+    the hold was captured in the meantime.
     """
     holds = [
         leg
@@ -96,7 +98,7 @@ async def as_carried_out(node: NodeReads, reversals: Sequence[Reversal]) -> tupl
 
 
 def _with_released(reversal: Reversal, holds: Mapping[str, Hold]) -> Reversal:
-    """The release has ended each of the reversal's holds, so it is their last row."""
+    """Replace the planned amount of each release by the real one. A release ends its hold, so it is the last row."""
     parts = [
         (leg, figure(holds[leg.tx_id].rows[-1]) if leg.tx_id in holds else amount) for leg, amount in reversal.parts
     ]

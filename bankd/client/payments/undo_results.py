@@ -30,7 +30,8 @@ class Reversal:
 
     payment: Payment
     outcome: UndoOutcome
-    # Each leg that it refunds or releases, last first, with the amount. If nothing was left, that is the whole amount.
+    # The original legs that it refunds or releases, last leg first, each with its amount. If the payment was already
+    # fully reversed when the plan was made, these are the original amounts.
     parts: tuple[tuple[Transfer, int], ...] = attrs.field(repr=False)
     request: TransactionRequest = attrs.field(repr=False)
     result: Transaction | None = attrs.field(default=None, repr=False)  # from the dry run, or else from the ledger

@@ -1,1 +1,1 @@
-"""Send the writes of both clients: what is checked before a write leaves, and what is looked up after a refusal."""
+"""Send the writes of both clients: check a write before it is sent, and add details to the error if it is refused."""

@@ -1,8 +1,8 @@
-"""Add to the error of a refused write what the ledger does not record (K65).
+"""Add details that the ledger does not record to the error of a refused write.
 
-That is which account or limit stood in the way, which currency the accounts have, how much the targets of a waterfall
-would have taken, and how far a source was below its floor. The client reads the accounts for that. If a read fails, the
-error stays as it is.
+These details are which account or limit caused the refusal, which currency the accounts have, how much the targets of a
+waterfall would have taken, and how far a source was below its floor. The client reads the accounts to find them. This
+is best effort: if a read fails, the error stays as it is. Rule K65 in docs/reference/rules.md lists the figures.
 """
 
 from collections import Counter
@@ -35,7 +35,7 @@ from bankd.errors import BankError, InsufficientFunds
 from bankd.types import BALANCE_MAX, NO_CEILING, AccountState, Reason
 from bankd.wire.refusal_codec import to_error
 
-LOOK_S_MAX: Final = 1.0  # for all reads together: the caller waits for a refusal that is certain already
+LOOK_S_MAX: Final = 1.0  # for all reads together; short, because they only delay a refusal that is already final
 
 _BY_STATE: Final = (Reason.ACCOUNT_CLOSED, Reason.ACCOUNT_FROZEN)
 _BY_AMOUNT: Final = (Reason.INSUFFICIENT_FUNDS, Reason.VELOCITY_EXCEEDED)
@@ -47,9 +47,13 @@ _NO_CREDITS: Final = frozenset({AccountState.FROZEN, AccountState.NO_CREDITS})
 async def explain(
     client: Client, done: Transfer | Transaction, left_s: float, limited: Container[str] | None, applied: int = 0
 ) -> None:
-    """Improve the error of a result that no caller has seen yet. Its class and its reason stay.
+    """Replace `done.error` with a more detailed error of the same class and reason.
 
-    A dry run passes the log index of its state as `applied`, because the log does not have its result.
+    This mutates a frozen result, so call it before the application sees the result. `left_s` is the rest of the call's
+    timeout. `limited` has the accounts with velocity limits, or is None if they are unknown.
+
+    The reads wait for the log index of the refusal. A dry run is never logged, so it passes the index of the state that
+    it ran on as `applied`.
     """
     if done.reason not in (*_BY_STATE, *_BY_AMOUNT, Reason.CURRENCY_MISMATCH) or left_s <= 0:
         return
@@ -102,10 +106,10 @@ async def _name_currency(reader: PastAccounts, done: Transfer | Transaction) -> 
 async def _name_limit(
     reader: PastAccounts, done: Transfer | Transaction, chain: Sequence[Transfer], limited: Container[str] | None
 ) -> None:
-    """Name a velocity limit that keeps a source from giving what its funds and its cap allow.
+    """Name a velocity limit that lets a source pay less than its funds and its cap would allow.
 
-    That may be the last source: the ledger tests its funds before its limits, so a lack of money hides its limit. The
-    balance and the use of the limit may have changed since the refusal, so the note does not call it the cause.
+    The last source is checked, too: the ledger tests funds before limits, so INSUFFICIENT_FUNDS can mask a limit there.
+    The balance and the limit's usage may have changed since the refusal, so the message does not claim it as the cause.
     """
     leg, caps = reader.leg, _caps_by_source(chain)
     suspects = [name for name in caps if limited is None or name in limited]
@@ -125,14 +129,14 @@ async def _name_limit(
 
 async def _correct_needed(reader: PastAccounts, done: Transfer | Transaction, waterfall: Sequence[Transfer]) -> None:
     """Say what the targets would have taken. The row has only the amount that was offered to them."""
-    if (parts := await _parts(reader, waterfall)) is not None:
+    if (parts := await _waterfall_amounts(reader, waterfall)) is not None:
         _replace_error(done, recorded_error(as_plain_payment(reader.leg, sum(parts)), Reason.INSUFFICIENT_FUNDS))
 
 
 async def _correct_use(reader: PastAccounts, done: Transfer | Transaction, waterfall: Sequence[Transfer]) -> None:
     """Say what was used of a limit before the waterfall. The row also counts the waterfall's own earlier legs."""
     leg, use = reader.leg, reader.leg.exceeded
-    if use is None or (parts := await _parts(reader, waterfall)) is None:
+    if use is None or (parts := await _waterfall_amounts(reader, waterfall)) is None:
         return
     counted = {
         one.leg: part
@@ -156,7 +160,7 @@ async def _add_overdraft(reader: PastAccounts, done: Transfer | Transaction) -> 
 
 
 async def _add_overdraft_of_last(reader: PastAccounts, done: Transfer | Transaction, chain: Sequence[Transfer]) -> None:
-    """Like `_add_overdraft`, for the last of several sources that would give the missing money if it had it."""
+    """Like `_add_overdraft`, for a chain: use the last source that could pay the shortfall if it were topped up."""
     if not (missing := _shortfall(done)):
         return
     time_ns, caps = reader.leg.time_ns, _caps_by_source(chain)
@@ -196,8 +200,11 @@ def _shortfall(done: Transfer | Transaction) -> int:
     return done.error.shortfall
 
 
-async def _parts(reader: PastAccounts, waterfall: Sequence[Transfer]) -> list[int] | None:
-    """Return what each leg would have paid from a source without bounds (K57), or None if that is not known."""
+async def _waterfall_amounts(reader: PastAccounts, waterfall: Sequence[Transfer]) -> list[int] | None:
+    """Return what each leg of a waterfall would have paid from an unlimited source, or None if that is unknown.
+
+    As in the ledger (K57), a leg pays the minimum of the remaining amount, its cap, and the room of its target.
+    """
     parts: list[int] = []
     rooms: dict[str, int] = {}
     still_open = waterfall[0].asked
@@ -216,7 +223,7 @@ async def _parts(reader: PastAccounts, waterfall: Sequence[Transfer]) -> list[in
 
 
 async def _room(reader: PastAccounts, name: str) -> int | None:
-    """Return what a target could take at the refusal (K56), or None if that is not known."""
+    """Return how much fitted below a target's ceiling at the time of the refusal, or None if that is unknown."""
     if (target := await reader.unchanged(name)) is None:
         return None
     if target.state is AccountState.CLOSED:
@@ -239,7 +246,7 @@ def _caps_by_source(chain: Sequence[Transfer]) -> Counter[str]:
 
 
 def _tightest_limit(account: Account, time_ns: int) -> LimitUse | None:
-    """Return the limit that allows the least, of those that still count the period of this time."""
+    """Return the velocity limit with the least allowance, of those whose current period includes `time_ns`."""
     of_that_period = [use for use in account.velocity if use.resets_ns == period_end_ns(use.limit, time_ns)]
     return min(of_that_period, key=allowance, default=None)
 
@@ -256,17 +263,19 @@ def allowance(use: LimitUse) -> int:
 
 def add_note(done: Transfer | Transaction, note: str, facts: Mapping[str, str]) -> None:
     """Add a sentence and metadata to the error of a refused write that no caller has seen yet."""
-    _restate(done, f"{_said(done)}; {note}", facts)
+    _restate(done, f"{_base_message(done)}; {note}", facts)
 
 
-def _said(done: Transfer | Transaction) -> str:
-    return str(done.error).removesuffix(_ending(done))
+def _base_message(done: Transfer | Transaction) -> str:
+    return str(done.error).removesuffix(_repeat_suffix(done))
 
 
 def _restate(done: Transfer | Transaction, message: str, facts: Mapping[str, str]) -> None:
     assert done.error is not None, "only a refused write has an error to restate"
     metadata = {**done.error.metadata, **facts}
-    _replace_error(done, to_error(attrs.evolve(done.error.refusal, message=message + _ending(done), metadata=metadata)))
+    _replace_error(
+        done, to_error(attrs.evolve(done.error.refusal, message=message + _repeat_suffix(done), metadata=metadata))
+    )
 
 
 def _replace_error(done: Transfer | Transaction, error: BankError) -> None:
@@ -276,5 +285,5 @@ def _replace_error(done: Transfer | Transaction, error: BankError) -> None:
         object.__setattr__(done.legs[done.leg - 1], "error", error)
 
 
-def _ending(done: Transfer | Transaction) -> str:
+def _repeat_suffix(done: Transfer | Transaction) -> str:
     return repeat_note(rfc3339(done.time_ns)) if done.repeated else ""

@@ -1,4 +1,4 @@
-"""Keep the client's own token out of the history, which never forgets and which other callers can read.
+"""Keep the client's own access token out of the history, which is permanent, and which other callers can read.
 
 A program that mixes up two variables may pass its token as an id, an account, a memo or a label. The client refuses
 such a write, unless the bank has recorded it already: an older client may have sent it, and its retry needs the answer.
@@ -62,9 +62,10 @@ def has_token(batch: Writes[Any], token: Token) -> bool:
 async def refuse_new_writes(
     client: Client, batch: Writes[Any], left_s: Callable[[], float], first_row: int | None = None
 ) -> None:
-    """Raise InvalidArgument for the first write that has the token and is not recorded. Nothing is written.
+    """Raise InvalidArgument for the first write that contains the token and is not a retry. Nothing is written.
 
-    With `first_row`, the error names the row. Raises another BankError if no node says whether a write is recorded.
+    `first_row` is the batch's offset in the caller's input. If it is given, the error includes the row number. Raises
+    another BankError if the lookup of a write fails.
     """
     for row, write in enumerate(_each_alone(batch)):
         if has_token(write, client._options.token) and not await _is_recorded(client, write, left_s):
@@ -83,7 +84,11 @@ def _each_alone(batch: Writes[Any]) -> Iterator[Writes[Any]]:
 
 
 async def _is_recorded(client: Client, write: Writes[Any], left_s: Callable[[], float]) -> bool:
-    """Ask with a dry run, which compares all fields and logs nothing. Even an id conflict would enter the log."""
+    """Return whether the bank has already recorded exactly this write.
+
+    This uses a dry run, which compares all fields and logs nothing. Sending the real write would put the token into the
+    Raft log, even if the outcome were an id conflict.
+    """
     from bankd.client.core.dry_run import DryRunRequests, Step  # few programs need it, and it is slow to load
 
     dry_run = DryRunRequests([Step(write.command, write.call())], LINEARIZABLE)
@@ -98,7 +103,10 @@ async def _is_recorded(client: Client, write: Writes[Any], left_s: Callable[[], 
 
 
 async def _is_known_to_older_node(client: Client, command: Command, timeout_s: float) -> bool:
-    """A node without dry runs tells only whether the id or the account exists. It has no transactions."""
+    """The fallback for a node without dry runs: check only whether the transfer id or the account exists.
+
+    Such a node does not support transactions either, so it cannot have recorded one.
+    """
     try:
         if isinstance(command, SubmitTransfers):
             await run(client, calls.get_transfer_status(command.tx_ids[0], LINEARIZABLE), timeout_s)

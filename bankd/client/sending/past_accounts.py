@@ -1,7 +1,7 @@
-"""Read accounts as a refused leg found them.
+"""Reconstruct the state that accounts had when a leg was refused.
 
-The reads have the caller's own rights, so a tenant learns nothing that it could not read itself. The bank keeps no past
-settings or holds. So an account whose settings or holds have changed since is not known.
+The reads use the caller's own permissions, so a tenant learns nothing that it could not read itself. The bank keeps no
+past settings or holds. If those have changed since the refusal, the past state is unknown, and the methods return None.
 """
 
 from collections.abc import Callable, Sequence
@@ -27,13 +27,15 @@ class PastAccounts:
 
     _client: Client
     leg: Transfer
-    _earlier: Sequence[Transfer]  # the legs before its chain; no read shows their effect, which the refusal undid
+    # The transaction's legs before the refused chain. The refused leg saw their effects, but no read does, because the
+    # refusal rolled them back.
+    _earlier: Sequence[Transfer]
     _applied: int
     _left_s: Callable[[], float]
     _accounts: dict[str, Account] = attrs.field(factory=dict, init=False)
 
     async def unchanged(self, name: str) -> Account | None:
-        """Return the account as it is now, if the caller may read it and its settings are those of the refusal."""
+        """Return the current account, or None if access is denied or its settings may differ from the refusal's."""
         if any(one.source == name and one.settings and not one.target for one in self._earlier):
             return None
         account = await self.current(name)
@@ -50,7 +52,11 @@ class PastAccounts:
         return self._accounts[name]
 
     async def balance_then(self, account: Account) -> int | None:
-        """Return the balance that the leg's chain began with, or None if that or the holds of then are not known."""
+        """Return the account's balance just before the refused chain, by undoing the rows that were recorded since.
+
+        Return None if an earlier leg of the transaction touched the account, if one of its holds has changed since, or
+        if there are too many rows to undo.
+        """
         name, balance = account.account, account.balance
         if any(one.target and name in (one.source, one.target) for one in self._earlier):
             return None

@@ -37,16 +37,17 @@ async def send_row(
 
 
 async def _send_if_recorded(client: Client, row: BatchRow[T], limit_s: float) -> T:
+    """Send a write that contains the client's token, but only if it repeats a recorded write (own_token.py)."""
     left_s, batch = countdown(client, limit_s), row.batch([row])
     if (refusal := batch.validate()) is not None:
         raise InvalidArgument(refusal)
-    if (failure := await _check(client, cast("Writes[T]", batch), limit_s)) is not None:
+    if (failure := await _check_token(client, cast("Writes[T]", batch), limit_s)) is not None:
         return batch.failed(failure)[0]
     return await client._driver.run_row(row, left_s())
 
 
 async def send_opening(client: Client, request: AccountRequest, timeout_s: float | None) -> Account:
-    """Open an account without settings. The request has its id."""
+    """Open an account without settings. `request.request_id` must be set."""
     assert request.request_id is not None, "an opening without an id cannot be sent again"
     call = calls.create_account(request.account, request.initial_balance, request.request_id)
     if (token := client._options.token).is_secret() and token.text.encode() in call.body:
@@ -72,14 +73,18 @@ async def send_many(
         return await _send_stream(client, iter(batches), limit_s, pace)
     first_row = 0
     for batch in batches:
-        if has_token(batch, token) and (failure := await _check(client, batch, limit_s, first_row)) is not None:
+        if has_token(batch, token) and (failure := await _check_token(client, batch, limit_s, first_row)) is not None:
             return [result for unsent in batches for result in unsent.failed(failure)]
         first_row += row_count(batch)
     return await client._driver.run_batches(batches, limit_s, pace)
 
 
 async def _send_stream(client: Client, batches: Iterator[Writes[T]], limit_s: float, pace: Pace) -> list[T]:
-    """Send batches as they are made. The driver cannot wait for a check, so it gets them up to the next suspect."""
+    """Send batches from an iterator, and check each one that contains the client's token (a *suspect*) first.
+
+    That check needs a request, which cannot be awaited while the driver pulls from the iterator. So the driver gets the
+    batches up to the next suspect, and is started again after the check.
+    """
     suspects: list[Writes[T]] = []
     rows = 0
 
@@ -95,7 +100,7 @@ async def _send_stream(client: Client, batches: Iterator[Writes[T]], limit_s: fl
     results = await client._driver.run_batches(until_suspect(), limit_s, pace)
     while suspects:
         suspect, following = suspects.pop(), until_suspect()
-        failure = await _check(client, suspect, limit_s, rows)
+        failure = await _check_token(client, suspect, limit_s, rows)
         rows += row_count(suspect)
         if failure is None:
             following = chain([suspect], following)
@@ -105,8 +110,10 @@ async def _send_stream(client: Client, batches: Iterator[Writes[T]], limit_s: fl
     return results
 
 
-async def _check(client: Client, batch: Writes[Any], limit_s: float, first_row: int | None = None) -> BankError | None:
-    """Raise InvalidArgument for a new write with the token. Return the error if no node says whether it is new."""
+async def _check_token(
+    client: Client, batch: Writes[Any], limit_s: float, first_row: int | None = None
+) -> BankError | None:
+    """Raise InvalidArgument if a new write contains the token. If the lookup itself fails, return its error."""
     try:
         await refuse_new_writes(client, batch, countdown(client, limit_s), first_row)
     except InvalidArgument:

@@ -84,7 +84,7 @@ class SpendingOperations(Client, Protocol):
             error's `tx_id`.
         """
         notes = memo, reference, value_date, labels
-        return _checked(await _pay(self, legs.spend, sources, target, amount, currency, tx_id, notes, timeout_s))
+        return _ok_or_raise(await _pay(self, legs.spend, sources, target, amount, currency, tx_id, notes, timeout_s))
 
     async def try_spend(
         self: Client,
@@ -147,7 +147,7 @@ class SpendingOperations(Client, Protocol):
         """
         steps = legs.waterfall(source, targets, amount, currency=currency, up_to=up_to)
         row = transaction_row(steps, id_or_new(self, tx_id), memo, reference, value_date, labels)
-        return _checked(await send_row(self, row, timeout_s))
+        return _ok_or_raise(await send_row(self, row, timeout_s))
 
     async def try_waterfall(
         self: Client,
@@ -197,7 +197,7 @@ class SpendingOperations(Client, Protocol):
           TooManyHolds: the bank, or this caller, has too many open holds. The id is used up.
         """
         chain, notes = partial(legs.reserve, expires_in=expires_in), (memo, reference, value_date, labels)
-        return _checked(await _pay(self, chain, sources, target, amount, currency, tx_id, notes, timeout_s))
+        return _ok_or_raise(await _pay(self, chain, sources, target, amount, currency, tx_id, notes, timeout_s))
 
     async def settle(
         self: Client,
@@ -263,17 +263,19 @@ class SpendingOperations(Client, Protocol):
         else:
             done = await send(await settling_legs(lookups, placed, amount, force))
         if isinstance(done.error, IdConflict):
-            # The id is taken, so nothing can move. The ledger repeats its outcome, or names what really differs.
+            # This may be a retry that computed other legs, because the holds have changed since the first attempt. Send
+            # the recorded legs instead. The id is taken, so no money can move: the ledger either repeats the first
+            # outcome, or names the field that really differs.
             sent = await TransactionOperations.get_transaction(self, tx_id, timeout_s=left_s())
             if sent is not None:
                 steps = charge.recorded_legs(sent) if beyond_hold else recorded_legs(placed, amount, force, sent)
                 done = await send(steps) if steps else done
-        return _checked(done)
+        return _ok_or_raise(done)
 
 
 async def charging_legs(lookups: Lookups, charge: Charge) -> list[Leg]:
     """Read the holds of a reservation, and return the legs that settle it with `beyond_hold`."""
-    holds = {row.tx_id: await _read_unless_due(lookups, row.tx_id) for row, _ in placed_holds(charge.reservation)}
+    holds = {row.tx_id: await _wait_hold_not_due(lookups, row.tx_id) for row, _ in placed_holds(charge.reservation)}
     sources = charge.sources(
         holds, {name for name, hold in holds.items() if await _expired_unused(lookups, name, hold)}
     )
@@ -283,7 +285,11 @@ async def charging_legs(lookups: Lookups, charge: Charge) -> list[Leg]:
 
 
 async def _expired_unused(lookups: Lookups, hold_id: str, hold: Hold) -> bool:
-    """Whether only its time has ended a hold. A restored bank also expires a hold whose settlement it has lost."""
+    """Whether a hold has expired without being settled.
+
+    If a restore loses a settlement, its hold expires in the restored bank, too. The outbox's repair marks such a hold
+    with a transaction under `lost_end_id`, so that it is not charged a second time.
+    """
     if not has_expired(hold):
         return False
     try:
@@ -293,14 +299,18 @@ async def _expired_unused(lookups: Lookups, hold_id: str, hold: Hold) -> bool:
     return False
 
 
-async def _read_unless_due(lookups: Lookups, hold_id: str) -> Hold:
-    """A hold is due by the clock of one node. Until its expiry is recorded, another settlement may still capture it."""
+async def _wait_hold_not_due(lookups: Lookups, hold_id: str) -> Hold:
+    """Read a hold. If it is due to expire, first wait until the ledger has recorded how it ended.
+
+    "Due" only reflects the clock of one node. Until the expiry is in the log, another settlement may still capture the
+    hold, so treating it as expired could charge twice.
+    """
     while (hold := await lookups.hold(hold_id)).state is HoldState.DUE:
         await lookups.wait_expiry(hold)
     return hold
 
 
-def _checked(done: Transaction) -> Transaction:
+def _ok_or_raise(done: Transaction) -> Transaction:
     if done.error is not None:
         raise done.error
     return done
@@ -340,7 +350,8 @@ async def _pay(
         try:
             done = await send(choose(sources.prefix, accounts, target, amount, code), limited)
         except InvalidArgument as error:
-            # With other sources than it was recorded with, a retry that has the client's token looks like a new write.
+            # A write that contains the client's token is sent only if it repeats a recorded one (own_token.py). If the
+            # prefix now selects other accounts, a retry looks like a new write. So try the recorded sources.
             if error.reason != TOKEN_IN_WRITE.reason or not (earlier := await earlier_sources(sources.prefix)):
                 raise
             done = await send(earlier, limited)
@@ -359,7 +370,11 @@ async def _pay(
 
 
 async def default_code(lookups: Lookups, accounts: Iterable[AccountRecord]) -> str:
-    """Return the code of the default currency. If all accounts have one code, the ledger checks that code."""
+    """Return the currency code by which to choose sources when the caller names none.
+
+    That is the bank's default currency. If all accounts share one code, it is returned without a read, because the
+    ledger refuses the payment anyway if that currency is wrong.
+    """
     codes = {one.currency.code for one in accounts}
     if len(codes) <= 1 or "" in codes:
         return min(codes, default="")
@@ -367,7 +382,7 @@ async def default_code(lookups: Lookups, accounts: Iterable[AccountRecord]) -> s
 
 
 async def recorded_reservation(lookups: Lookups, given: Transaction | TextLike) -> Transaction:
-    """Return the reservation as it is recorded. A result that is not `ok` may only mean that its answer was lost."""
+    """Return the recorded reservation. A result that is not `ok` is read again, in case its response was lost."""
     if isinstance(given, Transaction):
         if given.ok:
             return given

@@ -1,7 +1,8 @@
 """Work out the legs that settle a reservation.
 
-They follow from the amount, and from what each hold still has. An extension or a capture changes that, so a retry may
-work out other legs than the first try did. It then copies the legs that are recorded under its id, as a reversal does.
+The legs depend on the amount, and on what is left of each hold. An extension or a capture changes that, so a retry may
+compute other legs than the first attempt, and get an id conflict. `settle` then resends the legs that are recorded
+under its id.
 """
 
 from bankd.client.rules.settlements import ending_leg, placed_holds
@@ -15,8 +16,8 @@ from bankd.errors import InvalidArgument
 async def settling_legs(lookups: Lookups, reservation: Transaction, amount: int, force: bool) -> list[Leg]:
     """Return a leg for each hold, in order. They capture `amount` in all, and release the rest.
 
-    The last hold gets what the others leave, and the ledger refuses that if it is too much. So the last hold is read
-    only if it was placed with less.
+    The last hold is charged whatever the others do not cover, and the ledger refuses the capture if that is too much.
+    So the last hold is read only if its original amount is too small, to see whether it has been extended.
 
     Raises:
       InvalidArgument: the transaction is no reservation, or it reserved less than `amount`.
