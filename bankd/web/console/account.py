@@ -1,4 +1,8 @@
-"""The page of an account, and the list of the changes of its settings."""
+"""The page of an account, and the list of the changes of its settings.
+
+Only the read of the account is linearizable. The later reads ask for at least the log index of that response, so they
+see every earlier write, too, without another round trip to the quorum.
+"""
 
 from collections.abc import Sequence
 from datetime import date, timedelta
@@ -21,19 +25,22 @@ DAYS_BACK: Final = {"month": range(31), "year": range(0, 365, 28)}  # Each point
 
 
 async def account(visit: Visit) -> Values:
-    bank, wanted = visit.bank, read_filter(visit)
+    assert visit.account is not None
+    bank, found, wanted = visit.bank, visit.account, read_filter(visit)
     is_filtered = any(wanted.values())
-    found = await bank.get_account(visit.id())
     # With this index, the balance in the first line equals the one shown above the list.
     until_index = found.index
     if visit.text("page"):  # The addresses of earlier versions name it for their later pages.
         until_index = visit.whole("at_index") or until_index
-    activity = await find_payments(bank, wanted | {"until_index": until_index}, visit.text("page"), account=visit.id())
+    wanted |= {"until_index": until_index, "at_least": found.index}
+    activity = await find_payments(bank, wanted, visit.text("page"), account=visit.id())
     if days := DAYS_BACK.get(visit.text("span") or ("month" if is_filtered else "")):
         points = await _balances_by_day(bank, found, days)
     else:
         points = _balances_of_rows(found, activity)
-    has_holds = found.held or found.incoming
+    holds = None
+    if found.held or found.incoming:
+        holds = await find_holds(bank, found.account, limit=FEW, share=0.25, at_least=found.index)
     new_state = "open" if found.state is AccountState.FROZEN else "frozen"
     return {
         "account": found,
@@ -44,14 +51,15 @@ async def account(visit: Visit) -> Values:
         "opening": None if is_filtered or activity.next else opening_of([found]),
         "chart": balance_chart(points),
         "is_by_day": bool(days),
-        "holds": await find_holds(bank, found.account, limit=FEW, share=0.25) if has_holds else None,
+        "holds": holds,
         "changes": await _find_changes(bank, found, "", FEW, 0),
     }
 
 
 async def settings(visit: Visit) -> Values:
-    found = await visit.bank.get_account(visit.id())
-    return {"account": found, "changes": await _find_changes(visit.bank, found, visit.text("page"), ROWS, 1)}
+    assert visit.account is not None
+    changes = await _find_changes(visit.bank, visit.account, visit.text("page"), ROWS, 1)
+    return {"account": visit.account, "changes": changes}
 
 
 async def _find_changes(bank: BankClient, account: Account, start: str, limit: int, share: float) -> Found[Transfer]:
@@ -66,6 +74,7 @@ async def _find_changes(bank: BankClient, account: Account, start: str, limit: i
             since=account.created_ns,
             until_index=account.updated_index or max(account.created_index, 1),
             newest_first=True,
+            at_least=account.index,
             timeout_s=HISTORY_S,
         )
         changes = [row for row in page.transfers if row.kind is LegKind.UPDATE or row.index == account.created_index]
@@ -95,6 +104,7 @@ async def _balances_by_day(bank: BankClient, account: Account, days_back: range)
                 limit=1,
                 until=end,
                 newest_first=True,
+                at_least=account.index,
                 timeout_s=HISTORY_S,
             )
             balance = page.balance or 0

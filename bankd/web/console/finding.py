@@ -127,12 +127,18 @@ async def find_named(
 
 
 async def find_holds(
-    bank: BankClient, account: str | None, *, start: str = "", limit: int = ROWS, share: float = 1
+    bank: BankClient,
+    account: str | None,
+    *,
+    start: str = "",
+    limit: int = ROWS,
+    share: float = 1,
+    at_least: int | None = None,
 ) -> Found[tuple[Hold, str]]:
     """Find open holds, each with its memo."""
 
     async def read(after: str, count: int) -> tuple[Sequence[tuple[Hold, str]], str]:
-        page = await bank.list_holds(account, after=after, limit=count)
+        page = await bank.list_holds(account, after=after, limit=count, at_least=at_least)
         reader = PaymentReader(NodeReads(bank, AtLeast(LogIndex(page.index)), lambda: None))
         await reader.read_rows([hold.id for hold in page.holds])
         return [(hold, reader.rows[hold.id].memo) for hold in page.holds], page.next_after

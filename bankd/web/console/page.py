@@ -10,7 +10,7 @@ from starlette.responses import HTMLResponse, Response
 from starlette.types import Receive, Scope, Send
 
 from bankd.books import Chart
-from bankd.client import BankClient
+from bankd.client import Account, BankClient
 from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError, Code
 from bankd.types import Currency
@@ -43,6 +43,7 @@ class Visit:
     query: Mapping[str, str]
     currencies: tuple[Currency, ...]  # the default one first
     chart: Chart | None
+    account: Account | None = None  # only for a page with `is_of_account`
 
     def text(self, name: str) -> str:
         return self.query.get(name, "")
@@ -67,6 +68,7 @@ class Page:
     read: Callable[[Visit], Awaitable[Values | Response]]
     template: str = ""
     menu: str = ""  # the entry of the menu that it belongs to, if that is not its title
+    is_of_account: bool = False  # The id in its address names an account, which is read first.
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         request, is_begun = Request(scope), False
@@ -100,9 +102,8 @@ class Page:
         """Return a download, or the status and all of the page that follows its top."""
         try:
             async with clients_of(request).use(token) as bank:
-                # This call has the usual time limit, so no page waits HISTORY_S for a bank that is down.
-                currencies = await bank.list_currencies()
-                values = await self.read(Visit(bank, request.query_params, currencies, request.app.state.chart))
+                visit = await self._begin_visit(bank, request)
+                values = await self.read(visit)
         except BankError as error:
             if error.code is Code.UNAUTHENTICATED:
                 return 401, render("sign_in_late.html", request, then="", message="")
@@ -113,7 +114,14 @@ class Page:
             return _failure(request, 422, str(error))
         if isinstance(values, Response):
             return values
-        return 200, render(self.template, request, title=self.title, currencies=currencies, **values)
+        return 200, render(self.template, request, title=self.title, currencies=visit.currencies, **values)
+
+    async def _begin_visit(self, bank: BankClient, request: Request) -> Visit:
+        """Make the first reads. They have the usual time limit, so no page waits HISTORY_S for a bank that is down."""
+        visit = Visit(bank, request.query_params, (), request.app.state.chart)
+        account = await bank.get_account(visit.id()) if self.is_of_account else None
+        currencies = await bank.list_currencies(at_least=account.index if account else None)
+        return attrs.evolve(visit, currencies=currencies, account=account)
 
 
 def _failure(request: Request, status: int, message: str) -> tuple[int, str]:
