@@ -4,10 +4,8 @@ Three durable nodes of each are up on this machine. In each round each does the 
 """
 
 import argparse
-import os
 import signal
 import sys
-import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
@@ -16,11 +14,10 @@ from typing import Final
 
 from bench.compare.peers import bank, etcd, postgres
 from bench.compare.peers.comparison import COMMAND, OURS, ROWS, Comparison, Row
-from bench.compare.peers.system import System, SystemFailed
+from bench.compare.peers.system import ACCOUNTS, System, SystemFailed, servers_directory
 from bench.harness import page
 from bench.harness.callers import WORKERS_S
 
-ACCOUNTS: Final = 100_000
 SYSTEMS: Final[Mapping[str, Callable[[Path, int], AbstractContextManager[System]]]] = {
     OURS: bank.running,
     "PostgreSQL": postgres.running,
@@ -68,26 +65,15 @@ def named(known: Sequence[str], words: str) -> list[str]:
     return [name for name in known if name in names]
 
 
-def end(_number: int, _frame: object) -> None:
-    """End as after Ctrl-C, so that no server is left."""
-    signal.raise_signal(signal.SIGINT)
-
-
 @contextmanager
 def running(names: Sequence[str], accounts: int) -> Iterator[dict[str, System]]:
     """Start these systems, and stop them at the end. One that does not start is left out."""
-    signal.signal(signal.SIGTERM, end)
-    signal.signal(signal.SIGHUP, end)
-    with (
-        tempfile.TemporaryDirectory(prefix="bank-bench-", dir=os.environ.get("BENCH_DIR")) as name,
-        ExitStack() as stack,
-    ):
-        Path(name).chmod(0o711)  # PostgreSQL has its folder inside, and another user
+    with servers_directory() as directory, ExitStack() as stack:
         systems: dict[str, System] = {}
         for system in names:
             tell(f"starting {system}")
             with leaving_out(system, systems):
-                systems[system] = stack.enter_context(SYSTEMS[system](Path(name) / system, accounts))
+                systems[system] = stack.enter_context(SYSTEMS[system](directory / system, accounts))
             stack.callback(signal.signal, signal.SIGINT, signal.SIG_IGN)  # a second Ctrl-C would leave servers
         yield systems
 

@@ -10,10 +10,10 @@ from typing import Final, NamedTuple
 import trio
 
 from bankd.client import BankClient, TransactionRequest, legs
-from bankd.local import LocalCluster
+from bankd.local import LocalCluster, free_ports
 from bankd.server.auth.callers import hash_token, make_token
 from bench.compare.peers.books import Books, Pair, check_card_payments
-from bench.compare.peers.system import Measured, Meter
+from bench.compare.peers.system import LOOPBACK, Host, Measured, Meter
 from bench.harness import callers, workloads
 from bench.harness.callers import CURRENCY
 from bench.harness.cpu import process_cpu_s
@@ -34,10 +34,9 @@ class Tokens(NamedTuple):
 
 
 class Bank:
-    """Servers that are up. Real payments have a cluster of their own, because one with tokens checks every call."""
+    """Nodes that are up."""
 
-    def __init__(self, cluster: LocalCluster, with_tokens: LocalCluster, tokens: Tokens, accounts: int) -> None:
-        self._with_tokens, self._tokens = with_tokens, tokens
+    def __init__(self, cluster: LocalCluster, accounts: int) -> None:
         self._cluster = cluster
         self._accounts = accounts
 
@@ -47,7 +46,6 @@ class Bank:
 
     @property
     def works(self) -> Mapping[str, Callable[[int], Measured]]:
-        teller, tenant = [self._tokens.teller], [self._tokens.tenant, TENANT_IDS]
         return {
             "one-caller": self._one_caller,
             "shared-client": partial(self._through_one_client, partial(workloads.transfers, callers=CALLERS)),
@@ -57,10 +55,6 @@ class Bank:
             "connections": partial(trio.run, self._connections),
             "processes": partial(self._processes, "bank"),
             "processes-checkouts": partial(self._processes, "bank-checkouts"),
-            "real-transfers": partial(self._real_payments, "bank-real-transfers", teller),
-            "tenant-transfers": partial(self._real_payments, "bank-real-transfers", tenant),
-            "real-checkouts": partial(self._real_payments, "bank-real-checkouts", teller),
-            "tenant-checkouts": partial(self._real_payments, "bank-real-checkouts", tenant),
             "batches": partial(self._through_one_client, workloads.batches),
             "batches-1000": partial(self._through_one_client, workloads.batches, accounts=1000),
             "reads": partial(self._through_one_client, partial(workloads.reads, callers=CALLERS)),
@@ -109,17 +103,36 @@ class Bank:
         total = callers.run_processes(work, self._accounts, seconds, ",".join(self._cluster.endpoints))
         return meter.measured(total.transfers, total.per_second, total.cpu_s)
 
-    def _real_payments(self, work: str, caller: Sequence[str], seconds: int) -> Measured:
-        meter = _meter_of(self._with_tokens)
-        total = callers.run_processes(work, self._accounts, seconds, ",".join(self._with_tokens.endpoints), *caller)
-        return meter.measured(total.transfers, total.per_second, total.cpu_s)
-
     async def _failover(self, _seconds: int) -> Measured:
         async with workloads.separate_clients(self._cluster.endpoints, 1) as [client]:
             return Measured(await workloads.failover_s(client, self._cluster) * 1e3)
 
     def _meter(self) -> Meter:
         return _meter_of(self._cluster)
+
+
+class BankWithRealPayments(Bank):
+    """Real payments have a cluster of their own, because one with tokens checks every call."""
+
+    def __init__(self, cluster: LocalCluster, with_tokens: LocalCluster, tokens: Tokens, accounts: int) -> None:
+        super().__init__(cluster, accounts)
+        self._with_tokens, self._tokens = with_tokens, tokens
+
+    @property
+    def works(self) -> Mapping[str, Callable[[int], Measured]]:
+        teller, tenant = [self._tokens.teller], [self._tokens.tenant, TENANT_IDS]
+        return {
+            **super().works,
+            "real-transfers": partial(self._real_payments, "bank-real-transfers", teller),
+            "tenant-transfers": partial(self._real_payments, "bank-real-transfers", tenant),
+            "real-checkouts": partial(self._real_payments, "bank-real-checkouts", teller),
+            "tenant-checkouts": partial(self._real_payments, "bank-real-checkouts", tenant),
+        }
+
+    def _real_payments(self, work: str, caller: Sequence[str], seconds: int) -> Measured:
+        meter = _meter_of(self._with_tokens)
+        total = callers.run_processes(work, self._accounts, seconds, ",".join(self._with_tokens.endpoints), *caller)
+        return meter.measured(total.transfers, total.per_second, total.cpu_s)
 
 
 def _meter_of(cluster: LocalCluster) -> Meter:
@@ -148,9 +161,13 @@ def _with_tokens(directory: Path, tokens: Tokens, accounts: int) -> Iterator[Loc
 
 
 @contextmanager
-def running(directory: Path, accounts: int) -> Iterator[Bank]:
+def with_accounts(directory: Path, accounts: int, hosts: Sequence[Host] = (LOOPBACK,) * 3) -> Iterator[LocalCluster]:
     """Three nodes with open accounts."""
-    with LocalCluster(directory, name="bench", settings=SETTINGS) as cluster:
+    addresses = [f"{host.address}:{port}" for host, port in zip(hosts, free_ports(len(hosts)), strict=True)]
+    settings = {**SETTINGS, "listen": "allow_remote_plaintext = true"}  # for simulated hosts; the peers have no TLS
+    with LocalCluster(directory, name="bench", settings=settings, addresses=addresses) as cluster:
+        for node, host in zip(cluster.nodes.values(), hosts, strict=True):
+            node.prefix = host.prefix
         cluster.start()
 
         async def open_accounts() -> None:
@@ -158,6 +175,12 @@ def running(directory: Path, accounts: int) -> Iterator[Bank]:
                 await workloads.open_accounts(client, accounts)
 
         trio.run(open_accounts)
+        yield cluster
+
+
+@contextmanager
+def running(directory: Path, accounts: int) -> Iterator[Bank]:
+    with with_accounts(directory, accounts) as cluster:
         tokens = Tokens(teller=make_token(os.urandom(32)), tenant=make_token(os.urandom(32)))
         with _with_tokens(directory / "real", tokens, accounts) as with_tokens:
-            yield Bank(cluster, with_tokens, tokens, accounts)
+            yield BankWithRealPayments(cluster, with_tokens, tokens, accounts)

@@ -80,7 +80,7 @@ class Comparison:
         self._rounds.append({})
 
     def add(self, row: Row, system: str, measured: Measured) -> None:
-        self._rounds[-1][row.key, system] = measured
+        self._rounds[-1][row.key_of(system), system] = measured
 
     @property
     def rows(self) -> list[Row]:

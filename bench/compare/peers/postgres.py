@@ -25,7 +25,17 @@ import psycopg
 from bankd.client.core.ids import IdSource
 from bankd.local import free_ports
 from bench.compare.peers.books import Books, check_card_payments
-from bench.compare.peers.system import POLL_S, Measured, Meter, Server, SystemFailed, children_cpu_s, run
+from bench.compare.peers.system import (
+    LOOPBACK,
+    POLL_S,
+    Host,
+    Measured,
+    Meter,
+    Server,
+    SystemFailed,
+    children_cpu_s,
+    run,
+)
 from bench.harness import callers
 from bench.harness.callers import BUSY_ROWS
 from bench.harness.cpu import process_cpu_s, tree_cpu_s
@@ -35,7 +45,6 @@ MISSING: Final = (
     "it is not installed (on Debian: apt-get install postgresql; "
     "the server that the package starts is not needed: systemctl disable --now postgresql)"
 )
-HOST: Final = "127.0.0.1"
 SCHEMA: Final = Path(__file__).with_name("schema.sql")
 REAL_PAYMENTS: Final = SCHEMA.with_name("real_payments.sql")
 STANDBYS: Final = ("standby1", "standby2")
@@ -51,7 +60,7 @@ PGBENCH_S_MAX: Final = 3600  # it is ended when it has reported enough
 STALL_S_MAX: Final = 60  # a server that finishes no transaction for this long has failed
 
 # The bench is an ordinary user: whoever reaches the port while it runs gets no rights on this machine.
-ACCESS: Final = f"host all bench {HOST}/32 trust\nhost replication bench {HOST}/32 trust\n"
+ACCESS: Final = "host all,replication bench samenet trust\n"
 ROLE: Final = "CREATE ROLE bench LOGIN REPLICATION IN ROLE pg_monitor;\nCREATE DATABASE bench OWNER bench;\n"
 
 # Ids are UUIDs. Those of one run begin with the same 64 bits, and rise with each call:
@@ -108,7 +117,7 @@ class Postgres:
 
     def __init__(self, programs: Path, port: int, servers: Sequence[Server], accounts: int) -> None:
         self._programs = programs
-        self._port = port
+        self._host, self._port = servers[0].host.address, port
         self._servers = servers
         self._accounts = accounts
         self._runs = count(ID_HALF + time.time_ns())
@@ -151,7 +160,7 @@ class Postgres:
 
     @property
     def _address(self) -> str:
-        return f"host={HOST} port={self._port} user=bench dbname=bench"
+        return f"host={self._host} port={self._port} user=bench dbname=bench"
 
     def _cpu_s(self) -> float:
         return sum(tree_cpu_s(server.pid) for server in self._servers)
@@ -218,7 +227,7 @@ class Postgres:
         variables = {"accounts": self._accounts, "number": 0, "high": next(self._runs)}
         definitions = [f"--define={name}={value}" for name, value in variables.items()]
         load = ["--no-vacuum", "--protocol=prepared", f"--client={clients}", "--file=-"]
-        server = [f"--host={HOST}", f"--port={self._port}", "--username=bench", "bench"]
+        server = [f"--host={self._host}", f"--port={self._port}", "--username=bench", "bench"]
         return [self._programs / "pgbench", *load, *options, *definitions, *server]
 
     def _processes(self, work: str, seconds: int) -> Measured:
@@ -335,7 +344,7 @@ def latencies_of_log(log: str) -> list[float]:
 
 
 @contextmanager
-def running(directory: Path, accounts: int) -> Iterator[Postgres]:
+def running(directory: Path, accounts: int, hosts: Sequence[Host] = (LOOPBACK,) * 3) -> Iterator[Postgres]:
     """A primary and two standbys with the accounts.
 
     Raises:
@@ -345,7 +354,8 @@ def running(directory: Path, accounts: int) -> Iterator[Postgres]:
     user = _make_directory(directory)
     ports = free_ports(1 + len(STANDBYS))
     primary, *standbys = servers = [
-        _server(programs, directory, user, name, port) for name, port in zip(("primary", *STANDBYS), ports, strict=True)
+        _server(programs, directory, user, name, port, host)
+        for name, port, host in zip(("primary", *STANDBYS), ports, hosts, strict=True)
     ]
     with ExitStack() as stack:
         for server in servers:
@@ -354,7 +364,7 @@ def running(directory: Path, accounts: int) -> Iterator[Postgres]:
         _start(programs, primary, ports[0])
         for standby, port in zip(standbys, ports[1:], strict=True):
             copy = ["--checkpoint=fast", "--no-sync", "--write-recovery-conf", f"--pgdata={standby.name}"]
-            source = [f"--host={HOST}", f"--port={ports[0]}", "--username=bench"]
+            source = [f"--host={primary.host.address}", f"--port={ports[0]}", "--username=bench"]
             run([programs / "pg_basebackup", *copy, *source], directory=directory, user=user)
             _start(programs, standby, port)
         postgres = Postgres(programs, ports[0], servers, accounts)
@@ -380,7 +390,7 @@ def alone(directory: Path) -> Iterator[str]:
         _make_primary(programs, server)
     try:
         _start(programs, server, port)
-        yield f"host={HOST} port={port} user=bench"
+        yield f"host={server.host.address} port={port} user=bench"
     finally:
         server.stop()
 
@@ -407,17 +417,18 @@ def programs_of_postgres() -> Path:
     return Path(on_path).resolve().parent if on_path else versions[-1]
 
 
-def _server(programs: Path, directory: Path, user: str | None, name: str, port: int) -> Server:
+def _server(programs: Path, directory: Path, user: str | None, name: str, port: int, host: Host = LOOPBACK) -> Server:
     settings = {
         **TUNING,
-        "listen_addresses": HOST,
+        "listen_addresses": host.address,
         "unix_socket_directories": "",
         "cluster_name": name,  # by which the primary knows a standby
         "synchronous_standby_names": f"ANY 1 ({', '.join(STANDBYS)})" if name == "primary" else "",
     }
     options = [word for setting, value in settings.items() for word in ("-c", f"{setting}={value}")]
     command = [programs / "postgres", "-D", name, "-p", str(port), *options]
-    return Server(name, command, directory, user, signal.SIGQUIT)  # which ends it at once: its data are deleted anyway
+    # SIGQUIT ends it at once. Its data are deleted anyway.
+    return Server(name, command, directory, user, signal.SIGQUIT, host)
 
 
 def _make_primary(programs: Path, primary: Server) -> None:
@@ -429,7 +440,7 @@ def _make_primary(programs: Path, primary: Server) -> None:
 
 def _start(programs: Path, server: Server, port: int) -> None:
     server.start()
-    ask = [programs / "pg_isready", "--quiet", f"--host={HOST}", f"--port={port}"]
+    ask = [programs / "pg_isready", "--quiet", f"--host={server.host.address}", f"--port={port}"]
     server.wait_until(lambda: subprocess.call(ask) == 0)
 
 

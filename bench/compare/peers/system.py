@@ -1,17 +1,21 @@
 """What the comparison needs of each system: servers of its own, and a function for each kind of work that it can do."""
 
+import os
 import pwd
 import re
 import resource
 import signal
 import subprocess
+import tempfile
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import attrs
 
+ACCOUNTS: Final = 100_000
 START_S_MAX: Final = 60.0
 STOP_S_MAX: Final = 10.0
 POLL_S: Final = 0.05
@@ -71,6 +75,27 @@ def children_cpu_s() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
+@contextmanager
+def servers_directory() -> Iterator[Path]:
+    """Yield a temporary folder. From now on SIGTERM and SIGHUP act as Ctrl-C does, so that no server is left."""
+    for number in signal.SIGTERM, signal.SIGHUP:
+        signal.signal(number, lambda _number, _frame: signal.raise_signal(signal.SIGINT))
+    with tempfile.TemporaryDirectory(prefix="bank-bench-", dir=os.environ.get("BENCH_DIR")) as name:
+        Path(name).chmod(0o711)  # PostgreSQL has its folder inside, and another user
+        yield Path(name)
+
+
+@attrs.frozen
+class Host:
+    """Where a server runs. `prefix` is a command that runs another command there."""
+
+    address: str
+    prefix: tuple[str, ...] = ()
+
+
+LOOPBACK: Final = Host("127.0.0.1")
+
+
 @attrs.define
 class Server:
     """One process of a peer. `user` is whose rights it has: None for our own."""
@@ -80,6 +105,7 @@ class Server:
     directory: Path
     user: str | None = None
     stop_signal: signal.Signals = signal.SIGTERM
+    host: Host = LOOPBACK
     _popen: subprocess.Popen[bytes] | None = None
 
     @property
@@ -90,13 +116,12 @@ class Server:
     def start(self) -> None:
         with self._log_path.open("ab") as log:
             self._popen = subprocess.Popen(
-                self.arguments,
+                [*self.host.prefix, *as_user(self.user), *self.arguments],
                 cwd=self.directory,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 start_new_session=True,  # Ctrl-C ends the benchmark, which then stops its servers
-                **as_user(self.user),
             )
 
     def wait_until(self, ready: Callable[[], bool]) -> None:
@@ -129,9 +154,11 @@ class Server:
         return self.directory / f"{self.name}.log"
 
 
-def as_user(user: str | None) -> dict[str, Any]:
-    """Arguments for `subprocess`: run a program with the rights of a user."""
-    return {} if user is None else {"user": user, "group": pwd.getpwnam(user).pw_gid, "extra_groups": []}
+def as_user(user: str | None) -> list[str]:
+    """Return the prefix that runs a command as a user. It can follow the prefix of a host, which needs root."""
+    if user is None:
+        return []
+    return ["setpriv", f"--reuid={user}", f"--regid={pwd.getpwnam(user).pw_gid}", "--clear-groups"]
 
 
 def run(arguments: Sequence[str | Path], *, user: str | None = None, directory: Path, text: str = "") -> str:
@@ -141,7 +168,7 @@ def run(arguments: Sequence[str | Path], *, user: str | None = None, directory: 
       SystemFailed: it failed, with the first error that it wrote to stderr.
     """
     done = subprocess.run(
-        arguments, input=text, capture_output=True, text=True, cwd=directory, check=False, **as_user(user)
+        [*as_user(user), *arguments], input=text, capture_output=True, text=True, cwd=directory, check=False
     )
     if done.returncode:
         raise SystemFailed(f"{Path(arguments[0]).name} failed: {first_error(done.stderr)}")
