@@ -75,6 +75,7 @@ nav:
   - Operate:
       - Going to production: docs/operate/production.md
       - Deploy: docs/operate/deploy.md
+      - Zones and regions: docs/operate/zones.md
       - Security: docs/operate/security.md
       - Monitor: docs/operate/monitor.md
       - Nodes: docs/operate/nodes.md

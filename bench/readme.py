@@ -9,34 +9,53 @@ from typing import Final
 
 from bench.compare import embedded, embedded_calls
 from bench.compare.peers import comparison
+from bench.compare.zones import tables as zones
+from bench.compare.zones.network import ONE_MACHINE
 from bench.harness import page
 from bench.harness.table import markdown, number
 
 COMMAND: Final = "python -m bench.readme"
+ZONES_PLACE: Final = f"{COMMAND} (zones)"
 KEYS: Final = ("one-python-caller", "shared-client", "checkouts", "card-payments", "real-transfers", "real-checkouts")
 COLUMNS: Final = (comparison.OURS, "PostgreSQL", "times as fast as PostgreSQL")
+HEAD: Final = (*COLUMNS[:-1], "times as fast (least .. most)")
 START_TIME: Final = re.compile(r"(?<=A new process needs \[)[\d.]+(?= s\])")
 
 
 def with_figures(readme: str, pages: str) -> str:
     """Return the README with the figures that these pages have."""
     readme = page.with_figures(readme, COMMAND, _main_rows(pages))
+    readme = page.with_figures(readme, ZONES_PLACE, _zones_rows(pages))
     readme, found = START_TIME.subn(number(_start_s(pages)), readme)
     assert found == 1, "the README's limits must say once how long a new process needs"
     return readme
 
 
 def _main_rows(pages: str) -> str:
-    """Return some rows and columns of the comparison, and its stamp. Only the ratios keep their spread."""
-    figures = page.figures_in(pages, comparison.COMMAND)
-    [(head, *rows)] = page.tables_of(figures)
-    by_title = {row[0]: dict(zip(head, row, strict=True)) for row in rows}
-    lines = []
-    for title in [row.title for row in comparison.ROWS if row.key in KEYS]:
-        ours, theirs, ratio = [by_title[title][column] for column in COLUMNS]
-        lines.append([title, ours.split()[0], theirs.split()[0], ratio])
-    stamp = figures.split("\n\n")[-1]
-    return f"{markdown(['', *COLUMNS[:-1], 'times as fast (least .. most)'], lines)}\n\n{stamp}"
+    rows, stamp = _first_table(pages, comparison.COMMAND)
+    by_title = {row[""]: row for row in rows}
+    lines = [[row.title, *_cells(by_title[row.title])] for row in comparison.ROWS if row.key in KEYS]
+    return f"{markdown(['', *HEAD], lines)}\n\n{stamp}"
+
+
+def _zones_rows(pages: str) -> str:
+    rows, stamp = _first_table(pages, zones.COMMAND)
+    shown = ONE_MACHINE.name, zones.ZONES.name
+    lines = [[row["layout"], row[""], *_cells(row)] for row in rows if row["layout"] in shown]
+    return f"{markdown(['layout', '', *HEAD], lines)}\n\n{stamp}"
+
+
+def _first_table(pages: str, command: str) -> tuple[list[dict[str, str]], str]:
+    """Return the rows of a command's first table, with their cells by heading, and its stamp."""
+    figures = page.figures_in(pages, command)
+    head, *rows = page.tables_of(figures)[0]
+    return [dict(zip(head, row, strict=True)) for row in rows], figures.split("\n\n")[-1]
+
+
+def _cells(row: dict[str, str]) -> list[str]:
+    """Only the ratio keeps its spread."""
+    ours, theirs, ratio = [row[column] for column in COLUMNS]
+    return [ours.split()[0], theirs.split()[0], ratio]
 
 
 def _start_s(pages: str) -> float:

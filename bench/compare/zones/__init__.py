@@ -1,0 +1,1 @@
+"""The bank beside PostgreSQL, with simulated delays of networks and disks."""
