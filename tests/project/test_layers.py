@@ -63,7 +63,7 @@ FOLDERS = {
 
 # Some parts may import less than their layer allows: besides themselves, only what is listed. The longest name counts.
 VALUES = "types errors status values base.text.address base.text.shell base.text.units"
-CORE_VALUES = f"{VALUES} core.columns core.days core.labels core.velocity core.versions"
+CORE_VALUES = f"{VALUES} core.columns core.days core.distance core.labels core.velocity core.versions"
 ONLY = {
     # The core imports these three, so they must not lead it to files.
     "base.text.address": "",
