@@ -1,11 +1,13 @@
 """The manual's update on Kubernetes lets a pod restart only while the cluster is healthy."""
 
 import re
+import shutil
 import subprocess
 
 import pytest
 
 from tests import ROOT
+from tests.project.deploy.files import DEPLOY, images_in
 from tests.project.pages import blocks
 
 pytestmark = pytest.mark.tools
@@ -28,3 +30,12 @@ def test_update_stops_at_the_first_failed_check(passes, steps, tmp_path):
     )
     assert re.findall(r'(?<="partition": )\d|apply|health', ran.stdout) == steps
     assert (ran.returncode == 0) == (passes == 4)
+
+
+def test_each_update_writes_the_pushed_tag_into_all_files(tmp_path):
+    [steps] = [block for block in blocks(ROOT / "docs/operate/deploy.md", "console") if "docker push" in block]
+    folder = shutil.copytree(DEPLOY / "kubernetes", tmp_path / "bank-cluster/deploy/kubernetes")
+    for release in "8.0.0", "9.0.0":
+        script = 'docker() { echo "$*"; }\n' + steps.replace("$ ", "").replace("X.Y.Z", release)
+        pushed = subprocess.check_output(["sh", "-ec", script], cwd=tmp_path, text=True).split()[-1]
+        assert (images_in(folder), pushed.endswith(f":{release}")) == ([pushed] * 3, True)
