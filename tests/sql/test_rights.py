@@ -1,0 +1,99 @@
+"""The privileges in the reference are enough, and the error for a missing one has a GRANT that works.
+
+The role owns its tables, so it can revoke its own privileges, and grant them again.
+"""
+
+import re
+from datetime import timedelta
+
+import django.db
+import pytest
+import sqlalchemy as sa
+
+from bankd import errors
+from bankd.sql import Pending, calls
+from tests import ROOT
+from tests.sql.apps import assert_mirrored, balances_of, move, on
+
+pytestmark = on("blocking-psycopg2", "async-asyncpg", "django-psycopg")
+
+SECTION = (ROOT / "docs/reference/outbox.md").read_text().partition("## Rights in the database")[2]
+RIGHTS = {name: cells.split("|") for name, cells in re.findall(r"(?m)^\| `(bankd_\w+)` \|(.*)\|$", SECTION)}
+ADDS, SENDS, REPAIRS, MIRRORS = range(4)
+RELATIONS = ", ".join(RIGHTS)
+
+
+@pytest.fixture(autouse=True)
+def _all_rights_afterwards(app):
+    yield
+    app.query(f"GRANT ALL ON {RELATIONS}, notes TO bench")
+    app.query("ALTER TABLE bankd_outbox DISABLE ROW LEVEL SECURITY")
+
+
+def grant_only(app, column):
+    app.query(f"REVOKE ALL ON {RELATIONS} FROM bench")
+    for name, cells in RIGHTS.items():
+        if cells[column].strip():
+            app.query(f"GRANT {cells[column]} ON {name} TO bench")
+
+
+def test_each_kind_of_process_works_with_the_rights_of_the_reference(app, ledger):
+    app.on("done", "sale", lambda session, tx, data: app.add(session, move("bob", "cy", 1)))
+    app.outbox.on_lost("sale")(lambda tx: None)
+    grant_only(app, ADDS)
+    assert [app.promise(tx_id, key="k", then="sale") for tx_id in "aab"] == [True, False, True]
+    grant_only(app, SENDS)
+    assert app.outbox.cancel("b")
+    with app.begin("k") as session:
+        app.add(session, calls.reverse_transaction("a", amount=2), tx_id="refund")
+    assert app.outbox.flush()
+    grant_only(app, REPAIRS)
+    app.query("DELETE FROM bankd_outbox")
+    assert (app.outbox.repair(from_start=True).ok, app.outbox.check().ok) == (True, True)
+    assert app.outbox.prune(keep=timedelta(0)) == 3
+    grant_only(app, MIRRORS)
+    (mirror := app.mirror(transfers=True)).catch_up()
+    mirror.rebuild()
+    assert_mirrored(app, ledger)
+
+
+def test_advised_grants_lead_from_no_rights_to_one_payment(app, ledger):
+    app.query(f"REVOKE ALL ON {RELATIONS} FROM bench")
+    granted = set()
+    while True:
+        try:
+            app.pay("a", key="k")
+            app.outbox.repair()
+            app.outbox.prune(keep=timedelta(0))
+            app.mirror(transfers=True).catch_up()
+            break
+        except (Pending, sa.exc.DBAPIError, django.db.ProgrammingError) as error:
+            message = str(error)
+        [grant] = re.findall(r"\(run (GRANT .*) TO <role>\)", message)
+        assert (grant in granted, "dismiss" in message) == (False, False)
+        granted.add(grant)
+        app.query(f"{grant} TO bench")
+    assert {grant.split()[-1] for grant in granted} == set(RIGHTS)
+    assert (app.notes(), app.balances()["bob"]) == (["a"], 10)
+
+
+def test_role_that_cannot_read_the_checkpoints_pays_nothing(app, ledger):
+    app.query("REVOKE ALL ON bankd_checkpoints FROM bench")
+    with pytest.raises(Pending, match="GRANT SELECT ON bankd_checkpoints TO <role>") as caught:
+        app.pay("a", key="k")
+    with pytest.raises(errors.Unavailable, match="GRANT SELECT ON bankd_checkpoints"), app.begin("k"):
+        pass
+    assert (caught.value.reason, balances_of(ledger)["bob"]) == ("DATABASE_FAILED", 0)
+
+
+def test_table_of_a_handler_is_named(app, ledger):
+    app.query("REVOKE ALL ON notes FROM bench")
+    with pytest.raises(Pending, match="GRANT <privilege> ON notes TO <role>"):
+        app.pay("a")
+
+
+def test_row_level_security_gets_no_grant(app, ledger):
+    app.query("ALTER TABLE bankd_outbox ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
+    with pytest.raises((sa.exc.DBAPIError, django.db.ProgrammingError), match="row-level security") as caught:
+        app.promise("a")
+    assert "GRANT" not in str(caught.value)
