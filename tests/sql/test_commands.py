@@ -13,6 +13,7 @@ from django.test import override_settings
 
 from bankd.sql.core import worker
 from bankd.sql.django import Outbox
+from bankd.sql.django.management.commands import bankd_repair
 from tests.sql.apps import balances_of, on
 from tests.waiting import wait_until
 
@@ -50,6 +51,10 @@ def test_commands_repair_a_restore_of_each_store(app, restored):
     app.on("done", "deliver", lambda session, tx, data: app.note(session, data))
     assert manage("adopt", "a", "--then", "deliver", "--data", '"sword"') == (0, ["adopted a"])
     assert (app.notes(), balances_of(restored)["bob"]) == (["a", "b", "sword"], 20)
+
+
+def test_help_of_repair_says_to_stop_the_processes():
+    assert "Stop your processes first" in bankd_repair.Command.help
 
 
 def test_repair_shows_its_progress_and_fails_while_it_asks(app, restored, capsys):

@@ -1,8 +1,8 @@
 """Keep senders from an entry while a repair has it in question.
 
-A *mark* is a row of `bankd_checkpoints`, so it needs no migration. Older releases ignore it. A mark counts only while
-its entry is pending. What the handler of a marked entry adds gets a mark in the same transaction, so no sender ever
-sees it without one.
+A *mark* is a row of `bankd_checkpoints`, so it needs no migration. Older releases ignore it. A mark stops senders only
+while its entry is pending, but stays until the repair is ok. What the handler of a marked entry adds gets a mark in the
+same transaction, so no sender ever sees it without one.
 """
 
 from collections.abc import Collection

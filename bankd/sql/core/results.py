@@ -11,6 +11,17 @@ from bankd.values.json_result import attributes_json, json_result
 
 IDS_SHOWN_MAX: Final = 10  # of each kind, so that a line of a log stays readable
 
+# The `detail` of a step ends with one of these if a person must look at the payment, although the repair can be ok.
+TAKE_BACK_ADVICE: Final = "so this payment may have to be taken back after the repair"
+LEFT_CAPTURE_ADVICE: Final = (
+    "after its refusal, let your program make its next attempt, and only if it has none, "
+    "capture with beyond_hold what is owed"
+)
+_TO_CHECK: Final = {
+    LEFT_CAPTURE_ADVICE: "{count} pending capture{s} left out",
+    TAKE_BACK_ADVICE: "{count} payment{s} that may have to be taken back",
+}
+
 Action = Literal["resend", "release", "send", "record", "adopt", "leave", "ask", "wait"]
 
 
@@ -89,7 +100,8 @@ class RepairStep:
     - "release": the hold had expired, so it is released after it was placed again.
     - "send": the entry was pending, and is sent.
     - "record": the entry was pending, and the bank had decided it. Its outcome is recorded, with its handler.
-    - "adopt": the database had lost the payment. It is recorded, with its handler.
+    - "adopt": the database had lost the payment. It is recorded, with its handler. If it may have to be taken back,
+      each later run lists it again, up to the first that is `ok`.
     - "leave": the entry stays pending, and `run` will send it.
     - "ask": a person must decide. `detail` has the cause, and the call that answers it.
     - "wait": the id comes after one that is in question.
@@ -118,7 +130,7 @@ class Repair:
 
     @property
     def ok(self) -> bool:
-        """Whether there is no question."""
+        """Whether there is no question. The last printed line may still count payments to check by hand."""
         return not self.questions
 
     def to_dict(self) -> dict[str, Any]:
@@ -130,7 +142,7 @@ class Repair:
         return self.ok
 
     def __str__(self) -> str:
-        lines = [str(step) for step in sorted(self.steps, key=lambda step: step.action == "ask")]
+        lines = [str(step) for step in sorted(self.steps, key=_urgency)]
         if counts := Counter(step.action for step in self.steps):
             lines.append(f"in all: {', '.join(f'{count} {action}' for action, count in counts.items())}")
         if self.dry_run:
@@ -138,4 +150,16 @@ class Repair:
             lines.append("the real run can have further questions")
         else:
             lines.append(str(Findings()) if self.ok else "answer each line with 'ask', in order, and repair again")
+        to_check = [
+            text.format(count=count, s="s" if count > 1 else "")
+            for advice, text in _TO_CHECK.items()
+            if (count := sum(step.detail.endswith(advice) for step in self.steps))
+        ]
+        if to_check:
+            lines[-1] += f"; check by hand: {', '.join(to_check)}"
         return "\n".join(lines)
+
+
+def _urgency(step: RepairStep) -> tuple[bool, bool]:
+    """Put the lines that need a person last, where a long output does not hide them."""
+    return step.action == "ask", step.detail.endswith(tuple(_TO_CHECK))

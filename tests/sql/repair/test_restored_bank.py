@@ -23,6 +23,7 @@ pytestmark = once
 DAY = timedelta(days=1)
 PAIR = {"source": "ann", "target": "bob"}
 HOLD = [legs.hold("ann", "bob", 80, expires_in=DAY)]
+EXPIRED = "the hold h has expired (80 from ann to bob)"
 
 
 @pytest.fixture
@@ -307,6 +308,7 @@ def test_pending_capture_of_an_expired_hold_is_named_and_not_paid_on_a_guess(app
     app.pay("payout", move("bob", "cy", 70))
     bank = restore(2, HOLD)
     assert ("may have paid the pending bill" in str(app.outbox.repair()), balances_of(bank)["ann"]) == (True, 100)
+    assert EXPIRED in str(app.outbox.repair())
     loan = bank.transfer("ann", "bob", 80)  # The rest follows the manual.
     assert lines(app.outbox.repair()) == ["resend payout", "leave bill"]
     bank.reverse(loan, force=True)
@@ -386,7 +388,8 @@ def test_refunded_pending_capture_ends_its_hold_after_a_kill_at_any_point(app, l
 def test_refund_of_a_pending_capture_without_an_amount_gets_an_answer_that_works(app, ledger, restore):
     refund_pending_capture(app, ledger, None)
     bank = restore(2, HOLD)
-    assert "in full with a new id, refund the first amounts [70]" in str(app.outbox.repair())
+    assert "in full with a new id, refund the first amounts [70]" in (said := str(app.outbox.repair()))
+    assert EXPIRED in said
     follow(app, "dismiss('refund')")
     assert (lines(app.outbox.repair()), app.outbox.flush()) == (["leave bill"], True)
     bank.reverse_transaction(bank.settle("h", 80, beyond_hold=True), amount=70)
@@ -420,7 +423,8 @@ def test_question_names_an_expired_hold_and_an_expired_credit(app, ledger, resto
     app.pay("bill", [legs.capture("h", 50, **PAIR)])
     app.pay("spent", move("cy", "bob", 5))
     bank = restore(2, HOLD)
-    assert "its hold has expired: lend" in str(app.outbox.repair())
+    assert EXPIRED in (said := str(app.outbox.repair()))
+    assert "lend the payer" in said
     bank.transfer("cy", "ann", 40)
     bank.update_account("cy", spend_until=bank.clock.now - DAY)
     assert "move the account's spend_until" in str(app.outbox.repair())
@@ -441,8 +445,35 @@ def test_repeated_expiry_allows_a_late_charge_and_hides_no_missing_handler(app, 
 def test_pending_capture_of_an_expired_hold_is_noted(app, restore, fee):
     app.pay("h", HOLD)
     app.promise("fee", fee)
+    app.promise("other")
     restore(2)
-    assert "the hold h has expired" in app.outbox.repair().steps[-1].detail
+    *_, capture, _, last = str(result := app.outbox.repair()).splitlines()
+    assert (result.ok, capture.startswith("leave   fee"), EXPIRED in capture) == (True, True, True)
+    assert last == "the database and the bank agree; check by hand: 1 pending capture left out"
+
+
+@pytest.mark.slow
+def test_questions_about_overlapping_reservations_name_the_holds_to_replace_and_to_release(app, ledger, restore):
+    first = [
+        *move("ann", "cy", 30),
+        legs.hold("cy", "bob", 30, expires_in=DAY),
+        legs.hold("ann", "bob", 40, expires_in=DAY),
+        legs.capture("h#3", 5, final=False, **PAIR),
+        legs.hold("ann", "bob", 1, expires_in=DAY / 4),  # It has expired in the lost bank, too.
+        legs.hold("bob", "ann", 2, expires_in=DAY),  # It is no hold of a source.
+    ]
+    ledger.submit(first, tx_id="h")
+    ledger.clock.advance(DAY / 2)
+    app.pay("second", [legs.hold(source, "bob", 20, up_to=True, expires_in=DAY) for source in ("cy", "ann")])
+    app.pay("bill", [legs.capture("h#2", source="cy", target="bob"), legs.capture("h#3", **PAIR)])
+    bank = restore(2, first)
+    of_cy = "the hold h#2 has expired (30 from cy to bob)"
+    of_ann = "the hold h#3 has expired (40 from ann to bob, with 35 left)"
+    assert f"; {of_ann}, {of_cy} (" in str(app.outbox.repair())
+    bank.submit([legs.hold("cy", "bob", 30)], tx_id="replacement")
+    assert f"; {of_cy}, {of_ann} (if you have replaced an expired hold, release" in str(app.outbox.repair())
+    bank.release("replacement")
+    assert (app.outbox.repair().ok, balances_of(bank)) == (True, {"ann": 30, "bob": 70, "cy": 0})
 
 
 def test_amounts_that_an_expired_hold_has_changed_return_with_a_new_hold(app, ledger, restore):
@@ -458,6 +489,7 @@ def test_extension_that_should_still_reserve_money_is_asked_about(app, ledger, r
     ledger.submit(HOLD, tx_id="h")
     app.pay("longer", [legs.extend("h", expires_in=9 * DAY, **PAIR)])
     assert repaired(app, restore(2, HOLD)) == ["ask longer"]
+    assert EXPIRED in str(app.outbox.repair())
 
 
 def test_capture_of_a_hold_that_a_person_has_released_is_asked_about(app, ledger, restore):

@@ -216,13 +216,18 @@ class Expiries:
         return leg.kind is not LegKind.EXTEND or life.is_ended or life.due_ns <= self._now_ns
 
 
-async def expired_hold_of(bank: Bank, entry: Entry) -> str:
-    """Return the hold for which the bank will refuse a pending capture, or "". The lost bank may have paid it."""
-    for hold in await _captured_holds(bank, entry):
-        found = await bank.get_hold(hold)
-        if found is not None and (found.state in _EXPIRED or has_expired(found)):
-            return hold
-    return ""
+async def expired_holds_of(bank: Bank, entry: Entry) -> list[Hold]:
+    """Return the holds for which the bank will refuse a pending capture. The lost bank may have paid it."""
+    return await _expired_among(bank, await _captured_holds(bank, entry))
+
+
+async def expired_holds_named_by(bank: Bank, entry: Entry) -> list[Hold]:
+    return await _expired_among(bank, [hold for _, hold, _ in _legs_of_holds(entry)])
+
+
+async def _expired_among(bank: Bank, hold_ids: Sequence[str]) -> list[Hold]:
+    holds = [await bank.get_hold(hold_id) for hold_id in dict.fromkeys(hold_ids)]
+    return [hold for hold in holds if hold is not None and (hold.state in _EXPIRED or has_expired(hold))]
 
 
 async def _captured_holds(bank: Bank, entry: Entry) -> list[str]:

@@ -12,9 +12,10 @@ from bankd.errors import BankError
 from bankd.sql.core import marks, requests, unhandled, worker
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
-from bankd.sql.core.repair.expiries import expired_hold_of
+from bankd.sql.core.repair.advice import say_expired
+from bankd.sql.core.repair.expiries import expired_holds_of
 from bankd.sql.core.repair.run import Question, Run
-from bankd.sql.core.results import Pending
+from bankd.sql.core.results import LEFT_CAPTURE_ADVICE, Pending
 from bankd.sql.core.sender import Sender
 
 
@@ -39,11 +40,8 @@ async def finish(run: Run, sender: Sender[Any], approved: set[str]) -> list[str]
             questions.append(Question(tx_id, cause, f"call dismiss({tx_id!r}), and make it yourself with your new id"))
         elif mark is None or (run.is_dry and mark == Mark.DECIDED):
             detail = "it is pending, and the background process will send it"
-            if hold := await expired_hold_of(sender.bank, entry):
-                detail += (
-                    f", but the hold {hold} has expired; after its refusal, let your program make its next attempt, "
-                    "and only if it has none, capture with beyond_hold what is owed"
-                )
+            if holds := await expired_holds_of(sender.bank, entry):
+                detail += f", but {say_expired(holds)}; {LEFT_CAPTURE_ADVICE}"
             run.note("leave", tx_id, detail)
         elif run.is_dry and (mark == Mark.APPROVED or tx_id in approved):
             run.note("send", tx_id)
@@ -56,8 +54,6 @@ async def finish(run: Run, sender: Sender[Any], approved: set[str]) -> list[str]
             questions.append(Question(tx_id, "a handler has added it, and the bank lacks it", answer))
     for question in questions:
         run.ask(question)
-    if not questions and not run.is_dry:
-        await marks.forget_ended(sender.entries.database)
     return new
 
 

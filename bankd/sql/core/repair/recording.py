@@ -270,10 +270,13 @@ def _adopt_call(tx_id: str, handler: str, data: str) -> str:
 
 
 def _refund(tx_id: str, entry: Entry | None) -> str:
-    """`adopt` would run the handler of a pending entry."""
+    """Advise how to give up an order. `adopt` would run the handler of a pending entry.
+
+    A handler of the refund would run before those of the waiting orders, so `_require_order` would ask about each.
+    """
     is_pending = entry is not None and entry.state == State.PENDING
     call = f"{'dismiss' if is_pending else 'adopt'}({tx_id!r})"
-    return f"call {call}, which runs no handler, and refund it and release its holds"
+    return f"call {call}, which runs no handler, and refund it and release its holds without a handler or a key"
 
 
 def _lacks(tx_id: str, decorators: str) -> Question:

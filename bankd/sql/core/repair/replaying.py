@@ -21,22 +21,15 @@ from bankd.sql.core import requests, resending
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
-from bankd.sql.core.repair.expiries import Expiries, Release, expired_hold_of
+from bankd.sql.core.repair.advice import by_hand, question_about, say_expired
+from bankd.sql.core.repair.expiries import Expiries, Release, expired_holds_of
 from bankd.sql.core.repair.run import Question, Run
 from bankd.sql.core.sender import Sender
-from bankd.types import BALANCE_MAX, LEGS_MAX, LegKind
+from bankd.types import BALANCE_MAX, LEGS_MAX
 
 # Each try of a plan repeats all payments before it. These limit the repeats, so that its time stays linear.
 REPEATS_EACH_MAX: Final = 10
 REPEATS_MIN: Final = 20_000
-
-_FIXES: Final = {  # A subclass comes before its base.
-    errors.AccountExpired: "move the account's spend_until with update_account until the repair is over",
-    errors.VelocityExceeded: "the payments of several days now count in one: raise the limit with update_account",
-    errors.CeilingExceeded: "raise the ceiling with update_account",
-    errors.InsufficientFunds: "repeat the lost writes that no outbox has made, or pass the bank's other outboxes",
-    errors.InvalidAccount: "open the account with create_account",
-}
 
 
 async def replay(run: Run, senders: Sequence[Sender[Any]]) -> bool:
@@ -138,7 +131,7 @@ class _Replayer:
         """Return an order for a group that does not fit as it is. Raises Question."""
         for erased in [entry for entry in stored if not entry.request]:
             if (payment := await resending.erased_payment(self._bank, erased)) is None:
-                raise Question(erased.tx_id, resending.why_erased(erased), _by_hand(erased))
+                raise Question(erased.tx_id, resending.why_erased(erased), by_hand(erased))
             await self._record({erased: payment})
         await self._expiries.read_again(stored)
         group = [await self._expiries.adapted(entry) for entry in stored if entry.request]
@@ -153,11 +146,15 @@ class _Replayer:
             return released
         for entry, result in differences.items():
             await self._require_refunded_captures(entry)
-            question = _question(entry, result, lacks_hold=entry != self.left[entry.tx_id])
+            question = await self._question(entry, result)
             is_about_money = result.ok or isinstance(result.error, errors.InsufficientFunds | errors.InvalidReversal)
             note = await self._note_of_pending(entry) if is_about_money else ""
             raise Question(entry.tx_id, f"{question}{note}", question.answer)
         return order
+
+    async def _question(self, entry: Entry, result: Transaction, *, is_recorded: bool = False) -> Question:
+        stored = self.left.get(entry.tx_id, entry)  # An adapted entry no longer names all its holds.
+        return await question_about(self._bank, stored, result, is_recorded=is_recorded)
 
     async def _with_releases(self, group: list[Entry]) -> list[Entry]:
         """Return an order that works with the next releases among these payments, or an empty one.
@@ -194,11 +191,12 @@ class _Replayer:
         for entry in self._pending.values():
             if not refunded & _leg_ids(entry) or await self._bank.get_transaction(entry.tx_id) is not None:
                 continue
-            if await self._expiries.adapted(entry) == entry and (hold := await expired_hold_of(self._bank, entry)):
-                cause = f"it refunds the pending {entry.tx_id}, which cannot capture the expired hold {hold} again"
+            if await self._expiries.adapted(entry) == entry and (holds := await expired_holds_of(self._bank, entry)):
+                cause = f"it refunds the pending {entry.tx_id}, which cannot capture again: {say_expired(holds)}"
                 answer = (
                     f"call dismiss({refund.tx_id!r}), and make any other legs yourself; {entry.tx_id} will be refused, "
-                    f"so once it is charged in full with a new id, refund the first amounts {refund.outcome}"
+                    "so after the repair, once it is charged in full with a new id, "
+                    f"refund the first amounts {refund.outcome}"
                 )
                 raise Question(refund.tx_id, cause, answer)
 
@@ -208,10 +206,8 @@ class _Replayer:
             is_near = not _accounts_of(entry).isdisjoint(_accounts_of(lost))
             if not is_near or await self._bank.get_transaction(entry.tx_id) is not None:
                 continue
-            if hold := await expired_hold_of(self._bank, entry):
-                return (
-                    f"; the lost bank may have paid the pending {entry.tx_id} before it, whose hold {hold} has expired"
-                )
+            if holds := await expired_holds_of(self._bank, entry):
+                return f"; the lost bank may have paid the pending {entry.tx_id} before it, but {say_expired(holds)}"
         return ""
 
     async def _send(self, order: list[Entry]) -> None:
@@ -242,7 +238,7 @@ class _Replayer:
         paid.update({entry: tx for entry, tx in results.items() if not resending.difference(entry, tx)})
         for entry, result in results.items():
             if resending.difference(entry, requests.decided(result)) and not isinstance(entry, Release):
-                raise _question(entry, result, is_recorded=True)  # Another client has written meanwhile.
+                raise await self._question(entry, result, is_recorded=True)  # Another client has written meanwhile.
 
     async def _prepare_adapted(self, pending: Entry) -> None:
         """Once the bank has this entry, no later run sends it again, and a worker would get a conflict for its legs."""
@@ -268,7 +264,7 @@ class _Replayer:
         result = await requests.submit(self._bank, trial)
         # A run before a crash, or one beside this, may have paid it. Its own money or limit is then used up.
         if result.leg != len(steps) and await self._bank.get_transaction(entry.tx_id) is None:
-            raise _question(entry, result)
+            raise await self._question(entry, result)
 
     async def _record(self, paid: dict[Entry, Transaction]) -> None:
         if not self._run.is_dry:
@@ -313,35 +309,3 @@ def _renamed(leg: Leg, old_id: str, new_id: str) -> Leg:
         if values.get(field, "").startswith(f"{old_id}#"):
             values[field] = new_id + values[field].removeprefix(old_id)
     return attrs.evolve(leg, values=values)
-
-
-def _question(entry: Entry, result: Transaction, *, is_recorded: bool = False, lacks_hold: bool = False) -> Question:
-    cause, dismiss = resending.difference(entry, result), f"dismiss({entry.tx_id!r})"
-    fix = next((fix for kind, fix in _FIXES.items() if isinstance(result.error, kind)), "fix the cause")
-    if lacks_hold and type(result.error) is errors.InsufficientFunds:
-        fix = "its hold has expired: lend the payer what is missing, to take it back with force after the repair"
-    if result.ok:
-        fix = "its accounts have more or less money than then: repeat lost writes, or replace an expired hold or credit"
-    if entry.state == State.PENDING:
-        cause = f"a lost payment needs the money of this pending entry, but the bank refuses it: {cause}"
-        return Question(entry.tx_id, cause, f"{fix}, and call repair again")
-    if is_recorded or result.repeated or isinstance(result.error, errors.IdConflict):
-        answer = (
-            f"compare get_transaction with the first amounts {entry.outcome}, "
-            f"pay only what is missing with the bank's client and a new id, and call {dismiss}"
-        )
-        return Question(entry.tx_id, f"the bank has decided this id in another way: {cause}", answer)
-    is_extension = result.legs[max(result.leg - 1, 0)].kind is LegKind.EXTEND
-    if is_extension and isinstance(result.error, errors.HoldNotOpen):
-        answer = (
-            f"place a new hold, or capture later with beyond_hold; make any other legs yourself, and call {dismiss}"
-        )
-        return Question(entry.tx_id, "its extension meets a hold that has expired or ended", answer)
-    answer = f"{fix}, and call repair again; only if that is impossible, {_by_hand(entry)}"
-    return Question(entry.tx_id, f"it would end differently now: {cause}", answer)
-
-
-def _by_hand(entry: Entry) -> str:
-    """The outbox sends nothing while a payment is lost, so a correction through it would wait, and be made twice."""
-    how = f"with the bank's client and a new id, with the first amounts {entry.outcome}"
-    return f"make it yourself {how}, and call dismiss({entry.tx_id!r})"

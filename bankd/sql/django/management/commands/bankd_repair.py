@@ -15,7 +15,10 @@ LINE_INTERVAL_S: Final = 5.0  # between two lines of progress in a log
 
 
 class Command(BankCommand):
-    help = "Make the database and the bank agree after a restore. It is safe to repeat. Exits with 8 if it must ask."
+    help = (
+        "Make the database and the bank agree after a restore. Stop your processes first, and keep them stopped until "
+        "it exits with 0. It is safe to repeat. Exits with 8 if it must ask."
+    )
 
     def add_arguments(self, parser: CommandParser) -> None:
         add_others(parser)

@@ -1,0 +1,93 @@
+"""Word the question about a payment that the restored bank would decide differently. Nothing here moves money."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from bankd import errors
+from bankd.client import Hold, Transaction
+from bankd.sql.core import resending
+from bankd.sql.core.bank import Bank
+from bankd.sql.core.database import BATCH_ROWS
+from bankd.sql.core.entries import Entry, State
+from bankd.sql.core.repair.expiries import expired_holds_named_by
+from bankd.sql.core.repair.run import Question
+from bankd.sql.core.results import IDS_SHOWN_MAX
+from bankd.types import LegKind
+
+_FIXES: Final = {  # A subclass comes before its base.
+    errors.AccountExpired: "move the account's spend_until with update_account until the repair is over",
+    errors.VelocityExceeded: "the payments of several days now count in one: raise the limit with update_account",
+    errors.CeilingExceeded: "raise the ceiling with update_account",
+    errors.InsufficientFunds: "repeat the lost writes that no outbox has made, or pass the bank's other outboxes",
+    errors.InvalidAccount: "open the account with create_account",
+}
+
+
+async def question_about(bank: Bank, entry: Entry, result: Transaction, *, is_recorded: bool) -> Question:
+    """Return the question about an entry whose `result` differs. It names the expired holds that may be the cause."""
+    holds = await expired_holds_named_by(bank, entry)
+    question = _question(entry, result, is_recorded=is_recorded, lacks_hold=bool(holds))
+    if entry.state == State.LOST and (result.ok or isinstance(result.error, errors.CheckFailed)):
+        holds += [hold for hold in await _expired_since(bank, entry, result) if hold not in holds]
+    return Question(entry.tx_id, f"{question}; {say_expired(holds)}", question.answer) if holds else question
+
+
+def _question(entry: Entry, result: Transaction, *, is_recorded: bool, lacks_hold: bool) -> Question:
+    cause, dismiss = resending.difference(entry, result), f"dismiss({entry.tx_id!r})"
+    fix = next((fix for kind, fix in _FIXES.items() if isinstance(result.error, kind)), "fix the cause")
+    if lacks_hold and type(result.error) is errors.InsufficientFunds:
+        fix = (
+            "if you have replaced an expired hold, release the replacement with the bank's client; "
+            "otherwise lend the payer what is missing, to take it back with force after the repair"
+        )
+    if result.ok:
+        fix = "its accounts have more or less money than then: repeat lost writes, or replace an expired hold or credit"
+    if entry.state == State.PENDING:
+        cause = f"a lost payment needs the money of this pending entry, but the bank refuses it: {cause}"
+        return Question(entry.tx_id, cause, f"{fix}, and call repair again")
+    if is_recorded or result.repeated or isinstance(result.error, errors.IdConflict):
+        answer = (
+            f"compare get_transaction with the first amounts {entry.outcome}, "
+            f"pay only what is missing with the bank's client and a new id, and call {dismiss}"
+        )
+        return Question(entry.tx_id, f"the bank has decided this id in another way: {cause}", answer)
+    is_extension = result.legs[max(result.leg - 1, 0)].kind is LegKind.EXTEND
+    if is_extension and isinstance(result.error, errors.HoldNotOpen):
+        answer = (
+            f"place a new hold, or capture later with beyond_hold; make any other legs yourself, and call {dismiss}"
+        )
+        return Question(entry.tx_id, "its extension meets a hold that has expired or ended", answer)
+    answer = f"{fix}, and call repair again; only if that is impossible, {by_hand(entry)}"
+    return Question(entry.tx_id, f"it would end differently now: {cause}", answer)
+
+
+def by_hand(entry: Entry) -> str:
+    """The outbox sends nothing while a payment is lost, so a correction through it would wait, and be made twice."""
+    how = f"with the bank's client and a new id, with the first amounts {entry.outcome}"
+    return f"make it yourself {how}, and call dismiss({entry.tx_id!r})"
+
+
+def say_expired(holds: Sequence[Hold]) -> str:
+    """Name expired holds with their amounts, in minor units."""
+    phrases = []
+    for hold in holds[:IDS_SHOWN_MAX]:
+        left = f", with {hold.expired} left" if 0 < hold.expired < hold.amount else ""
+        phrases.append(f"the hold {hold.id} has expired ({hold.amount} from {hold.source} to {hold.target}{left})")
+    return ", ".join(phrases) + (", and so have others" if len(holds) > IDS_SHOWN_MAX else "")
+
+
+async def _expired_since(bank: Bank, entry: Entry, result: Transaction) -> list[Hold]:
+    """Return the expired holds of a lost payment's sources that had not expired when it was first paid."""
+    holds = []
+    for source in sorted({leg.source for leg in result.legs if leg.source}):
+        try:
+            page = await bank.list_transfers(
+                account=source, kinds=[LegKind.EXPIRE], since=entry.bank_ns, limit=BATCH_ROWS
+            )
+        except (errors.AccountNotFound, errors.NotAllowed):  # Only a plan opens it, or a tenant may not read it.
+            continue
+        for row in page.transfers:
+            hold = await bank.get_hold(row.hold) if row.source == source else None
+            if hold is not None and (hold.expires_ns or 0) > entry.bank_ns:
+                holds.append(hold)
+    return holds

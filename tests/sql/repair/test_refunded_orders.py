@@ -1,0 +1,173 @@
+"""A repair points out what a refunded order may have left behind, and its advice to refund holds up no other order."""
+
+from itertools import count
+
+import pytest
+
+from bankd import legs
+from bankd.sql import calls
+from tests.sql.apps import METADATA, BlockingApp, balances_of, move, once
+from tests.sql.repair.support import follow, lines, lost_by_database
+from tests.sql.steps import killed_at
+
+AGREE = "the database and the bank agree"
+ADVICE = "the order order:1 was refunded, so this payment may have to be taken back after the repair"
+ONE_TO_CHECK = f"{AGREE}; check by hand: 1 payment that may have to be taken back"
+
+
+@pytest.fixture(autouse=True)
+def _handlers(app, ledger):
+    """Both handlers follow the guide. An order pays cy a royalty, and its refund takes that back."""
+
+    def deliver(session, tx, data):
+        if tx.legs[0].reversed < tx.legs[0].amount:
+            app.note(session, tx.tx_id)
+            app.add(session, move("bob", "cy", 3), tx_id=f"{tx.tx_id}:royalty")
+
+    def take_back(session, tx, data):
+        if app.execute(session, "DELETE FROM notes WHERE note = :value RETURNING note", tx.legs[0].reverses):
+            app.add(session, calls.reverse_transaction(f"{tx.legs[0].reverses}:royalty"))
+
+    for name, handler in {"order": deliver, "refund": take_back}.items():
+        app.on("done", name, handler)
+        app.outbox.on_lost(name)(lambda tx: None)
+    ledger.transfer("ann", "bob", 50)
+
+
+def order(app):
+    app.pay("order:1", then="order")
+    app.outbox.flush()
+
+
+def refund(app):
+    """The entry that takes the royalty back stays pending."""
+    app.pay("order:1:refund", calls.reverse_transaction("order:1"), then="refund")
+
+
+def pointed_out(result):
+    return [step.tx_id for step in result.steps if ADVICE in step.detail]
+
+
+def test_royalty_of_a_refunded_order_is_pointed_out_and_nothing_is_shipped(app, ledger):
+    with lost_by_database(app):
+        order(app), refund(app)
+    assert str(result := app.outbox.repair()).splitlines() == [
+        "adopt   order:1  with the handler 'order', which sees its later refund",
+        "adopt   order:1:refund  with the handler 'refund'",
+        f"adopt   order:1:royalty  {ADVICE}",
+        "in all: 3 adopt",
+        ONE_TO_CHECK,
+    ]
+    assert (result.ok, app.notes(), balances_of(ledger)["cy"]) == (True, [], 3)
+    app.pay("back", calls.reverse_transaction("order:1:royalty"), then=None)
+    assert (str(app.outbox.repair()), balances_of(ledger)) == (AGREE, {"ann": 50, "bob": 50, "cy": 0})
+
+
+@pytest.mark.slow
+@once
+def test_only_payments_under_the_orders_id_that_have_money_left_are_pointed_out(app, ledger):
+    with lost_by_database(app):
+        order(app)
+        for tx_id in "order:1-fee", "order:1_tax", "order:1:part:a", "order:12", "order:12:fee", "order:1x":
+            app.pay(tx_id, 2, then=None)
+        for tx_id in "order:1/held", "order:1/released":
+            app.pay(tx_id, [legs.hold("ann", "bob", 1)], then=None)
+        app.pay("order:1:check", [legs.check("ann", balance_min=0)], then=None)
+        ledger.transfer("ann", "bob", 1, tx_id="order:1:outside")
+        ledger.release("order:1/released")
+        ledger.reverse("order:1:part:a", amount=1)
+        ledger.reverse("order:12")  # It has no handler that could have skipped.
+        refund(app)
+        app.outbox.flush()
+    assert pointed_out(result := app.outbox.repair()) == [
+        "order:1-fee",
+        "order:1_tax",
+        "order:1:part:a",
+        "order:1/held",
+    ]
+    assert str(result).endswith(": 4 payments that may have to be taken back")
+
+
+@pytest.mark.slow
+@once
+@pytest.mark.parametrize("story", ["not refunded", "added again", "handled before the backup"])
+def test_order_whose_handler_has_not_skipped_leaves_nothing_to_check(app, ledger, story):
+    if story == "handled before the backup":
+        order(app)
+    with lost_by_database(app):
+        order(app)
+        if story != "added again":
+            app.pay("order:1:tip", 1, then=None)
+        if story != "not refunded":
+            ledger.reverse("order:1", amount=1)
+    assert str(app.outbox.repair()).endswith(AGREE)
+
+
+@pytest.mark.slow
+@once
+@pytest.mark.parametrize("is_question_first", [False, True])
+def test_last_run_points_out_what_an_earlier_run_has_recorded(app, is_question_first):
+    app.promise("order:1", then="order")
+    with lost_by_database(app):
+        app.outbox.send("order:1")
+        if not is_question_first:
+            app.outbox.flush()
+        app.pay("other")
+        app.outbox.flush()
+        refund(app)
+    first = app.outbox.repair()
+    assert (first.ok, pointed_out(first)) == (False, [] if is_question_first else ["order:1:royalty"])
+    app.outbox.on_lost("note")(lambda tx: None)
+    assert str(app.outbox.repair()).endswith(ONE_TO_CHECK)
+
+
+@pytest.mark.slow
+@once
+def test_royalty_is_still_pointed_out_after_a_question_of_another_outbox(app, ledger, tmp_path):
+    other = app.enter_context(BlockingApp(app.url.set(database=str(tmp_path / "other.db")), beside=app))
+    METADATA.create_all(other.observer)
+    with lost_by_database(app), lost_by_database(other):
+        order(app), refund(app), other.pay("x")
+    assert not app.outbox.repair(other.outbox).ok
+    other.outbox.on_lost("note")(lambda tx: None)
+    assert str(app.outbox.repair(other.outbox)).endswith(ONE_TO_CHECK)
+
+
+@pytest.mark.seeds
+@once
+def test_royalty_is_pointed_out_after_a_kill_at_any_point(app):
+    with lost_by_database(app):
+        order(app), refund(app)
+    dump, finished = app.dump(), None
+    for point in count():
+        app.restore(dump)
+        with killed_at(point):
+            finished = app.outbox.repair()
+        if finished is not None:
+            break
+        assert pointed_out(app.outbox.repair()) == ["order:1:royalty"], point
+    assert point > 50
+
+
+@pytest.mark.slow
+@once
+@pytest.mark.parametrize("call", ["adopt", "dismiss"])
+@pytest.mark.parametrize(
+    ("payment", "undo"),
+    [(10, calls.reverse_transaction("bad")), ([legs.hold("ann", "bob", 10)], calls.settle("bad", 0))],
+    ids=["refund", "release"],
+)
+def test_advised_refund_or_release_turns_no_other_order_into_a_question(app, ledger, call, payment, undo):
+    app.on("done", "broken", lambda session, tx, data: 1 / 0)
+    app.outbox.on_lost("broken")(lambda tx: None)
+    if call == "dismiss":
+        app.promise("bad", payment, then="broken")
+    with lost_by_database(app):
+        app.promise("bad", payment, then="broken")
+        app.outbox.flush()
+        order(app)
+    assert "refund it and release its holds without a handler or a key" in str(app.outbox.repair())
+    follow(app, f"{call}('bad')")
+    app.pay("undo", undo, then=None)
+    assert lines(app.outbox.repair()) == ["adopt order:1", "record order:1:royalty"]
+    assert (app.notes(), ledger.get_balance("ann").available) == (["order:1"], 40)
