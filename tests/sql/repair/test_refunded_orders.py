@@ -1,5 +1,6 @@
 """A repair points out what a refunded order may have left behind, and its advice to refund holds up no other order."""
 
+from datetime import UTC, datetime
 from itertools import count
 
 import pytest
@@ -94,6 +95,7 @@ def test_only_payments_under_the_orders_id_that_have_money_left_are_pointed_out(
 def test_order_whose_handler_has_not_skipped_leaves_nothing_to_check(app, ledger, story):
     if story == "handled before the backup":
         order(app)
+        ledger.clock.advance(datetime.now(UTC) - ledger.clock.now)  # The tip is later by the bank's clock, too.
     with lost_by_database(app):
         order(app)
         if story != "added again":
