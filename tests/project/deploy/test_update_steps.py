@@ -32,8 +32,10 @@ def test_update_stops_at_the_first_failed_check(passes, steps, tmp_path):
     assert (ran.returncode == 0) == (passes == 4)
 
 
-def test_each_update_writes_the_pushed_tag_into_all_files(tmp_path):
+@pytest.mark.parametrize("name", ["registry.example.com/bank-cluster", "acme/ledger"])
+def test_each_update_writes_the_pushed_tag_into_all_files(tmp_path, name):
     [steps] = [block for block in blocks(ROOT / "docs/operate/deploy.md", "console") if "docker push" in block]
+    steps = steps.replace("registry.example.com/bank-cluster", name)
     folder = shutil.copytree(DEPLOY / "kubernetes", tmp_path / "bank-cluster/deploy/kubernetes")
     for release in "8.0.0", "9.0.0":
         script = 'docker() { echo "$*"; }\n' + steps.replace("$ ", "").replace("X.Y.Z", release)
