@@ -86,6 +86,21 @@ def test_role_that_cannot_read_the_checkpoints_pays_nothing(app, ledger):
     assert (caught.value.reason, balances_of(ledger)["bob"]) == ("DATABASE_FAILED", 0)
 
 
+def test_schema_without_usage_gets_its_grant(app, ledger):
+    app.promise("a")
+    [(schema,)] = app.query("SELECT current_schema()")
+    [(owner,)] = app.query("SELECT nspowner::regrole::text FROM pg_namespace WHERE nspname = current_schema()")
+    app.query(f"REVOKE USAGE ON SCHEMA {schema} FROM PUBLIC, bench, {owner}")
+    try:
+        with pytest.raises(Pending, match=r"create the tables, or .* GRANT USAGE ON SCHEMA <schema> TO <role>"):
+            app.outbox.send("a")
+        with pytest.raises((sa.exc.DBAPIError, django.db.ProgrammingError), match="GRANT USAGE ON SCHEMA"):
+            app.promise("b")
+    finally:
+        app.query(f"GRANT USAGE ON SCHEMA {schema} TO bench")
+    assert app.outbox.send("a").ok
+
+
 def test_table_of_a_handler_is_named(app, ledger):
     app.query("REVOKE ALL ON notes FROM bench")
     with pytest.raises(Pending, match="GRANT <privilege> ON notes TO <role>"):

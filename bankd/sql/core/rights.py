@@ -7,7 +7,9 @@ from typing import Final
 
 from bankd.sql.core.database import code_of, driver_error
 
-INSUFFICIENT_PRIVILEGE: Final = "42501"  # the SQLSTATE
+_INSUFFICIENT_PRIVILEGE: Final = "42501"  # the SQLSTATE
+_UNDEFINED_TABLE: Final = "42P01"  # PostgreSQL's search path skips a schema without USAGE, so its tables seem missing.
+_SCHEMA_ADVICE: Final = "create the tables, or if they exist, run GRANT USAGE ON SCHEMA <schema> TO <role>"
 
 # The server may speak any language. Row-level security has the same SQLSTATE, but quotes the name, and no GRANT helps.
 _OWN_RELATION: Final = re.compile(r"(?<![^ ])(?<!« )bankd_[a-z_]+")
@@ -20,24 +22,34 @@ def advising_grant(sql: str) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        if code_of(error) == INSUFFICIENT_PRIVILEGE and (denied := _OWN_RELATION.search(str(driver_error(error)))):
-            grant = vars(error)["bankd_grant"] = _grant_for(sql, denied[0])
-            error.args = (f"{error.args[0].rstrip()} (run {grant})", *error.args[1:])
+        if advice := _advice_for(sql, error):
+            vars(error)["bankd_grant"] = advice
+            error.args = (f"{error.args[0].rstrip()} ({advice})", *error.args[1:])
         raise
 
 
 def advised_grant(error: BaseException) -> str:
-    """Return the GRANT that `advising_grant` has added to an error, or ""."""
+    """Return the advice that `advising_grant` has added to an error, or ""."""
     return getattr(error, "bankd_grant", "")
 
 
 def describe_denial(error: BaseException) -> str:
-    """Describe an error with INSUFFICIENT_PRIVILEGE. Of a handler's statement, only the table is known."""
-    if grant := advised_grant(error):
-        return f"a missing privilege (run {grant})"
+    """Describe an error that a GRANT may fix, or return "". Of a handler's statement, only the table is known."""
+    if advice := advised_grant(error):
+        return f"a missing {'table' if code_of(error) == _UNDEFINED_TABLE else 'privilege'} ({advice})"
+    if code_of(error) != _INSUFFICIENT_PRIVILEGE:
+        return ""
     if denied := _ANY_RELATION.search(str(driver_error(error))):
         return f"a missing privilege on the {denied[1]} {denied[2]} (run GRANT <privilege> ON {denied[2]} TO <role>)"
     return "a missing privilege or a row-level security policy (see the log of PostgreSQL)"
+
+
+def _advice_for(sql: str, error: Exception) -> str:
+    if code_of(error) == _UNDEFINED_TABLE:
+        return _SCHEMA_ADVICE
+    if code_of(error) == _INSUFFICIENT_PRIVILEGE and (denied := _OWN_RELATION.search(str(driver_error(error)))):
+        return f"run {_grant_for(sql, denied[0])}"
+    return ""
 
 
 def _grant_for(sql: str, relation: str) -> str:
