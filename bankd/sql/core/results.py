@@ -12,10 +12,13 @@ from bankd.values.json_result import attributes_json, json_result
 IDS_SHOWN_MAX: Final = 10  # of each kind, so that a line of a log stays readable
 
 # The `detail` of a step ends with one of these if a person must look at the payment, although the repair can be ok.
-TAKE_BACK_ADVICE: Final = "so this payment may have to be taken back after the repair"
+TAKE_BACK_ADVICE: Final = (
+    "this payment may have to be taken back after the repair "
+    "(first check in the payee's history whether it was already taken back in another way, such as by a transfer)"
+)
 LEFT_CAPTURE_ADVICE: Final = (
-    "after its refusal, let your program make its next attempt, and only if it has none, "
-    "capture with beyond_hold what is owed"
+    "start your processes, and wait for its refusal; then, only if your program makes no next attempt, "
+    "add a capture of what is owed to the outbox, with beyond_hold, a new id, and the same then, data and key"
 )
 _TO_CHECK: Final = {
     LEFT_CAPTURE_ADVICE: "{count} pending capture{s} left out",

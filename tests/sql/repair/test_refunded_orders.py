@@ -2,6 +2,7 @@
 
 from datetime import UTC, datetime
 from itertools import count
+from unittest.mock import patch
 
 import pytest
 
@@ -12,7 +13,10 @@ from tests.sql.repair.support import follow, lines, lost_by_database
 from tests.sql.steps import killed_at
 
 AGREE = "the database and the bank agree"
-ADVICE = "the order order:1 was refunded, so this payment may have to be taken back after the repair"
+ADVICE = (
+    "the order order:1 was refunded, so this payment may have to be taken back after the repair "
+    "(first check in the payee's history whether it was already taken back in another way, such as by a transfer)"
+)
 ONE_TO_CHECK = f"{AGREE}; check by hand: 1 payment that may have to be taken back"
 
 
@@ -133,6 +137,68 @@ def test_royalty_is_still_pointed_out_after_a_question_of_another_outbox(app, le
     assert not app.outbox.repair(other.outbox).ok
     other.outbox.on_lost("note")(lambda tx: None)
     assert str(app.outbox.repair(other.outbox)).endswith(ONE_TO_CHECK)
+
+
+@pytest.mark.slow
+@once
+def test_royalty_that_a_transfer_has_taken_back_gets_the_advice_to_check_first(app, ledger):
+    with lost_by_database(app):
+        order(app), ledger.reverse("order:1")
+        app.pay("back", move("cy", "bob", 3), then=None)
+    assert "first check in the payee's history" in str(app.outbox.repair())
+    assert (
+        [row.tx_id for row in ledger.iter_transfers(account="cy") if row.source == "cy"],
+        balances_of(ledger)["cy"],
+    ) == (["back"], 0)
+
+
+@pytest.mark.slow
+@once
+@pytest.mark.parametrize("is_refund_added", [False, True])
+def test_royalty_of_a_dismissed_order_is_pointed_out_before_its_refund_is_paid(app, ledger, is_refund_added):
+    app.outbox.on_lost(None)(lambda tx: None)
+    app.promise("order:1", then="order")
+    with lost_by_database(app):
+        app.outbox.flush()
+    with patch.object(app, "note", side_effect=ZeroDivisionError):
+        follow(app, "dismiss('order:1')")
+    if is_refund_added:
+        app.promise("undo", calls.reverse_transaction("order:1"), then=None)
+    *_, line, _, last = str(app.outbox.repair()).splitlines()
+    assert line.startswith("adopt   order:1:royalty  the order order:1 was recorded without its handler, so if you")
+    assert last == ONE_TO_CHECK
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("recorder", ["worker", "retry", "adopt"])
+@pytest.mark.parametrize("is_refunded", [True, False])
+def test_order_that_was_recorded_between_the_restore_and_the_repair_counts(app, recorder, is_refunded):
+    if recorder == "worker":
+        app.promise("order:1", then="order")
+    with lost_by_database(app):
+        order(app)
+        if is_refunded:
+            refund(app)
+    if recorder == "adopt":
+        app.outbox.adopt("order:1", then="order")
+    elif recorder == "retry":
+        order(app)
+    app.outbox.flush()
+    assert str(app.outbox.repair()).endswith(ONE_TO_CHECK if is_refunded else AGREE)
+
+
+@pytest.mark.slow
+def test_repair_from_the_start_lists_an_adopted_royalty_until_it_is_reversed(app, ledger):
+    app.pay("order:0", then="order"), app.outbox.flush()
+    ledger.reverse("order:0")  # Its royalty stays, too, but no restore has caused that.
+    with lost_by_database(app):
+        order(app), refund(app)
+    app.outbox.repair()
+    assert lines(app.outbox.repair()) == []
+    again = app.outbox.repair(from_start=True)
+    assert (pointed_out(again), str(again).endswith(ONE_TO_CHECK)) == (["order:1:royalty"], True)
+    ledger.reverse("order:1:royalty")
+    assert lines(app.outbox.repair(from_start=True)) == []
 
 
 @pytest.mark.seeds

@@ -1,5 +1,6 @@
 """A repair sends the payments that the bank has lost, and stops before the first that would end differently."""
 
+import re
 from contextlib import nullcontext, suppress
 from datetime import timedelta
 from itertools import count
@@ -447,6 +448,7 @@ def test_pending_capture_of_an_expired_hold_is_noted(app, restore, fee):
     app.promise("fee", fee)
     app.promise("other")
     restore(2)
+    assert str(app.outbox.repair(dry_run=True)).endswith("; check by hand: 1 pending capture left out")
     *_, capture, _, last = str(result := app.outbox.repair()).splitlines()
     assert (result.ok, capture.startswith("leave   fee"), EXPIRED in capture) == (True, True, True)
     assert last == "the database and the bank agree; check by hand: 1 pending capture left out"
@@ -474,6 +476,44 @@ def test_questions_about_overlapping_reservations_name_the_holds_to_replace_and_
     assert f"; {of_cy}, {of_ann} (if you have replaced an expired hold, release" in str(app.outbox.repair())
     bank.release("replacement")
     assert (app.outbox.repair().ok, balances_of(bank)) == (True, {"ann": 30, "bob": 70, "cy": 0})
+
+
+@pytest.mark.slow
+def test_advice_for_a_capture_that_is_left_out_charges_and_delivers_once(app, ledger, restore):
+    ledger.submit(HOLD, tx_id="h")
+    app.promise("bill", [legs.capture("h", 50, **PAIR)])
+    bank = restore(2, HOLD)
+    assert "to the outbox, with beyond_hold, a new id, and the same then, data" in str(app.outbox.repair())
+    app.outbox.flush()
+    app.pay("again", [legs.capture("h", 50, beyond_hold=True, **PAIR)])
+    assert (lines(app.outbox.repair()), balances_of(bank)["bob"], app.notes().count("again")) == ([], 50, 1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("change", "left"),
+    [
+        (legs.release("h#1", **PAIR), 0),
+        (legs.capture("h#1", 10, **PAIR), 0),
+        (legs.capture("h#1", 10, final=False, **PAIR), 20),
+        (legs.release("h#1", amount=5, **PAIR), 25),
+        (legs.extend("h#1", amount=5, **PAIR), 35),
+    ],
+)
+def test_question_names_what_the_holds_reserved_after_the_resent_payments(app, ledger, restore, change, left):
+    holds = [legs.hold("ann", "bob", amount, expires_in=DAY) for amount in (30, 40)]
+    ledger.submit(holds, tx_id="h")
+    app.pay("change", [change], then=None)
+    app.pay("sweep", [legs.transfer("ann", "cy", 100, up_to=True)])
+    app.pay("later", [legs.release("h#2", **PAIR)], then=None)
+    bank = restore(2, holds)
+    for is_dry in True, False, False:  # The last run knows the change only from the stores.
+        [question] = app.outbox.repair(dry_run=is_dry).questions
+        named = dict(re.findall(r"the hold (\S+) has expired \((.*?)\)", question.detail))
+        first = {"h#1": f"30 from ann to bob, with {left} left"} if left else {}
+        assert named == {**first, "h#2": "40 from ann to bob"}
+    bank.hold("ann", "bob", left + 40)
+    assert (app.outbox.repair().ok, balances_of(bank)) == (True, balances_of(ledger))
 
 
 def test_amounts_that_an_expired_hold_has_changed_return_with_a_new_hold(app, ledger, restore):

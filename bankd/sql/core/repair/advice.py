@@ -1,6 +1,6 @@
 """Word the question about a payment that the restored bank would decide differently. Nothing here moves money."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from bankd import errors
@@ -9,7 +9,7 @@ from bankd.sql.core import resending
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import BATCH_ROWS
 from bankd.sql.core.entries import Entry, State
-from bankd.sql.core.repair.expiries import expired_holds_named_by
+from bankd.sql.core.repair.expiries import Expiries, expired_holds_named_by
 from bankd.sql.core.repair.run import Question
 from bankd.sql.core.results import IDS_SHOWN_MAX
 from bankd.types import LegKind
@@ -23,13 +23,17 @@ _FIXES: Final = {  # A subclass comes before its base.
 }
 
 
-async def question_about(bank: Bank, entry: Entry, result: Transaction, *, is_recorded: bool) -> Question:
+async def question_about(
+    bank: Bank, expiries: Expiries, entry: Entry, result: Transaction, *, is_recorded: bool
+) -> Question:
     """Return the question about an entry whose `result` differs. It names the expired holds that may be the cause."""
-    holds = await expired_holds_named_by(bank, entry)
-    question = _question(entry, result, is_recorded=is_recorded, lacks_hold=bool(holds))
+    named, others = await expired_holds_named_by(bank, entry), []
+    question = _question(entry, result, is_recorded=is_recorded, lacks_hold=bool(named))
     if entry.state == State.LOST and (result.ok or isinstance(result.error, errors.CheckFailed)):
-        holds += [hold for hold in await _expired_since(bank, entry, result) if hold not in holds]
-    return Question(entry.tx_id, f"{question}; {say_expired(holds)}", question.answer) if holds else question
+        others = [hold for hold in await _expired_of_sources(bank, entry, result) if hold not in named]
+    left = {hold.id: await expiries.held_before(entry, hold) for hold in named + others if entry.state == State.LOST}
+    holds = named + [hold for hold in others if left[hold.id]]
+    return Question(entry.tx_id, f"{question}; {say_expired(holds, left)}", question.answer) if holds else question
 
 
 def _question(entry: Entry, result: Transaction, *, is_recorded: bool, lacks_hold: bool) -> Question:
@@ -62,22 +66,25 @@ def _question(entry: Entry, result: Transaction, *, is_recorded: bool, lacks_hol
 
 
 def by_hand(entry: Entry) -> str:
-    """The outbox sends nothing while a payment is lost, so a correction through it would wait, and be made twice."""
+    """Advise how to replace a lost payment that cannot be resent.
+
+    The outbox sends nothing while a payment is lost, so a correction through it would wait, and be made twice.
+    """
     how = f"with the bank's client and a new id, with the first amounts {entry.outcome}"
     return f"make it yourself {how}, and call dismiss({entry.tx_id!r})"
 
 
-def say_expired(holds: Sequence[Hold]) -> str:
-    """Name expired holds with their amounts, in minor units."""
+def say_expired(holds: Sequence[Hold], left: Mapping[str, int] | None = None) -> str:
+    """Name expired holds with their amounts, in minor units. `left` has what each still reserved, by its id."""
     phrases = []
     for hold in holds[:IDS_SHOWN_MAX]:
-        left = f", with {hold.expired} left" if 0 < hold.expired < hold.amount else ""
-        phrases.append(f"the hold {hold.id} has expired ({hold.amount} from {hold.source} to {hold.target}{left})")
+        rest = f", with {left[hold.id]} left" if left and left[hold.id] != hold.amount else ""
+        phrases.append(f"the hold {hold.id} has expired ({hold.amount} from {hold.source} to {hold.target}{rest})")
     return ", ".join(phrases) + (", and so have others" if len(holds) > IDS_SHOWN_MAX else "")
 
 
-async def _expired_since(bank: Bank, entry: Entry, result: Transaction) -> list[Hold]:
-    """Return the expired holds of a lost payment's sources that had not expired when it was first paid."""
+async def _expired_of_sources(bank: Bank, entry: Entry, result: Transaction) -> list[Hold]:
+    """Return the holds of a lost payment's sources whose expiry the bank has recorded since it was first paid."""
     holds = []
     for source in sorted({leg.source for leg in result.legs if leg.source}):
         try:
@@ -88,6 +95,6 @@ async def _expired_since(bank: Bank, entry: Entry, result: Transaction) -> list[
             continue
         for row in page.transfers:
             hold = await bank.get_hold(row.hold) if row.source == source else None
-            if hold is not None and (hold.expires_ns or 0) > entry.bank_ns:
+            if hold is not None:
                 holds.append(hold)
     return holds

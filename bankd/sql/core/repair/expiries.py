@@ -13,7 +13,7 @@ was resent for it. So each payment that had changed it gets a row for later runs
 import json
 import secrets
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Any, Final
 
@@ -60,9 +60,7 @@ class _Life:
     def left(self) -> int:
         """What the survivor would still hold after the resent payments."""
         assert self.survivor is not None, "only a survivor's legs are replaced"
-        counted = {transaction_id(row) for row in self.survivor.rows}
-        taken = sum(amount for tx_id, amount in self.taken.items() if tx_id not in counted)
-        return (self.survivor.held or self.survivor.expired) - taken
+        return _left_of(self.survivor, self.taken)
 
 
 @attrs.define(eq=False)
@@ -74,6 +72,7 @@ class Expiries:
     _lost: Senders
     _lives: dict[str, _Life] = attrs.field(factory=dict)
     _changes: dict[str, dict[str, Any]] = attrs.field(factory=dict)  # that earlier runs have resent, by hold and id
+    _ended: set[str] = attrs.field(factory=set)  # the expired holds whose ends this run has resent, or would resend
     _now_ns: int = 0  # by the bank's clock
 
     async def read(self, senders: Sequence[Sender[Any]]) -> None:
@@ -147,6 +146,23 @@ class Expiries:
         """Whether an earlier run has resent a payment without this hold, because it had expired."""
         return hold in self._changes
 
+    async def held_before(self, entry: Entry, hold: Hold) -> int:
+        """Return what an expired hold had reserved just before the next lost payment was first paid.
+
+        The bank's figures lack the captures, releases and extensions that were resent without the hold.
+        """
+        if (life := self._lives.get(hold.id)) is not None:
+            taken, due_ns = life.taken, life.due_ns
+        else:
+            changes = self._changes.get(hold.id, {})
+            taken = {tx_id: change["taken"] for tx_id, change in changes.items()}
+            due_ns = max([hold.expires_ns or 0, *(change["due_ns"] for change in changes.values())])
+        if hold.id in self._ended or due_ns <= self._paid_ns(entry, hold.id):
+            return 0
+        if self.was_bypassed(hold.id) and await self._bank.get_transaction(lost_end_id(hold.id)) is not None:
+            return 0
+        return max(_left_of(hold, taken), 0)
+
     async def read_again(self, entries: Sequence[Entry]) -> None:
         """Read the holds of these payments again. One may have expired during the repair."""
         for hold in {hold for entry in entries for _, hold, _ in _legs_of_holds(entry)}:
@@ -190,9 +206,10 @@ class Expiries:
         notes = []
         for hold, steps in by_hold.items():
             if any(map(_is_final, steps)) or self._lives[hold].left <= 0:
+                self._ended.add(hold)
                 check = legs.check(self._run.own_account(steps) or steps[0].source, balance_max=BALANCE_MAX)
                 notes.append(TransactionRequest([check], lost_end_id(hold), "a hold had ended before a restore"))
-        for result in await self._bank.submit_many(notes) if notes else ():
+        for result in await self._bank.submit_many(notes) if notes and not self._run.is_dry else ():
             requests.decided(result)
 
     def _replaced_while_open(self, entry: Entry) -> dict[str, list[Leg]]:
@@ -216,12 +233,23 @@ class Expiries:
         return leg.kind is not LegKind.EXTEND or life.is_ended or life.due_ns <= self._now_ns
 
 
-async def expired_holds_of(bank: Bank, entry: Entry) -> list[Hold]:
+async def expired_holds_captured_by(bank: Bank, entry: Entry) -> list[Hold]:
     """Return the holds for which the bank will refuse a pending capture. The lost bank may have paid it."""
     return await _expired_among(bank, await _captured_holds(bank, entry))
 
 
+def planned_expiries_captured_by(entry: Entry, planned: Mapping[str, list[str]]) -> list[str]:
+    """Return the lost holds that a pending entry captures, among those that a dry run would place and release again.
+
+    `planned` has their ids by the id of the transaction that placed them.
+    """
+    if reservation := _charged_reservation(entry):
+        return planned.get(reservation, [])
+    return [hold for hold in _captured_by_legs(entry) if hold in planned.get(hold.partition("#")[0], ())]
+
+
 async def expired_holds_named_by(bank: Bank, entry: Entry) -> list[Hold]:
+    """Return the expired holds that any leg of an entry places, extends, captures or releases."""
     return await _expired_among(bank, [hold for _, hold, _ in _legs_of_holds(entry)])
 
 
@@ -232,11 +260,21 @@ async def _expired_among(bank: Bank, hold_ids: Sequence[str]) -> list[Hold]:
 
 async def _captured_holds(bank: Bank, entry: Entry) -> list[str]:
     """Return the holds that a pending entry captures without `beyond_hold`."""
-    if '"reservation":' in entry.request and not requests.has_legs(entry):
-        call = requests.call_of(entry)
-        is_charge = call["name"] == "settle" and call["amount"]
-        placed = await bank.get_transaction(call["reservation"]) if is_charge else None
+    if reservation := _charged_reservation(entry):
+        placed = await bank.get_transaction(reservation)
         return [] if placed is None else [row.tx_id for row in placed.legs if row.held]
+    return _captured_by_legs(entry)
+
+
+def _charged_reservation(entry: Entry) -> str:
+    """Return the reservation that an entry's call of `settle` charges, or "" if it has legs or another call."""
+    if '"reservation":' not in entry.request or requests.has_legs(entry):
+        return ""
+    call = requests.call_of(entry)
+    return str(call["reservation"]) if call["name"] == "settle" and call["amount"] else ""
+
+
+def _captured_by_legs(entry: Entry) -> list[str]:
     steps = _legs_of_holds(entry)
     return [hold for _, hold, leg in steps if leg.kind is LegKind.CAPTURE and "beyond_hold" not in leg.values]
 
@@ -284,6 +322,11 @@ def _apply(life: _Life, leg: Leg, time_ns: int) -> None:
         life.due_ns = max(life.due_ns, time_ns + leg.values.get("expires_in_ms", EXPIRES_IN_MS_DEFAULT) * 10**6)
     elif time_ns < life.due_ns:  # With `beyond_hold`, a capture may have come after the expiry.
         life.is_ended |= _is_final(leg)
+
+
+def _left_of(hold: Hold, taken: Mapping[str, int]) -> int:
+    counted = {transaction_id(row) for row in hold.rows}
+    return (hold.held or hold.expired) - sum(amount for tx_id, amount in taken.items() if tx_id not in counted)
 
 
 def _taken_by(leg: Leg) -> int:

@@ -13,7 +13,7 @@ from bankd.sql.core import marks, requests, unhandled, worker
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
 from bankd.sql.core.repair.advice import say_expired
-from bankd.sql.core.repair.expiries import expired_holds_of
+from bankd.sql.core.repair.expiries import expired_holds_captured_by, planned_expiries_captured_by
 from bankd.sql.core.repair.run import Question, Run
 from bankd.sql.core.results import LEFT_CAPTURE_ADVICE, Pending
 from bankd.sql.core.sender import Sender
@@ -33,16 +33,14 @@ async def finish(run: Run, sender: Sender[Any], approved: set[str]) -> list[str]
     failures = {} if run.is_dry else await _send_approved(run, sender)
     pending = await _pending(run, sender)
     marked, new = await marks.read_all(sender.entries.database), []
+    planned = _planned_expiries(run)
     for entry in pending:
         tx_id, mark = entry.tx_id, marked.get(entry.tx_id)
         if tx_id in orphans:
             cause = f"it names {orphans[tx_id]}, which you have dismissed"
             questions.append(Question(tx_id, cause, f"call dismiss({tx_id!r}), and make it yourself with your new id"))
         elif mark is None or (run.is_dry and mark == Mark.DECIDED):
-            detail = "it is pending, and the background process will send it"
-            if holds := await expired_holds_of(sender.bank, entry):
-                detail += f", but {say_expired(holds)}; {LEFT_CAPTURE_ADVICE}"
-            run.note("leave", tx_id, detail)
+            run.note("leave", tx_id, await _describe_left(sender, entry, planned))
         elif run.is_dry and (mark == Mark.APPROVED or tx_id in approved):
             run.note("send", tx_id)
         elif mark == Mark.APPROVED:
@@ -55,6 +53,26 @@ async def finish(run: Run, sender: Sender[Any], approved: set[str]) -> list[str]
     for question in questions:
         run.ask(question)
     return new
+
+
+def _planned_expiries(run: Run) -> dict[str, list[str]]:
+    """Return the expired holds that a dry run would release, by their transactions. The bank does not show them yet."""
+    planned: dict[str, list[str]] = {}
+    for step in run.steps:
+        if run.is_dry and step.action == "release":
+            planned.setdefault(step.tx_id.partition("#")[0], []).append(step.tx_id)
+    return planned
+
+
+async def _describe_left(sender: Sender[Any], entry: Entry, planned: dict[str, list[str]]) -> str:
+    """Say what will happen to an entry that stays pending."""
+    if holds := await expired_holds_captured_by(sender.bank, entry):
+        cause = say_expired(holds)
+    elif hold_ids := planned_expiries_captured_by(entry, planned):
+        cause = f"the hold {hold_ids[0]} has expired"
+    else:
+        return "it is pending, and the background process will send it"
+    return f"this pending capture is left out, because {cause}; {LEFT_CAPTURE_ADVICE}"
 
 
 async def _questions_of_ended(run: Run, sender: Sender[Any]) -> list[Question]:

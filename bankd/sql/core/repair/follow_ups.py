@@ -6,14 +6,16 @@ paid. Hiding the refund from the handler would ship a refunded order, and the ro
 must decide.
 
 The marks say which payments the repair has recorded, and which of them a handler has added again. They last until the
-repair is ok, so the last run also points out what earlier runs or calls of `adopt` have recorded.
+repair is ok, so the last run also points out what earlier runs or calls of `adopt` have recorded. After that,
+`from_start` finds the adopted payments by their entries, in case the output of that run was lost.
 """
 
 from typing import Any
 
+from bankd.client import Transaction
 from bankd.core.labels import THEN_LABEL
 from bankd.sql.core import marks
-from bankd.sql.core.entries import State
+from bankd.sql.core.entries import DISMISSED_HANDLER, Entry, State
 from bankd.sql.core.marks import Mark
 from bankd.sql.core.repair.run import Run
 from bankd.sql.core.results import TAKE_BACK_ADVICE, RepairStep
@@ -24,25 +26,32 @@ from bankd.types import LegKind
 async def point_out(run: Run, sender: Sender[Any]) -> None:
     """Add the advice to the step of each such payment. A payment that was recorded before this run gets a step."""
     positions = {step.tx_id: position for position, step in enumerate(run.steps) if step.action in ("adopt", "record")}
-    for tx_id, order_id in (await _left_behind(sender)).items():
-        advice = f"the order {order_id} was refunded, {TAKE_BACK_ADVICE}"
+    for tx_id, advice in (await _left_behind(run, sender)).items():
         if tx_id in positions:
             step = run.steps[positions[tx_id]]
             detail = f"{step.detail}; {advice}" if step.detail else advice
             run.steps[positions[tx_id]] = RepairStep(step.action, tx_id, detail)
         else:
-            run.note("adopt", tx_id, f"before this run; {advice}")
+            run.note("adopt", tx_id, f"it was recorded earlier; {advice}")
 
 
-async def _left_behind(sender: Sender[Any]) -> dict[str, str]:
-    """Return the id of the refunded order, by the id of each payment that no handler has added again."""
-    marked, orders = await marks.read_all(sender.entries.database), {}
-    for tx_id in sorted(tx_id for tx_id, mark in marked.items() if mark == Mark.LOST):
-        for stem in _stems(tx_id):
-            if stem in marked and await _is_refunded_order(sender, stem) and await _can_be_taken_back(sender, tx_id):
-                orders[tx_id] = stem
+async def _left_behind(run: Run, sender: Sender[Any]) -> dict[str, str]:
+    """Return the advice, by the id of each lost payment of a skipped order that no handler has added again."""
+    marked, advice = await marks.read_all(sender.entries.database), {}
+    lost_ids = {tx_id for tx_id, mark in marked.items() if mark == Mark.LOST}
+    if run.from_start:
+        lost_ids.update(await sender.entries.ids_in(State.DONE, added_before_ns=1))  # An adopted entry has the time 0.
+    orders = await sender.entries.ended_among({stem for tx_id in lost_ids for stem in _stems(tx_id)})
+    for tx_id in sorted(lost_ids):
+        for order in [orders[stem] for stem in _stems(tx_id) if stem in orders]:
+            cause = await _why_skipped(sender, order)
+            payment = await _payment_to_take_back(sender, tx_id) if cause else None
+            # A worker or `adopt` leaves no mark. But an order that was recorded after a lost payment was made cannot
+            # have been handled in the backup. This compares two clocks, so it may only add a line, and moves no money.
+            if payment is not None and (order.tx_id in marked or order.ended_ns > payment.time_ns):
+                advice[tx_id] = f"{cause} {TAKE_BACK_ADVICE}"
                 break
-    return orders
+    return advice
 
 
 def _stems(tx_id: str) -> list[str]:
@@ -50,21 +59,25 @@ def _stems(tx_id: str) -> list[str]:
     return [tx_id[:end] for end, character in enumerate(tx_id) if not character.isalnum()]
 
 
-async def _is_refunded_order(sender: Sender[Any], tx_id: str) -> bool:
-    """Whether a payment has a handler, and was refunded in full or in part. `adopt` may have left that handler out."""
-    order = await sender.bank.get_transaction(tx_id)
-    if order is None or not any(leg.reversed for leg in order.legs):
-        return False
-    entry = await sender.entries.find(tx_id)
-    return THEN_LABEL in order.labels or (entry is not None and bool(entry.handler))
+async def _why_skipped(sender: Sender[Any], entry: Entry) -> str:
+    """Return the beginning of the advice if a payment's handler may have seen a refund or has not run, or else ""."""
+    order = await sender.bank.get_transaction(entry.tx_id)
+    if order is None or not (entry.handler or THEN_LABEL in order.labels):
+        return ""
+    if any(leg.reversed for leg in order.legs):
+        return f"the order {entry.tx_id} was refunded, so"
+    if entry.handler in ("", DISMISSED_HANDLER):  # The operator may refund it only after the last run.
+        return f"the order {entry.tx_id} was recorded without its handler, so if you give that order up,"
+    return ""
 
 
-async def _can_be_taken_back(sender: Sender[Any], tx_id: str) -> bool:
-    """Whether a payment is recorded, is no refund, and has money left to reverse or to release."""
+async def _payment_to_take_back(sender: Sender[Any], tx_id: str) -> Transaction | None:
+    """Return a payment if it is recorded, is no refund, and has money left to reverse or to release."""
     entry = await sender.entries.find(tx_id)
     payment = await sender.surviving_payment(entry) if entry is not None and entry.state == State.DONE else None
     if payment is None or any(leg.reverses for leg in payment.legs):
-        return False
+        return None
     if any(leg.kind in (LegKind.TRANSFER, LegKind.CAPTURE) and leg.reversed < leg.amount for leg in payment.legs):
-        return True
-    return any([(await sender.bank.hold(leg.tx_id)).held for leg in payment.legs if leg.kind is LegKind.HOLD])
+        return payment
+    holds = [await sender.bank.hold(leg.tx_id) for leg in payment.legs if leg.kind is LegKind.HOLD]
+    return payment if any(hold.held for hold in holds) else None

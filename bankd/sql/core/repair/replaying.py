@@ -22,7 +22,7 @@ from bankd.sql.core.bank import Bank
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
 from bankd.sql.core.repair.advice import by_hand, question_about, say_expired
-from bankd.sql.core.repair.expiries import Expiries, Release, expired_holds_of
+from bankd.sql.core.repair.expiries import Expiries, Release, expired_holds_captured_by
 from bankd.sql.core.repair.run import Question, Run
 from bankd.sql.core.sender import Sender
 from bankd.types import BALANCE_MAX, LEGS_MAX
@@ -154,7 +154,7 @@ class _Replayer:
 
     async def _question(self, entry: Entry, result: Transaction, *, is_recorded: bool = False) -> Question:
         stored = self.left.get(entry.tx_id, entry)  # An adapted entry no longer names all its holds.
-        return await question_about(self._bank, stored, result, is_recorded=is_recorded)
+        return await question_about(self._bank, self._expiries, stored, result, is_recorded=is_recorded)
 
     async def _with_releases(self, group: list[Entry]) -> list[Entry]:
         """Return an order that works with the next releases among these payments, or an empty one.
@@ -191,7 +191,9 @@ class _Replayer:
         for entry in self._pending.values():
             if not refunded & _leg_ids(entry) or await self._bank.get_transaction(entry.tx_id) is not None:
                 continue
-            if await self._expiries.adapted(entry) == entry and (holds := await expired_holds_of(self._bank, entry)):
+            if await self._expiries.adapted(entry) == entry and (
+                holds := await expired_holds_captured_by(self._bank, entry)
+            ):
                 cause = f"it refunds the pending {entry.tx_id}, which cannot capture again: {say_expired(holds)}"
                 answer = (
                     f"call dismiss({refund.tx_id!r}), and make any other legs yourself; {entry.tx_id} will be refused, "
@@ -206,13 +208,15 @@ class _Replayer:
             is_near = not _accounts_of(entry).isdisjoint(_accounts_of(lost))
             if not is_near or await self._bank.get_transaction(entry.tx_id) is not None:
                 continue
-            if holds := await expired_holds_of(self._bank, entry):
+            if holds := await expired_holds_captured_by(self._bank, entry):
                 return f"; the lost bank may have paid the pending {entry.tx_id} before it, but {say_expired(holds)}"
         return ""
 
     async def _send(self, order: list[Entry]) -> None:
         if self._run.is_dry:
             self._plan.planned += map(requests.decode, order)
+            stored = [self.left[entry.tx_id] for entry in order if entry.state == State.LOST]
+            await self._expiries.record_changes({entry: self._lost[entry] for entry in stored})
             self._note(order)
             return
         for needs_try, entries in groupby(order, self._meets_hidden_limits):
