@@ -135,7 +135,8 @@ class Machine:
 
     def _report_peer(self, peer: NodeId) -> None:
         theirs = self._context.network.acceptor_hello(self.name, peer)
-        if theirs is None:
+        # After a lost message the link keeps its Hello. A real node dials again, and checks the peer's program again.
+        if theirs is None or (self.process is not None and self.peers.is_too_old(theirs)):
             self._tell(PeerUnreachable(peer))
         else:
             compare_clocks = self.tells_clock and bool(theirs.features & Feature.CLOCK)
