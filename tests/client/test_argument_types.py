@@ -40,6 +40,11 @@ def misuse(bank: SyncBankClient) -> None:
     bank.transfer("ann", "bob", 1.5)  # wrong
     bank.transfer("ann", "bob", 1, tx_id=7)  # wrong
     TransferRequest("ann", "bob", "1")  # wrong
+    from bankd import Missing  # wrong
+    from bankd.client import InsufficientFunds  # wrong
+    from bankd.temporal import Paymnets  # wrong
+    from bankd.testing import open_nothing  # wrong
+    from bankd.temporal import Payments
 """
 
 
