@@ -48,6 +48,12 @@ class Amount:
         return any(amount in self.meanings.get(code, ()) for code, amount in amounts_in(payment))
 
 
+def names_currency(word: str, currencies: Sequence[Currency]) -> bool:
+    """Whether a word stands for one of these currencies, or for a well-known one."""
+    is_known = is_known_sign(word) or is_known_sign(word.upper()) or _NAME.fullmatch(word) is not None
+    return is_known or any(is_sign_of(word, one.code) for one in currencies)
+
+
 def _minor_units(number: str, exponent: int) -> set[int]:
     """1,250 and 1.250 mean more than a thousand. In a currency with three decimals they also mean one and a quarter."""
     twofold = _THOUSANDS.fullmatch(number)

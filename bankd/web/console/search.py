@@ -13,7 +13,7 @@ from bankd.client import Account, Payment
 from bankd.errors import InvalidArgument, NotAllowed
 from bankd.types import OPENING_ACCOUNT
 from bankd.web.console import notation
-from bankd.web.console.amounts import Amount
+from bankd.web.console.amounts import Amount, names_currency
 from bankd.web.console.days import split_day
 from bankd.web.console.filters import read_filter, read_label
 from bankd.web.console.finding import ROWS, Found, find_accounts, find_named, has_name, owner_of
@@ -157,14 +157,26 @@ class _Results:
         """Search `water 21.60` and `21.60 water` by the memo and the total. `ann 21.60` must not find an annual fee."""
         if self._names_customer or self._is_amount(text):
             return
+        amount, words = self._split_amount(text)
+        if amount:
+            with suppress(ValueError, InvalidArgument):  # `read_as_words` has noted why.
+                query = {"amount": amount, "words": " ".join(words)}
+                await self._payments(f"of {amount} with the other words", query, day)
+
+    def _split_amount(self, text: str) -> tuple[str, list[str]]:
+        """Return the amount at either end of a text, and the other words. Both are empty unless it has both."""
         words = text.split()
         cuts = (words[-2:], words[:-2]), (words[:2], words[2:]), (words[-1:], words[:-1]), (words[:1], words[1:])
         for amount_words, rest in cuts:  # The currency may be a word of its own.
             if rest and self._is_amount(amount := " ".join(amount_words)):
-                with suppress(ValueError, InvalidArgument):  # `read_as_words` has noted why.
-                    query = {"amount": amount, "words": " ".join(rest)}
-                    await self._payments(f"of {amount} with the other words", query, day)
-                return
+                return amount, rest
+        return "", []
+
+    def _is_words_and_amount(self, text: str) -> bool:
+        """`water 49.90` is, but `49.90 USD` is a wrong amount in a bank without dollars."""
+        _, words = self._split_amount(text)
+        has_currency = any(names_currency(word, self.visit.currencies) for word in words)
+        return any(map(str.isalpha, "".join(words))) and not has_currency
 
     async def _of_customer(self, name: str, words: str, wanted: Mapping[str, str], day: date | None) -> bool:
         """Search the accounts with this name. Return whether there are any."""
@@ -193,7 +205,8 @@ class _Results:
             amount = Amount.read(text, self.visit.currencies)
         except ValueError as error:
             _, signs = split_signs(text)
-            if not has_customer and (_NUMBER.search(text) or any(map(is_known_sign, signs))):
+            is_understood = has_customer or self._is_words_and_amount(text)
+            if not is_understood and (_NUMBER.search(text) or any(map(is_known_sign, signs))):
                 self.unread.append(str(error))
             return
         await self._payments("of this amount", {"amount": text}, day, TOTALS_SHARE)

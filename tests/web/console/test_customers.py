@@ -218,9 +218,12 @@ def test_words_with_an_amount_find_only_the_payments_that_have_both(web, text):
     assert [tx_id for tx_id, _ in lines(web.get("/search", params={"q": text}))] == ["water-3310"]
 
 
-@pytest.mark.parametrize("name", ["bob", "@opening"])
-def test_an_amount_with_a_name_of_no_customer_is_not_read(web, name):
-    assert "could not read" in read(web, "/search", q=f"{name} 21.60")
+@pytest.mark.parametrize("text", ["bob 21.60", "@opening 21.60", "water 49.90", "49,90 € water bill", "about 50 today"])
+def test_words_with_an_amount_that_match_nothing_are_not_called_unreadable(web, text):
+    shown = read(web, "/search", q=text)
+    assert "could not read" not in shown
+    assert "Nothing was found" in shown
+    assert "with the other words" in shown
 
 
 @pytest.mark.parametrize(

@@ -214,7 +214,18 @@ def test_search_shows_a_payment_once(web, text):
 
 @pytest.mark.parametrize(
     "text",
-    ["$49.90", "USD50", "49.9012", "about 50", "49.90 on 3 March", "shoes last week", "shoes in May", "x" * 300],
+    [
+        "$49.90",
+        "USD50",
+        "49.9012",
+        "50 usd",
+        "water 50 dollars",
+        "50 USD water",
+        "49.90 on 3 March",
+        "shoes last week",
+        "shoes in May",
+        "x" * 300,
+    ],
 )
 def test_search_says_what_it_could_not_read(web, text):
     shown = read(web, "/search", q=text)
