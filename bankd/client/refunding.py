@@ -127,7 +127,7 @@ async def _to_pay_back(lookups: Lookups, part: Part, refund: Refund, sent: Trans
                 raise reversals.conflict_with_partial(sent.tx_id, original)
     elif not refund.pro_rata:
         if needs_pro_rata(part, refund):
-            raise refund_advice.several_targets(part, refund)
+            raise refund_advice.several_targets(part, refund_advice.Adviser(part.original, refund))
         if hold_id := reversals.settled_hold(part):
             reservation = await _recorded(lookups, hold_id)
     return reversals.plan_reversal(part, refund, sent, reservation)

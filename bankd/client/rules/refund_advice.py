@@ -267,9 +267,9 @@ def select_or_advise(adviser: Adviser) -> Part:
         raise adviser.with_advice(error) from None
 
 
-def several_targets(part: Part, refund: Refund) -> InvalidArgument:
+def several_targets(part: Part, adviser: Adviser) -> InvalidArgument:
     """Return the error for an amount that does not say which legs pay it back."""
-    advice, metadata = Adviser(part.original, refund).on_call(refund)
+    advice, metadata = adviser.on_call(adviser.given)
     message = f"{part.name} pays several accounts, so an amount alone does not say which one pays back"
     note = hidden_waterfall_note(Part(part.original, part.party).paid)
     return InvalidArgument(refuse("SEVERAL_TARGETS", f"{message} ({advice}{note})", **metadata))

@@ -29,6 +29,7 @@ from bankd.errors import (
 )
 from bankd.values.json_result import Json
 from bankd.web.api import answers, inputs
+from bankd.web.api.advice import refund_advice
 from bankd.web.charts import visible_chart
 from bankd.web.places import LONG_POLLS, REPORTS, STATEMENTS, Places
 
@@ -312,7 +313,10 @@ async def plan_refund(bank: BankClient, given: inputs.NewRefundPlan) -> object:
     arguments, is_one_transfer = await _refund_arguments(bank, given)
 
     async def plan() -> object:
-        return await (plan_reverse(bank, **arguments) if is_one_transfer else bank.plan_refund(**arguments))
+        if is_one_transfer:
+            return await plan_reverse(bank, **arguments)
+        async with refund_advice(bank, arguments):
+            return await bank.plan_refund(**arguments)
 
     try:
         return await plan()
@@ -341,7 +345,8 @@ async def create_reversal(bank: BankClient, given: inputs.NewReversal, key: str)
         row = await bank.reverse(**arguments, tx_id=key)
         parts = [row]
     else:
-        reversal = await bank.reverse_transaction(**arguments, tx_id=key)
+        async with refund_advice(bank, arguments):
+            reversal = await bank.reverse_transaction(**arguments, tx_id=key)
         row, parts = header_of(reversal), list(reversal.legs)
     answer: Json = {**row.to_dict(), "parts": [part.to_dict() for part in parts]}
     if len(sums := add_up(parts)) == 1:

@@ -22,6 +22,7 @@ from bankd.client.toolkit.answers import is_repeated
 from bankd.client.toolkit.tokens import Token
 from bankd.errors import BankError, Code, Refusal, without_tokens
 from bankd.values.json_result import Json, attributes_json
+from bankd.web.api.advice import in_http_terms
 from bankd.web.api.openapi import DOCUMENT_ROUTES
 from bankd.web.api.operations import OPERATIONS, Operation
 from bankd.web.api.paging import Query, next_of, resumed
@@ -58,7 +59,7 @@ class _Endpoint:
         try:
             response = await self._answer(Request(scope, receive))
         except BankError as error:
-            response = problem(error)
+            response = problem(in_http_terms(error))
         await response(scope, receive, send)
 
     async def _answer(self, request: Request) -> Response:
@@ -86,7 +87,7 @@ class _Endpoint:
             except BankError as error:
                 if status_of(error) not in (402, 409):
                     raise
-                return problem(error, more=await _recorded_refusal(bank, error, arguments.get("key")))
+                return problem(in_http_terms(error), more=await _recorded_refusal(bank, error, arguments.get("key")))
         return Response(body, operation.status, media_type="application/json")
 
     async def _call(

@@ -1,0 +1,92 @@
+"""Word the advice of an error for a caller over HTTP, who has routes and JSON fields in place of Python's calls."""
+
+import json
+import re
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
+from typing import Any, Final
+
+import attrs
+
+from bankd.client import BankClient, Prefix, Transfer
+from bankd.client.rules.refund_advice import Adviser, select_or_advise, several_targets
+from bankd.client.rules.refunds import Refund
+from bankd.errors import BankError
+
+_REFUND_REASONS: Final = frozenset({"SEVERAL_TARGETS", "PRICE_UNCLEAR", "PART_NOT_SEPARABLE", "PERMISSION_DENIED"})
+# The fixed phrases of the client and the node that name an argument which HTTP spells differently.
+_PHRASES: Final = {
+    r'pass currency=("\w+")': r'send "currency": \1',
+    r"(accounts as|leave out) currency=": r'\1 "currency"',
+    r"with floor=NO_FLOOR": 'with "floor": "none"',
+    r"None leaves a setting as it is; (to remove a bound), pass NO_FLOOR or NO_CEILING": r'\1, send "none"',
+    r"pass velocity=\[\]": 'send "velocity": []',
+    r"and None is now": "and without it the page begins now",
+    r"final=False needs": '"final": false needs',
+    r"an amount with keep_open": 'an amount with "final": false',
+    r"use reverse for (a leg that moved money), and release for": r'send only "original" and "amount" for \1, and use '
+    "/v1/releases for",
+}
+
+
+def in_http_terms(error: BankError) -> BankError:
+    """Return the error with JSON fields in place of Python's arguments."""
+    message = error.refusal.message
+    for phrase, replacement in _PHRASES.items():
+        message = re.sub(phrase, replacement, message)
+    return error if message == error.refusal.message else type(error)(attrs.evolve(error.refusal, message=message))
+
+
+class BodyAdviser(Adviser):
+    """Advises a body, which fits a reversal and its plan. It names no route that pays, because a plan must stay one."""
+
+    def call(self, refund: Refund) -> str:
+        fields = {"original": self.original.tx_id, **refund.given()}
+        if refund.amount is not None:
+            fields["amount"] = str(refund.amount)  # JavaScript would round a large number.
+        if isinstance(refund.payer, Prefix):
+            fields["payer"] = {"prefix": refund.payer.prefix}
+        needs_payer = refund.amount is not None and refund.payer is None
+        return _send(fields) + (', and as "payer" the account that gets the amount' if needs_payer else "")
+
+    def call_for_leg(self, leg: Transfer, amount: int, labels: Mapping[str, str]) -> str:
+        return _send({"original": leg.tx_id, "amount": str(amount), **({"labels": labels} if labels else {})})
+
+    def reminder(self) -> str:
+        return "; keep your Idempotency-Key, memo and other notes; /v1/refund-plans shows the result without paying"
+
+    def preview(self) -> str:
+        return "/v1/refund-plans"
+
+
+@asynccontextmanager
+async def refund_advice(bank: BankClient, arguments: Mapping[str, Any]) -> AsyncIterator[None]:
+    """Surround a refund or its plan. If the client refuses it with advice, raise that error with a body as advice."""
+    try:
+        yield
+    except BankError as error:
+        if error.reason in _REFUND_REASONS and (adviser := await _adviser(bank, arguments)):
+            part = select_or_advise(adviser)  # If the error came from there, this raises it again.
+            if error.reason == "SEVERAL_TARGETS":
+                raise several_targets(part, adviser) from None
+        raise
+    except ValueError:
+        if (adviser := await _adviser(bank, arguments)) and adviser.given.lacks_amount:
+            raise adviser.given.missing_amount(adviser.on_missing_amount(adviser.given)) from None
+        raise
+
+
+async def _adviser(bank: BankClient, arguments: Mapping[str, Any]) -> BodyAdviser | None:
+    """Return None unless the refund is that of a whole transaction which can be read."""
+    with suppress(BankError):
+        refund = Refund.of(**{field.name: arguments.get(field.name, field.default) for field in attrs.fields(Refund)})
+        if refund.currency == "":  # Rows have the code of the default currency, once it has one.
+            refund = attrs.evolve(refund, currency=(await bank.list_currencies())[0].code)
+        original = await bank.get_transaction(arguments["original"])
+        if original is not None and original.tx_id == arguments["original"]:
+            return BodyAdviser(original, refund)
+    return None
+
+
+def _send(fields: Mapping[str, object]) -> str:
+    return f"send {json.dumps(fields, ensure_ascii=False)}"

@@ -1,0 +1,76 @@
+"""Advice over HTTP names routes and JSON fields, and an advised body works as it is written."""
+
+import json
+import re
+
+import pytest
+
+from bankd.web import create_app
+from tests.web.checked_api import api_of
+
+pytestmark = pytest.mark.slow
+
+PYTHON = re.compile(r"\w=|\w\(|plan_refund|tx_id|None|NO_FLOOR")
+PAYMENTS = {
+    "order": [("ann", "shop", 24_00), ("ann", "vat", 6_00)],
+    "picnic": [("ann", "shop", 10_00), ("ben", "shop", 90_00), ("shop", "vat", 7_00)],
+    "lunch": [("vat", "ben", 50), ("ben", "ann", 20_00), ("ann", "shop", 6_00)],
+}
+
+
+@pytest.fixture
+def api():
+    for api in api_of(create_app(":memory:", anonymous="write", timeout_s=60)):
+        accounts = [{"kind": "open", "account": name, "floor": "none"} for name in ("ann", "ben", "shop", "vat")]
+        yen = [{"kind": "open", "account": name, "currency": "JPY"} for name in ("kai", "yui")]
+        api.post(
+            "transactions", "open", {"legs": [{"kind": "currency", "code": "JPY", "exponent": 0}, *accounts, *yen]}
+        )
+        for key, moves in PAYMENTS.items():
+            legs = [dict(zip(("source", "target", "amount"), move, strict=True)) for move in moves]
+            assert api.post("transactions", key, {"legs": legs})[0] == 201
+        yield api
+
+
+@pytest.mark.parametrize("route", ["reversals", "refund-plans"])
+@pytest.mark.parametrize(
+    ("body", "refunded"),
+    [
+        ({"original": "order", "amount": 5_00, "payer": "ann"}, 5_00),
+        ({"original": "order", "amount": 5_00, "payer": {"prefix": "an"}}, 5_00),
+        ({"original": "order", "payer": "ann"}, 30_00),
+        ({"original": "picnic", "amount": 5_00, "payer": "ann"}, 5_00),
+        ({"original": "lunch", "account": "shop"}, 6_00),
+    ],
+)
+def test_advised_body_refunds_the_payer(api, route, body, refunded):
+    before = int(api.get("accounts/ann")["balance"])
+    status, problem = api.post(route, "refund", body)
+    assert (status, PYTHON.findall(problem["detail"])) == (422, []), problem
+    advised, _ = json.JSONDecoder().raw_decode(problem["detail"], problem["detail"].index("{"))
+    assert api.post("reversals", "refund", advised)[0] == 201
+    assert int(api.get("accounts/ann")["balance"]) - before == refunded
+
+
+@pytest.mark.parametrize(
+    ("route", "body", "words"),
+    [
+        ("reversals", {"original": "picnic", "amount": 1}, 'as "payer" the account'),
+        ("reversals", {"original": "order#1", "amount": 1, "payer": "ann"}, "/v1/releases"),
+        ("transfers", {"source": "kai", "target": "yui", "amount": 1}, 'send "currency": "JPY"'),
+        ("transfers", {"source": "ann", "target": "ben", "amount": 1, "currency": "JPY"}, 'leave out "currency"'),
+        ("accounts", {"account": "eve", "currency": "JPY", "initial_balance": 1}, '"floor": "none"'),
+        ("accounts", {"account": "eve", "velocity": [{"direction": "out", "period": "day"}]}, '"velocity": []'),
+        ("transactions", {"legs": [{"kind": "update", "account": "ann"}]}, 'send "none"'),
+        ("captures", {"hold": "held", "final": False}, '"final": false'),
+    ],
+)
+def test_advice_names_json_fields(api, route, body, words):
+    api.post("holds", "held", {"source": "ann", "target": "shop", "amount": 1})
+    detail = api.post(route, "key", body)[1]["detail"]
+    assert (words in detail, PYTHON.findall(detail)) == (True, []), detail
+
+
+def test_advice_for_a_query_does_not_name_none(api):
+    status, problem = api.call("GET", "changes", params={"after": ""})
+    assert (status, "without it the page begins now" in problem["detail"]) == (422, True), problem
