@@ -37,3 +37,14 @@ def test_the_fees_of_a_month_that_cost_money_are_read_rightly_or_with_a_warning(
         if (cost := sum(fee for _, fee in month)) > 0:
             assert found == cost or (warnings and returned_payout in month), month
             assert not warnings or sale not in month or returned_payout in month, month
+
+
+@pytest.mark.parametrize("column", ["debit", "credit"])
+@pytest.mark.parametrize(
+    ("meaning", "effect"), [("ordinary", "all of them as corrections"), ("correction", "no effect")]
+)
+def test_minus_flag_warns_if_its_column_has_figures_but_no_minus(column, meaning, effect):
+    for figures, expected in ([56, 10], [True]), ([-56, 10], []), ([0], []):
+        entries, warnings = [Entry(1, "r", **{column: figure}) for figure in figures], []
+        settle_signs(entries, Evidence(minus={column: meaning}), warnings.append)
+        assert [f"--minus {column}={meaning}" in one and effect in one for one in warnings] == expected

@@ -121,6 +121,10 @@ def payment_signs(
             warn(f"{guess.warning if reading[place] == guess.sign else chosen} ({flags})")
         if column.has_minus and column.name not in evidence.minus:
             guessed.append(place)
+        elif column.name in evidence.minus and not column.has_minus and any(column.amounts):
+            flips = "reads all of them as corrections (if they are ordinary ones, leave the flag out)"
+            effect = flips if guess.sign < 0 else "has no effect"
+            warn(f"no {column.name} has a minus, so {_flag(column, guess.sign)} {effect}")
 
     def advise(bookings: Sequence[Booking]) -> str | None:
         best = _best(_readings(reading, guessed), partial(scores.matched_references, bookings))[0]
