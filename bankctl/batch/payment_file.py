@@ -50,7 +50,7 @@ from bankctl.batch.recorded import (
 from bankctl.batch.source.csv_file import find_split_thousands
 from bankctl.batch.source.table import Source, Table
 from bankctl.batch.transactions import number_legs
-from bankd.base.text.currency_signs import is_known_sign
+from bankd.base.text.currency_signs import ZERO_DASHES, is_known_sign
 from bankd.base.text.money_text import parse_amount
 from bankd.base.text.tidy import tidy
 from bankd.client.toolkit.requests import are_transfers_valid
@@ -154,10 +154,11 @@ def join_labels(of_row: str, of_flag: str) -> str:
 
 
 def is_zero(cell: object, amounts: Amounts) -> bool:
-    """A spreadsheet's accounting format saves 0 as a dash with the sign of the currency."""
+    """A spreadsheet's accounting format saves 0 as a dash, with or without the sign of the currency."""
     text = tidy(str(cell))
-    if text.count("-") == 1 and is_known_sign(text.strip("- ")):
-        return True
+    for dash in ZERO_DASHES:
+        if text == dash or (text.count(dash) == 1 and is_known_sign(text.strip(f"{dash} "))):
+            return True
     try:
         return not amounts.read(text, signed=True).units
     except ValueError:

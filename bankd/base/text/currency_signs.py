@@ -16,6 +16,7 @@ SIGNS: Final[Mapping[str, str]] = {
     "£": "GBP EGP FKP GIP SHP LBP SDG SSP SYP", "Rs": "INR PKR LKR NPR MUR SCR",
     "Fr": "CHF XAF XOF XPF BIF CDF DJF GNF KMF RWF",
 }  # fmt: skip
+ZERO_DASHES: Final = frozenset({"-", "\N{EN DASH}", "\N{EM DASH}"})  # The accounting format shows 0 as a dash.
 AMOUNT_CHARS_MAX: Final = 100  # longer texts are not searched for a currency sign
 
 _SIGN: Final = "(?:{})\\.?".format("|".join(map(re.escape, sorted(SIGNS, key=len, reverse=True))))

@@ -143,7 +143,7 @@ def test_next_month_is_paid_and_so_is_a_file_that_is_the_same_in_both_orders(ban
     assert days_in(bank) == ["2026-10-03", "2026-11-03", "2026-04-03", "2026-03-04"]
 
 
-@pytest.mark.parametrize("zero", ["0", "0.00", "-0.00", " €-  ", '"0,00 €"'])
+@pytest.mark.parametrize("zero", ["0", "0.00", "-0.00", " €-  ", " -   ", "\N{EN DASH}", "\N{EM DASH} €", '"0,00 €"'])
 def test_file_with_skipped_rows_is_the_file_without_them(bank, send, zero):
     flags = "--skip-zero-rows --expect-rows 1 --batch-id start"
     assert_refused(send(f"{HEAD}club,ben,\nclub,cem,0.001\nclub,ann,5.00", flags), bank, "amount")
@@ -172,3 +172,9 @@ def test_dry_run_shows_how_a_date_is_read(bank, send):
 def test_ambiguous_total_advises_no_flag_that_is_only_for_the_file(bank, send):
     said = send(f"{HEAD}club,ann,2230.00", "--expect-total 2.230").err
     assert ("write 2230" in said, "--decimal-mark" in said) == (True, False)
+
+
+@pytest.mark.parametrize("amount", ["-5", "--", "- x"])
+def test_only_a_dash_alone_is_skipped_and_only_with_the_flag(bank, send, amount):
+    assert_refused(send(f"{HEAD}club,ben,{amount}\nclub,ann,5.00", "--skip-zero-rows"), bank, "amount")
+    assert_refused(send(f"{HEAD}club,ben,-\nclub,ann,5.00"), bank, "add --skip-zero-rows")

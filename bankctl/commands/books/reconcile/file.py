@@ -31,7 +31,6 @@ from bankctl.commands.books.reconcile.notices import (
 from bankctl.commands.books.reconcile.rows import MONEY, CsvRows, JsonRows, NamedCells, Row, is_placeholder
 from bankctl.commands.books.reconcile.signs import (
     DEBIT,
-    ZERO,
     Entry,
     Fees,
     has_unsigned_fees,
@@ -40,7 +39,7 @@ from bankctl.commands.books.reconcile.signs import (
     signed_fees,
     with_leading_minus,
 )
-from bankd.base.text.currency_signs import is_sign_of
+from bankd.base.text.currency_signs import ZERO_DASHES, is_sign_of
 from bankd.base.text.tidy import tidy
 from bankd.base.text.units import format_money
 from bankd.types import Currency
@@ -290,7 +289,9 @@ def direction_columns(rows: CsvRows | JsonRows) -> list[list[str]]:
     """Return the different words of each column that has nothing but directions in the first rows."""
     sample = [row for row in islice(rows, SAMPLE_ROWS) if isinstance(row, Row) and row.cells.keys() & MONEY]
     columns = zip_longest(*(row.written for row in sample), fillvalue="")
-    texts = ([text for text in dict.fromkeys(map(str, one)) if text.strip() not in ("", *ZERO)] for one in columns)
+    texts = (
+        [text for text in dict.fromkeys(map(str, one)) if text.strip() not in ("", *ZERO_DASHES)] for one in columns
+    )
     said = ([text for text in column if not is_placeholder(text)] for column in texts)
     return [column for column in said if column and all(map(side_of, column))]
 

@@ -13,8 +13,8 @@ import attrs
 from bankctl.batch.cells import MONTHS
 from bankctl.batch.layout import TOTAL
 from bankctl.commands.books.reconcile.rows import MONEY, Row
-from bankctl.commands.books.reconcile.signs import ZERO, side_of
-from bankd.base.text.currency_signs import is_known_sign
+from bankctl.commands.books.reconcile.signs import side_of
+from bankd.base.text.currency_signs import ZERO_DASHES, is_known_sign
 from bankd.base.text.tidy import tidy
 
 LINES_SHOWN: Final = 20  # in one warning
@@ -109,7 +109,7 @@ class Notices:
 
     def _is_number(self, cell: object) -> bool:
         """Whether a cell is meant as an amount. It may still be wrong."""
-        if not isinstance(cell, str) or _PLAIN.fullmatch(cell) or cell.strip() in ZERO:
+        if not isinstance(cell, str) or _PLAIN.fullmatch(cell) or cell.strip() in ZERO_DASHES:
             return True
         text = cell[:TEXT_CHARS_MAX].upper().replace(self.code, "")
         return _DIGIT.search(text) is not None and _WORD_OR_DATE.search(text.lower()) is None

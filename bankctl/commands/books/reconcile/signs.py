@@ -24,7 +24,7 @@ from bankctl.commands.books.reconcile.column_signs import (
     guess_of_payments,
     payment_signs,
 )
-from bankd.base.text.currency_signs import AMOUNT_CHARS_MAX
+from bankd.base.text.currency_signs import AMOUNT_CHARS_MAX, ZERO_DASHES
 from bankd.base.text.tidy import tidy
 
 DEBIT, CREDIT = -1, 1
@@ -34,7 +34,6 @@ SIDES: Final = {
     **dict.fromkeys(("out", "outgoing", "outbound"), DEBIT),
     **dict.fromkeys(("in", "incoming", "inbound"), CREDIT),
 }
-ZERO: Final = frozenset({"-", "\N{EN DASH}", "\N{EM DASH}"})  # The accounting format shows 0 as a dash.
 ONLY_CREDITS: Final = "only credits are marked, as with CR, so the amounts without a mark are read as debits"
 
 # Japanese and Korean code pages have the sign of the currency at the byte 5C, which Python decodes as a backslash.
@@ -100,7 +99,7 @@ def with_leading_minus(cell: str, code: str) -> tuple[str, bool]:
     if _PLAIN.fullmatch(text) or len(text) > AMOUNT_CHARS_MAX:
         return text, False
     text = _WITHOUT_ZERO.sub(r"\g<1>0\2", text)
-    if text.strip(f"$€£¥￥₩ {code}") in ZERO:
+    if text.strip(f"$€£¥￥₩ {code}") in ZERO_DASHES:
         return "0", False
     mark = _MARK.search(text)
     side = side_of(mark[1]) if mark and mark[1].upper() != code else None
