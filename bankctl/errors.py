@@ -193,8 +193,12 @@ def message_of(error: BankError, exponent: int | None = None) -> str:
         exponent=DEFAULT_CURRENCY.exponent if exponent is None else exponent,
         code=metadata.get("currency", ""),
     )
-    if isinstance(error, errors.InsufficientFunds) and {"from", "available", "needed"} <= metadata.keys():
-        return f"{metadata['from']} has {money(error.available)}, {money(error.needed)} needed"
+    # A tenant gets no figures of other accounts.
+    available = money(int(metadata["available"])) if "available" in metadata else "too little"
+    if isinstance(error, errors.InsufficientFunds) and {"from", "needed"} <= metadata.keys():
+        return f"{metadata['from']} has {available}, {money(error.needed)} needed"
+    if isinstance(error, errors.CeilingExceeded) and {"to", "needed", "reverses"} <= metadata.keys():
+        return f"{metadata['to']} has room for {available} below its ceiling, {money(int(metadata['needed']))} needed"
     if isinstance(error, errors.InvalidReversal) and "client_tx_id" in metadata and "limit" not in metadata:
         if not error.left:
             return f"nothing of transfer {metadata['reverses']} could be reversed"

@@ -93,7 +93,9 @@ def _show_plan(context: CommandContext, make_plan: Callable[[], RefundPlan]) -> 
     except IdConflict as error:
         raise id_conflict(error, "transaction") from None
     except TransferRefused as error:
-        raise CommandFailed(attrs.evolve(failure_of(error), hint="this was a dry run")) from None
+        code = error.metadata.get("currency")
+        failure = failure_of(error, Currencies(context).named(code).exponent if code else None)
+        raise CommandFailed(attrs.evolve(failure, hint="this was a dry run")) from None
     context.printer.listing(plan_listing(plan))
     if plan.denied:
         context.printer.warn("this caller may not send this refund")

@@ -79,3 +79,24 @@ def test_advice_can_be_typed_as_it_stands(reverse, words, advice, then, moved):
     ran, _ = reverse(words)
     assert (ran.exit, advice in ran.err) == (2, True), ran.err
     assert reverse(then or f"{words} {advice.removeprefix('add').partition(',')[0]}")[1] == moved
+
+
+@pytest.mark.parametrize("original", ["order", "order#2"])
+@pytest.mark.parametrize(("code", "figure"), [("", " 1.25"), ("JPY", " 125 JPY"), ("KWD", " 0.125 KWD")])
+@pytest.mark.parametrize(
+    "obstacle",
+    [
+        legs.update("courier", floor=375),
+        legs.update("buyer", ceiling=-475),
+    ],
+    ids=["floor", "ceiling"],
+)
+def test_dry_run_is_refused_with_the_decimals_of_the_refund(reverse, bank, original, code, figure, obstacle):
+    bank.submit([legs.currency("JPY", exponent=0), legs.currency("KWD", exponent=3)])
+    bank.submit([legs.open(name, floor=NO_FLOOR, currency=code) for name in ("buyer", "cook", "courier")])
+    paid = {"cook": 100, "courier": 500}
+    bank.submit([legs.transfer("buyer", *part, currency=code) for part in paid.items()], tx_id="order")
+    bank.submit([obstacle])
+    for flags in "--dry-run", "":
+        ran, _ = reverse(f"{original} {flags}")
+        assert (ran.exit, figure in ran.err, "minor units" in ran.err) == (1, True, False), ran.err
