@@ -20,10 +20,13 @@ READS: Final = (GLANCE, LINEARIZABLE)
 
 
 class Currencies:
-    """The currencies that one command needs. A question that fails raises BankError, or CommandFailed."""
+    """The currencies that one command needs. A question that fails raises BankError, or CommandFailed.
 
-    def __init__(self, context: CommandContext, *, only_reads: bool = False) -> None:
-        self._reads = (Stale(), LINEARIZABLE) if only_reads else READS  # A stale read must work without a leader.
+    `read` is the mode of a command that only reads. Then that mode decides whether a currency exists.
+    """
+
+    def __init__(self, context: CommandContext, *, read: ReadMode | None = None) -> None:
+        self._reads = READS if read is None else (Stale(), read)  # A stale read must work without a leader.
         self._context = context
         self._by_code: dict[str, Currency] = {}
         self._by_account: dict[str, Currency] = {}
@@ -80,15 +83,15 @@ class Currencies:
 
     def only(self) -> Currency | None:
         """Return the default currency if the bank has no other."""
-        default, *others = self._list(LINEARIZABLE)
+        default, *others = self._list(self._reads[-1])
         return None if others else default
 
     def in_use(self) -> Currency | None:
         """Return the only currency of the bank, or else the only one that has accounts."""
         if only := self.only():
             return only
-        used = [one.currency for one in self._context.bank.sum_balances(timeout_s=self._context.left_s()).sums]
-        return used[0] if len(used) == 1 else None
+        sums = self._context.bank.sum_balances(read=self._reads[-1], timeout_s=self._context.left_s()).sums
+        return sums[0].currency if len(sums) == 1 else None
 
     def existing(self) -> tuple[Currency, ...]:
         """Return the currencies of the bank, the default one first. It has the code that an earlier leg gives it."""

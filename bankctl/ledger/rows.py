@@ -35,7 +35,7 @@ from bankd.base.text.units import format_money
 from bankd.client import NEVER, Account, Hold, Transfer
 from bankd.client.rules.rows import transaction_id
 from bankd.client.toolkit.arguments import moment
-from bankd.types import BALANCE_MAX, NO_END, PAYMENT_KINDS, LegKind
+from bankd.types import BALANCE_MAX, NO_END, PAYMENT_KINDS, LegKind, Stale
 
 HOLD_KINDS: Final = (LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE)
 
@@ -128,7 +128,7 @@ def needs_wide(context: CommandContext, columns: Sequence[Column], first_rows: I
     """Return whether a listing should have its rare columns. If `more` rows follow, one may have a currency."""
     if not context.printer.has_fixed_columns:
         return False
-    return has_rare_values(columns, first_rows) or (more and Currencies(context, only_reads=True).have_codes())
+    return has_rare_values(columns, first_rows) or (more and Currencies(context, read=Stale()).have_codes())
 
 
 def money_of(holder: Transfer | Account | Hold, minor_units: int) -> str:

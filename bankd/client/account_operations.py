@@ -416,7 +416,7 @@ class AccountOperations(Client, Protocol):
                 timeout_s=timeout_s,
             )
             accounts = await _with_balances(self, dated, prefix, labels, timeout_s)
-            added = await _add_up(self, accounts, dated.index, dated.provisional, timeout_s)
+            added = await _add_up(self, accounts, dated.index, dated.provisional, read, timeout_s)
             late = _late_openings(accounts, dated.since_ns) if labels else dated.late_openings
             return attrs.evolve(added, by=by, late_openings=late)
         pages = list[AccountsPage]()
@@ -428,7 +428,7 @@ class AccountOperations(Client, Protocol):
         accounts = [account for page in pages for account in page.accounts]
         if not accounts:
             warn_of_wildcard(prefix)
-        return await _add_up(self, accounts, pages[0].index, pages[0].provisional, timeout_s)
+        return await _add_up(self, accounts, pages[0].index, pages[0].provisional, read, timeout_s)
 
 
 async def _with_balances(
@@ -461,11 +461,17 @@ def _late_openings(accounts: list[Account], at_ns: int) -> tuple[str, ...]:
 
 
 async def _add_up(
-    client: Client, accounts: list[Account], index: int, provisional: bool, timeout_s: float | None
+    client: Client,
+    accounts: list[Account],
+    index: int,
+    provisional: bool,
+    read: ReadMode | None,
+    timeout_s: float | None,
 ) -> TrialBalance:
     sums = RunningSums()
     sums.add(accounts)
-    currencies = await run(client, calls.list_currencies(LINEARIZABLE), timeout_s) if sums.has_codes else None
+    mode = LINEARIZABLE if read in (None, LINEARIZABLE) else AtLeast(LogIndex(index))  # A stale read needs no leader.
+    currencies = await run(client, calls.list_currencies(mode), timeout_s) if sums.has_codes else None
     return TrialBalance(tuple(accounts), sums.sums(currencies or [DEFAULT_CURRENCY]), index, provisional)
 
 
