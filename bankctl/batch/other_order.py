@@ -16,7 +16,7 @@ from bankctl.batch.older_versions import payments_in_0_2_0, recorded_by_place
 from bankctl.batch.payment import Payment
 from bankctl.batch.payment_file import read_batch
 from bankctl.batch.plan import Plan
-from bankctl.batch.sent_before import NEW_OR_CORRECTED, day_of, spelling_on_record
+from bankctl.batch.sent_before import NEW_OR_CORRECTED, SentBefore, day_of, spelling_on_record
 from bankctl.batch.source.table import Source
 from bankd.client import Transfer
 
@@ -38,14 +38,16 @@ def refuse_other_order(plan: Plan, source: Source, run: str | None, ledger: Reco
         f"{request.tx_id}#{row.leg}" if row.leg else request.tx_id: row.value_date
         for row, request in zip(plan.payments, plan.requests, strict=True)
     }
-    for place, transfer in _records(swapped, changed, run, ledger, id_prefix) if changed else ():
+    records = [*_records(swapped, changed, run, ledger, id_prefix)] if changed else []
+    for place, transfer in records:
         # Two equal payments on 03/04 and 04/03 have the same records in both orders.
         if day_of(transfer) == swapped[place].value_date != own_days.get(transfer.tx_id):
             advice = f"to go on with it, use --date-order {other_order}; {NEW_OR_CORRECTED}"
             sentence = (
                 f"value_date: this file was sent before with day and month swapped, as {transfer.tx_id} ({advice})"
             )
-            raise BatchInvalid([Fault(swapped[place].line, sentence)])
+            rows = {one.tx_id: swapped[at] for at, one in records if day_of(one) == swapped[at].value_date}
+            raise SentBefore(Fault(swapped[place].line, sentence), rows)
 
 
 def _records(

@@ -49,6 +49,10 @@ class Step:
     def legs(self) -> int:
         return self.payments[0].legs or 1
 
+    def row_id(self, payment: Payment) -> str:
+        """Return the id under which the ledger records one of its payments."""
+        return f"{self.tx_id}#{payment.leg}" if payment.leg else self.tx_id
+
     def transfer(self) -> TransferRequest:
         """Return the only request. It has no value date and no labels."""
         [request] = self.requests

@@ -10,6 +10,7 @@ from typing import Final
 import attrs
 
 from bankctl.batch.plan import Step
+from bankctl.batch.refunded import Refunds
 from bankctl.batch.tally import error_words
 from bankctl.ledger.causes import cause
 from bankctl.ledger.outcomes import STATUS, WORDS, optional_columns, row_of
@@ -84,10 +85,12 @@ def transfers_of(step: Step, result: Result) -> Sequence[Transfer]:
     ]
 
 
-def rows_of(step: Step, result: Result, missing: Mapping[str, Sequence[str]], *, is_repeated: bool) -> Iterator[Row]:
+def rows_of(
+    step: Step, result: Result, missing: Mapping[str, Sequence[str]], refunds: Refunds, *, is_repeated: bool
+) -> Iterator[Row]:
     """Yield a row for each payment of a step. `missing` has, by id, the accounts that a transfer did not find.
 
-    Besides the COLUMNS, a row has `refusal`: why it is refused, in words.
+    Besides the COLUMNS, a row has two texts: `refusal` says why it is refused, and `refund` what was paid back.
     """
     leg = result.leg if isinstance(result, Transaction) else 0
     cause_row = next((one.number for one in step.payments if one.leg == leg), None) if leg else None
@@ -103,6 +106,7 @@ def rows_of(step: Step, result: Result, missing: Mapping[str, Sequence[str]], *,
             "group": payment.transaction or None,
             "cause_row": cause_row,
             "refusal": None if transfer.error is None else refusal_of(transfer, absent, result, cause_row),
+            "refund": refunds.row_note(payment),
         }
 
 
@@ -128,6 +132,10 @@ def word_of(result: Result, *, is_repeated: bool) -> str:
     return f"{'already ' if is_repeated else ''}{refused_words(result.reason)}"
 
 
+def may_be_paid_before(result: Result, *, is_repeated: bool) -> bool:
+    return (is_repeated and result.ok) or isinstance(result.error, IdConflict)
+
+
 def differs_in_labels(result: Result) -> bool:
     return isinstance(result.error, IdConflict) and tuple(result.error.differs) == ("labels",)
 
@@ -143,9 +151,14 @@ def kind_of(result: Result) -> str:
 
 def line_of(printer: Printer, row: Row) -> str:
     index = printer.details(f"index {row['index']}")
-    outcome = row["error"] if row["index"] is None else "  ".join([outcome_of(row), *index])
+    words, *details = [row["error"]] if row["index"] is None else [outcome_of(row), *index]
+    outcome = "  ".join([with_refund(words, row), *details])
     amount = money_in(int(str(row["amount"])), row)
     return f"{row['row']}  {row['from']} -> {row['to']}  {amount}  {outcome}  id {row['tx_id']}{texts_of(row)}"
+
+
+def with_refund(outcome: object, row: Row) -> str:
+    return f"{outcome}; {row['refund']}" if row["refund"] else str(outcome)
 
 
 def texts_of(row: Row) -> str:

@@ -14,7 +14,8 @@ from typing import Final
 import attrs
 
 from bankctl.batch.plan import Plan, Step
-from bankctl.batch.report import Result, Sums, differs_in_labels, rows_of, unanswered, word_of
+from bankctl.batch.refunded import WHOLLY, Refunds
+from bankctl.batch.report import Result, Sums, differs_in_labels, may_be_paid_before, rows_of, unanswered, word_of
 from bankctl.batch.tally import CHUNK_ROWS, IN_DOUBT, NOT_SENT, Tally
 from bankctl.errors import OutOfTime
 from bankctl.ledger.causes import find_missing
@@ -56,10 +57,11 @@ class Sending:
         self.refused = 0  # now or before
         self.repeated = 0  # payments that were made before, and moved nothing now
         self.first_paid_ns = 0  # when the first of them was made
-        self.has_other_labels = False  # a step differs from its record in nothing but its labels
+        self.has_other_labels = False  # a step that is still paid differs from its record in nothing but its labels
         self.has_other_fields = False  # a step has any other conflict
         self.needs_upgrade = False  # the cluster does not know transactions
         self.sums = Sums()  # only if the file uses currencies or transactions
+        self.refunds = Refunds(context, prepared.last_index)
         self._context = context
         self._prepared = prepared
         self._tally = tally
@@ -68,16 +70,20 @@ class Sending:
         plan = self._prepared.plan
         for chunk in self._tally.shown(plan.chunks()):
             done = self._send(chunk)
-            words = [word_of(one, is_repeated=self._is_repeated(one)) for one in done]
+            self._find_refunds(chunk, done)
+            words = [
+                self.refunds.qualify(word_of(result, is_repeated=self._is_repeated(result)), step)
+                for step, result in zip(chunk, done, strict=True)
+            ]
             self._tally.add([(word, one.error) for word, one in zip(words, done, strict=True)])
             self.needs_upgrade |= plan.needs_transactions and bool(done[0].error and done[0].error.reason in TOO_OLD)
             missing = self._find_missing(done)
             for step, result, word in zip(chunk, done, words, strict=True):
                 is_repeated = self._is_repeated(result)
-                self._count(result, is_repeated=is_repeated)
+                self._count(step, result, is_repeated=is_repeated)
                 if plan.is_wide:
                     self.sums.add(step, word)
-                yield from rows_of(step, result, missing, is_repeated=is_repeated)
+                yield from rows_of(step, result, missing, self.refunds, is_repeated=is_repeated)
 
     def _send(self, steps: Sequence[Step]) -> Sequence[Result]:
         error = self._prepared.failure or Unavailable(NOT_SENT)
@@ -108,12 +114,22 @@ class Sending:
             self._tally.is_interrupted = True
             return {}
 
+    def _find_refunds(self, steps: Sequence[Step], done: Sequence[Result]) -> None:
+        try:
+            self.refunds.add_steps(
+                step
+                for step, result in zip(steps, done, strict=True)
+                if may_be_paid_before(result, is_repeated=self._is_repeated(result))
+            )
+        except KeyboardInterrupt:  # as in `_find_missing`
+            self._tally.is_interrupted = True
+
     def _is_repeated(self, result: Result) -> bool:
         return 0 < result.index <= self._prepared.last_index and result.status is not _UNKNOWN
 
-    def _count(self, result: Result, *, is_repeated: bool) -> None:
+    def _count(self, step: Step, result: Result, *, is_repeated: bool) -> None:
         if not result.ok:
-            self.has_other_labels |= differs_in_labels(result)
+            self.has_other_labels |= differs_in_labels(result) and self.refunds.state_of(step) != WHOLLY
             self.has_other_fields |= isinstance(result.error, IdConflict) and not differs_in_labels(result)
             self.refused += result.status is not _UNKNOWN
         elif is_repeated:

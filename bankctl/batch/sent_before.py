@@ -39,6 +39,14 @@ NEW_OR_CORRECTED: Final = "for a correction, send only the unpaid rows; only new
 SAME_LABELS: Final = "to go on with the file, give the same --label as then, or none if it had none"
 
 
+class SentBefore(BatchInvalid):
+    """The file was sent in another form. `rows` has its rows by the ids that they had then, perhaps with a prefix."""
+
+    def __init__(self, fault: Fault, rows: Mapping[str, Payment]) -> None:
+        super().__init__([fault])
+        self.rows = rows
+
+
 class Difference(Enum):
     """How the record of a row differs from the row in its value date, or in its labels."""
 
@@ -199,7 +207,7 @@ def refuse_forgotten_columns(payments: Sequence[Payment], run: str | None, ledge
         if earlier.ids.is_begun(ledger):
             differences = differences_from_record(earlier, ledger)
             also_without = [name for name, how in differences.items() if how is Difference.SENT_WITHOUT]
-            refuse_as_forgotten(payments, [*without, *also_without])
+            refuse_as_forgotten(earlier, [*without, *also_without])
 
 
 def hashed_columns(payments: Sequence[Payment]) -> list[str]:
@@ -236,7 +244,8 @@ def refuse_ignored_columns(
             continue
         # A file that was also begun without the columns may go on.
         if earlier.is_begun(ledger) and not own.is_begun(ledger):
-            refuse(payments, columns, f"with its {plurals(columns)}", f"leave {','.join(columns)} out of --ignore")
+            go_on = f"leave {','.join(columns)} out of --ignore"
+            refuse(Spelling(rows, earlier), columns, f"with its {plurals(columns)}", go_on)
 
 
 def refuse_other_details(spelling: Spelling, ledger: Records) -> None:
@@ -248,9 +257,9 @@ def refuse_other_details(spelling: Spelling, ledger: Records) -> None:
     changed = [name for name, how in differences.items() if how is Difference.SENT_WITH_OTHER]
     if changed:
         with_label = ", and with any --label that it had" if "labels" in changed else ""
-        refuse(spelling.rows, changed, f"with other {plurals(changed)}", f"send it as it was{with_label}")
+        refuse(spelling, changed, f"with other {plurals(changed)}", f"send it as it was{with_label}")
     if differences:
-        refuse_as_forgotten(spelling.rows, list(differences))
+        refuse_as_forgotten(spelling, list(differences))
 
 
 def differences_from_record(spelling: Spelling, ledger: Records) -> dict[str, Difference]:
@@ -293,14 +302,15 @@ def plurals(columns: Sequence[str]) -> str:
     return words([PLURALS.get(name, f"{name}s") for name in columns])
 
 
-def refuse_as_forgotten(payments: Sequence[Payment], columns: Sequence[str]) -> NoReturn:
+def refuse_as_forgotten(sent: Spelling, columns: Sequence[str]) -> NoReturn:
     go_on = f"add --ignore {shell_word(','.join(columns))}"
     if "labels" in columns:
         go_on = f"{go_on}; if --label is new, leave that out instead"
-    refuse(payments, columns, f"without its {plurals(columns)}", go_on)
+    refuse(sent, columns, f"without its {plurals(columns)}", go_on)
 
 
-def refuse(payments: Sequence[Payment], columns: Sequence[str], how: str, go_on: str) -> NoReturn:
-    first = payments[first_without_id(payments) or 0]
+def refuse(sent: Spelling, columns: Sequence[str], how: str, go_on: str) -> NoReturn:
+    first = sent.rows[first_without_id(sent.rows) or 0]
     sentence = f"{columns[0]}: this file was sent before {how} (to go on with it, {go_on}; {NEW_OR_CORRECTED})"
-    raise BatchInvalid([Fault(first.line, sentence)])
+    rows = {row.row_id if row.tx_id else sent.ids.of_row(place): row for place, row in enumerate(sent.rows)}
+    raise SentBefore(Fault(first.line, sentence), rows)

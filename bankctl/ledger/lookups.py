@@ -12,7 +12,7 @@ from bankctl.session.command_context import LOOK_UP_S, PAGE_ROWS, CommandContext
 from bankd.client import Account, Change, Hold, Transfer
 from bankd.core.ledger.validation import ids_well_formed
 from bankd.errors import AccountNotFound, BankError, NotATransfer
-from bankd.types import DEFAULT_CURRENCY, AtLeast, Currency, LegKind, LogIndex, TransferStatus
+from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, AtLeast, Currency, LegKind, LogIndex, TransferStatus
 
 ONE_BY_ONE_MAX: Final = 16  # more are asked for concurrently, which takes trio and its 0.1 s to load
 LISTED_IN_TIME_OF_ONE: Final = 20  # so many accounts are listed in the time that it takes to ask for one balance
@@ -142,6 +142,19 @@ class Lookups:
             if error.reason != "PROGRAM_TOO_OLD":
                 raise
             return {id_: [found] for id_, found in self.transfers(tx_ids).items()}  # it has no transactions
+
+    def refunded(self, row_ids: Collection[str]) -> Mapping[str, Transfer]:
+        """Those of these transfers and legs that were paid back, wholly or in part."""
+        from bankd.client.toolkit.reads import read_refunded  # Most commands start faster without this module.
+
+        ids, found = list(row_ids), dict[str, Transfer]()
+        read = LINEARIZABLE if self._at_least is None else AtLeast(LogIndex(self._at_least))
+        for begin in range(0, len(ids), PAGE_ROWS):
+            rows = read_refunded(self._context.bank, ids[begin : begin + PAGE_ROWS], read, self._left_s())
+            if rows is None:  # An older node must be asked for each id.
+                return {row_id: row for row_id, row in self.transfers(ids).items() if row.reversed}
+            found.update({row.tx_id: row for row in rows})
+        return found
 
     def payment(self, tx_id: str) -> Transfer | None:
         """The transfer or the capture with this id. None also if the id is that of a row of another kind."""

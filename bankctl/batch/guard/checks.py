@@ -4,19 +4,20 @@ Look-alikes are a warning, because equal payments are often meant. They are a re
 the file was plainly paid before (`lookalikes`).
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
 
 from bankctl.batch.amounts import Amounts
 from bankctl.batch.guard.batch_id import is_recorded, other_list, other_prefix
-from bankctl.batch.guard.lookalikes import Lookalikes
+from bankctl.batch.guard.lookalikes import Key, Lookalikes, key_of
 from bankctl.batch.guard.moved_ids import refuse_moved_ids
 from bankctl.batch.guard.recent import DAYS, LIMIT_S, Recent
 from bankctl.batch.guard.summary import money, totals_of
 from bankctl.batch.layout import words
 from bankctl.batch.plan import Plan
+from bankctl.batch.refunded import Refunds, count_still_paid, is_wholly_refunded, refund_words
 from bankctl.batch.report import DAY_CHARS
 from bankctl.batch.sent_before import NEW_OR_CORRECTED, day_of
 from bankctl.batch.tally import rows_in_words
@@ -26,12 +27,14 @@ from bankctl.session.command_context import CommandContext
 from bankd.base.text.currency_signs import is_sign_of
 from bankd.base.text.shell import shell_word
 from bankd.base.text.times import rfc3339
+from bankd.client import Transfer
 from bankd.errors import Code, Exit
 from bankd.types import Currency
 
 PATIENCE_S: Final = 1.0  # A search this long is acceptable before a confirmation, or for a small file.
 MANY_ROWS: Final = 5000  # From this size on, only the number of rows decides how far the search goes.
 SHOWN_MAX: Final = 3  # ids or days in one sentence
+KEEP_REFUNDED: Final = "to pay a refunded row again, keep it in this file"
 PAY_TWICE: Final = "--allow-lookalikes pays all rows, also those that were paid"
 
 
@@ -89,17 +92,17 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
         if prefix == context.id_prefix:
             raise other_list(name, paid.time_ns)
         raise other_prefix(name, paid.time_ns, prefix)
+    refunded = Refunds(context, index).read([one.tx_id for one in found.payments])
+    earlier = still_paid_first(found.payments, refunded)
     warnings = [
-        *filter(None, [describe(found, ledger), describe_unchecked(plan, found, recent, was_thorough=is_strict)])
+        *filter(None, [describe(found, earlier), describe_unchecked(plan, found, recent, was_thorough=is_strict)])
     ]
-    details = [
-        f"line {row.payment.line} looks like {row.twins[0].tx_id} of {rfc3339(row.twins[0].time_ns)[:DAY_CHARS]}"
-        for row in (found.rows if context.printer.verbose else ())
-    ]
-    failed = None if options.allows_lookalikes else refuse_paid_file(found, options.run)
+    details = [*describe_rows(found, refunded)] if context.printer.verbose else []
+    failed = None if options.allows_lookalikes else refuse_paid_file(found, earlier, options.run)
     if failed is None and is_strict and warnings:
         why = "some rows look like recent payments" if found.rows else "the check for look-alikes is incomplete"
-        failed = refusal("LOOKALIKES", why, "if you are sure that no row was paid, add --allow-lookalikes")
+        state = "is still paid" if refunded else "was paid"
+        failed = refusal("LOOKALIKES", why, f"if you are sure that no row {state}, add --allow-lookalikes")
     return Verdict(warnings, details, failed, free_batch_id)
 
 
@@ -139,19 +142,45 @@ def unexpected_totals(plan: Plan, expected: Sequence[str]) -> Iterator[str]:
         yield f"the file has a total of {money(totals[currency], currency)}, which no --expect-total names"
 
 
-def describe(found: Lookalikes, ledger: Lookups) -> str | None:
+def still_paid_first(listed: Sequence[Transfer], refunded: Mapping[str, Transfer]) -> list[Transfer]:
+    """Return the payments with their refunds, which a listed row lacks. Those that could be paid twice come first."""
+    return sorted((refunded.get(one.tx_id, one) for one in listed), key=is_wholly_refunded)
+
+
+def refund_mark(payment: Transfer) -> str:
+    return f" ({refund_words(payment)})" if payment.reversed else ""
+
+
+def describe(found: Lookalikes, earlier: Sequence[Transfer]) -> str | None:
+    """Return the warning of possible duplicates. `earlier` has the payments that were found, with their refunds."""
     if not found.rows:
         return None
     days = sorted({rfc3339(time_ns)[:DAY_CHARS] for time_ns in {one.time_ns for one in found.payments}})
     when = f"on {words(days)}" if len(days) <= SHOWN_MAX else f"from {days[0]} to {days[-1]}"
-    shown = [ledger.payment(one.tx_id) or one for one in found.payments[:SHOWN_MAX]]  # A listed row lacks its refunds.
-    ids = [f"{one.tx_id} (refunded since)" if one.reversed == one.amount else one.tx_id for one in shown]
+    ids = [one.tx_id + refund_mark(one) for one in earlier[:SHOWN_MAX]]
     ids += [f"{more} more (-v lists the rows)"] if (more := len(found.payments) - len(ids)) else []
     count = f"{len(found.rows)} of {rows_in_words(len(found.row_ids))} {'looks' if len(found.rows) == 1 else 'look'}"
-    return (
-        f"{count} like payments that were made {when}, with the same accounts and amounts, under {words(ids)} "
-        f"({NEW_OR_CORRECTED})"
-    )
+    sentence = f"{count} like payments that were made {when}, with the same accounts and amounts"
+    sentence += f", under {words(ids)}"
+    if counts := count_still_paid(earlier):
+        sentence += f"; of these payments: {counts}"
+    if all(map(is_wholly_refunded, earlier)):
+        return f"{sentence} ({KEEP_REFUNDED})"
+    if any(map(is_wholly_refunded, earlier)):
+        return f"{sentence} ({NEW_OR_CORRECTED}; {KEEP_REFUNDED}, unless it was paid again since)"
+    return f"{sentence} ({NEW_OR_CORRECTED})"
+
+
+def describe_rows(found: Lookalikes, refunded: Mapping[str, Transfer]) -> Iterator[str]:
+    """Yield a line for each possible duplicate, with a payment that is still paid if it has one."""
+    described: dict[Key, str] = {}  # Equal rows have the same payments, and there may be thousands of both.
+    for row in found.rows:
+        if (key := key_of(row.twins[0])) not in described:
+            first, *others = twins = still_paid_first(row.twins, refunded)
+            described[key] = f"{first.tx_id} of {rfc3339(first.time_ns)[:DAY_CHARS]}{refund_mark(first)}"
+            if others and (counts := count_still_paid(twins)):
+                described[key] += f"; of {len(twins)} such payments: {counts}"
+        yield f"line {row.payment.line} looks like {described[key]}"
 
 
 def describe_unchecked(plan: Plan, found: Lookalikes, recent: Recent, *, was_thorough: bool) -> str | None:
@@ -167,7 +196,7 @@ def describe_unchecked(plan: Plan, found: Lookalikes, recent: Recent, *, was_tho
     )
 
 
-def refuse_paid_file(found: Lookalikes, run: str | None) -> CommandFailed | None:
+def refuse_paid_file(found: Lookalikes, earlier: Sequence[Transfer], run: str | None) -> CommandFailed | None:
     """Return the refusal for a file that was plainly paid before, or None. Raises BankError."""
     if pair := found.find_respelled():
         row, twin = pair
@@ -180,5 +209,9 @@ def refuse_paid_file(found: Lookalikes, run: str | None) -> CommandFailed | None
         advice = NEW_OR_CORRECTED
     else:
         return None
+    if counts := count_still_paid(earlier):
+        why += f"; of the earlier payments: {counts}"
+    if any(map(is_wholly_refunded, earlier)):
+        advice += "; to pay refunded rows again, send them alone with --allow-lookalikes"
     day = rfc3339(twin.time_ns)[:DAY_CHARS]
     return refusal("PAID_BEFORE", f"this file was paid on {day}: {why}", f"{advice}; {PAY_TWICE}")

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from bankctl.batch.guard.batch_id import id_refusal
 from bankctl.batch.guard.lookalikes import Key, key_of
 from bankctl.batch.plan import Plan, Step
+from bankctl.batch.refunded import count_still_paid, is_wholly_refunded
 from bankctl.batch.sent_before import day_of
 from bankctl.errors import CommandFailed
 from bankctl.ledger.lookups import Lookups
@@ -35,7 +36,9 @@ def refuse_moved_ids(context: CommandContext, plan: Plan, index: int) -> Command
         return None
     displaced: dict[Key | Details, str] = {}  # the id of each recorded payment that its row no longer has
     unrecorded: dict[Key | Details, int] = {}  # the line of each payment that is not recorded under its row's id
+    paid: list[Transfer] = []
     for step, recorded in with_records(plan, Lookups(context, at_least=index)):
+        paid += [row for row in recorded if row.ok]
         rows = zip(step.payments, step.requests, strict=True)
         now = {details_of(request, payment.value_date): payment.line for payment, request in rows}
         then = [details_of(row, day_of(row)) for row in recorded]
@@ -49,7 +52,14 @@ def refuse_moved_ids(context: CommandContext, plan: Plan, index: int) -> Command
     for payment, tx_id in displaced.items():
         if line := unrecorded.get(payment):
             message = f"the ids have moved to other rows: {tx_id} is recorded for the payment in line {line}"
-            return id_refusal("IDS_MOVED", message, "send only the unpaid rows, in a file of their own with new ids")
+            advice = "send only the unpaid rows, in a file of their own with new ids"
+            if counts := count_still_paid(paid):
+                message += f"; of the payments under these ids: {counts}"
+            if any(map(is_wholly_refunded, paid)):
+                advice += (
+                    "; to pay a refunded row again, add it to them: --dry-run of the earlier file shows the refunds"
+                )
+            return id_refusal("IDS_MOVED", message, advice)
     return None
 
 

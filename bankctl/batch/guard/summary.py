@@ -6,6 +6,7 @@ from typing import Final
 
 from bankctl.batch.payment import Payment
 from bankctl.batch.plan import Plan
+from bankctl.batch.refunded import Refunds
 from bankctl.batch.report import Result, Sums, kind_of
 from bankctl.batch.source.table import Source
 from bankctl.ledger.lookups import Lookups
@@ -16,12 +17,12 @@ PAYERS_MAX: Final = 10  # Those that pay the most are shown.
 EXAMPLE: Final = 1250
 
 
-def summary_of(source: Source, plan: Plan, results: Sequence[Result], ledger: Lookups) -> list[str]:
+def summary_of(source: Source, plan: Plan, results: Sequence[Result], refunds: Refunds, ledger: Lookups) -> list[str]:
     """Return the lines. `results` is what a dry run gave for each step. Raises BankError."""
     counts, sums = Counter[str](), Sums()
     paid, received = Counter[str](), Counter[str]()
     for step, result in zip(plan.steps(), results, strict=True):
-        counts[kind := kind_of(result)] += 1
+        counts[kind := refunds.qualify(kind_of(result), step)] += 1
         sums.add(step, kind)
         for request in step.requests:
             amount = request.amount if result.ok and not result.repeated else 0

@@ -9,7 +9,7 @@ the worst row.
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, date, datetime, tzinfo
-from functools import partial
+from functools import cache, partial
 from typing import Unpack
 
 import attrs
@@ -28,9 +28,10 @@ from bankctl.batch.payment import PAYMENTS, Payment, labels_fault
 from bankctl.batch.payment_file import read_batch
 from bankctl.batch.plan import Plan, make_plan, unchecked_plan
 from bankctl.batch.recorded import capture_warning, check_expired, split_warning
+from bankctl.batch.refunded import Refunds
 from bankctl.batch.report import COLUMNS, DAY_CHARS, line_of
 from bankctl.batch.sender import Prepared, Sending
-from bankctl.batch.sent_before import NEW_OR_CORRECTED, SAME_LABELS, refuse_ignored_columns
+from bankctl.batch.sent_before import NEW_OR_CORRECTED, SAME_LABELS, SentBefore, refuse_ignored_columns
 from bankctl.batch.source.loading import FileFlags, read_versions, refuse_file
 from bankctl.batch.source.table import Source
 from bankctl.batch.source.versions import FileVersions
@@ -86,12 +87,20 @@ def batch(
         check_expired(payments, ledger, may_force=force_expired)
         return plan
 
+    @cache
+    def as_of() -> dry.AsOf:
+        return dry.choose_index(context, read)
+
+    def lookups() -> Lookups:
+        """The lookups of a dry run need no quorum: any node that has applied its index can answer."""
+        return Lookups(context, at_least=as_of().index if dry_run else None)
+
     try:
-        source = choose_reading(context, attrs.evolve(readings, present=stated), run)
+        source = choose_reading(context, attrs.evolve(readings, present=stated), run, lookups)
         source = attrs.evolve(source, labels=pack_labels(label))  # An older version has sent the file without them.
         payments = read_with_notes(context.printer, source)
         if faults := source.format_faults:
-            check_payment_formats(faults, payments, run, Lookups(context), context.id_prefix, context.printer.warn)
+            check_payment_formats(faults, payments, run, lookups(), context.id_prefix, context.printer.warn)
         warn_of_reading(context.printer, source, payments, flags["ignore"])
         copying = {"--force-expired": force_expired, "--keep-forced": keep_forced, "--keep-dates": keep_dates}
         if payments and payments[0].is_recorded:
@@ -103,26 +112,31 @@ def batch(
         if run and not batch_id and payments and not needs_ids(payments):
             raise usage(f"every row of {file} has an id, so --run changes nothing", "to pay again, write new ids")
         if dry_run:
-            as_of = dry.choose_index(context, read) if payments else dry.AsOf(0, read)
-            # Not linearizable reads, which need a quorum: any node that has applied the index can answer.
-            plan = plan_with(Lookups(context, at_least=as_of.index))
+            start = as_of() if payments else dry.AsOf(0, read)
+            plan = plan_with(Lookups(context, at_least=start.index))
         else:
             prepared = prepare(context, plan_with, payments, run, batch_id)
     except BatchInvalid as error:
+        if isinstance(error, SentBefore):
+            add_refunds(error, Refunds(context, as_of().index if dry_run else None), context.id_prefix)
         raise refuse_file(context, file, error) from None
     confirms = not dry_run and wants_confirmation(context, confirm=confirm, yes=yes)
     options = BatchOptions(expect_rows, expect_total, run, batch_id, refuse_lookalikes, allow_lookalikes, confirms)
     if dry_run:
-        return dry.rehearse(context, file, source, plan, as_of, check(context, plan, options, as_of.index))
+        return dry.rehearse(context, file, source, plan, start, check(context, plan, options, start.index))
     paid_before = ""
     if prepared.failure is None:
         paid_before = admit(context, file, source, prepared.plan, options, prepared.last_index)
         if confirms:
             prepared = attrs.evolve(prepared, last_index=context.last_index())  # A colleague may have sent it since.
-    code = send(context, file, prepared, options)
-    if paid_before:  # After thousands of rows, only the last lines are read.
-        context.printer.warn(f"this run did not pay {paid_before}")
-    return code
+    return send(context, file, prepared, options, paid_before)
+
+
+def add_refunds(error: SentBefore, refunds: Refunds, id_prefix: str) -> None:
+    """Add the refunded rows to a refusal that advises to send only the unpaid ones."""
+    prefixed = {id_prefix + row_id: row for row_id, row in error.rows.items() if not row.tx_id}
+    refunds.add_rows({**error.rows, **prefixed})
+    error.warning = "; ".join(filter(None, [error.warning, refunds.summary()]))
 
 
 def read_with_notes(printer: Printer, source: Source) -> list[Payment]:
@@ -183,17 +197,18 @@ def admit(context: CommandContext, file: str, source: Source, plan: Plan, option
     if not (new_name or options.confirms):
         return ""
     decided = dry.decide(context, plan, index)
+    refunds = dry.find_refunds(context, plan, decided)
     if new_name:
-        dry.require_every_row(context, file, plan, decided, verdict)
+        dry.require_every_row(context, file, plan, decided, verdict, refunds)
         if decided.denied:  # The caller might be allowed to record the list, and then not to pay it.
             raise NotAllowed(
                 Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", f"this caller may not pay all rows of {file}")
             )
     if options.confirms:
-        dry.confirm_batch(context, source, plan, index, decided)
+        dry.confirm_batch(context, source, plan, index, decided, refunds)
     if new_name:
         record(context, plan, new_name, decided, how_to_go_on(None, context.id_prefix, new_name))
-    return dry.paid_before(plan, decided) if new_name else ""
+    return dry.paid_before(plan, decided, refunds) if new_name else ""
 
 
 def warn_of_reading(printer: Printer, source: Source, payments: Sequence[Payment], ignored: Collection[str]) -> None:
@@ -219,18 +234,20 @@ def keep_or_warn(
         printer.warn(warning)
 
 
-def choose_reading(context: CommandContext, readings: FileVersions, run: str | None) -> Source:
+def choose_reading(
+    context: CommandContext, readings: FileVersions, run: str | None, lookups: Callable[[], Lookups]
+) -> Source:
     """Ask the ledger whether bankctl 0.3.0 has sent a workbook that it read in another way. Raises BatchInvalid."""
     if not readings.rows_in_0_3_0:
         return readings.present
-    ledger, old = Lookups(context), readings.in_0_3_0()
+    ledger, old = lookups(), readings.in_0_3_0()
     if fuller := with_ignored(old):
         hashed = payments_in_0_2_0(readable_rows(read_batch, old))
         refuse_ignored_columns(hashed, fuller, run, EitherPrefix(ledger, context.id_prefix))
     return choose_payments_reading(readings, read_batch, run, ledger, context.id_prefix, context.printer.warn)
 
 
-def send(context: CommandContext, file: str, prepared: Prepared, options: BatchOptions) -> Exit:
+def send(context: CommandContext, file: str, prepared: Prepared, options: BatchOptions, paid_before: str) -> Exit:
     plan, go_on = prepared.plan, how_to_go_on(options.run, context.id_prefix, options.batch_id)
     tally = Tally(context, file, plan.step_count, go_on, size=plan.size)
     sending = Sending(context, prepared, tally)
@@ -246,6 +263,10 @@ def send(context: CommandContext, file: str, prepared: Prepared, options: BatchO
         how += ", under a new --batch-id" if options.batch_id else ""
         context.printer.note(f"note: a row was not paid now, because its id was used with other fields ({how})")
     advise(context.printer, sending, plan.payments, options.batch_id)
+    if paid_before:  # After thousands of rows, only the last lines are read.
+        context.printer.warn(f"this run did not pay {paid_before}")
+    elif sending.repeated < sending.steps:  # Otherwise `advise` has named the refunds.
+        sending.refunds.warn()
     return code
 
 
@@ -311,7 +332,8 @@ def advise(printer: Printer, sending: Sending, payments: Sequence[Payment], batc
         printer.note(f"note: {needs} (see bankctl cluster upgrade --help)")
     elif sending.repeated == sending.steps > 0:
         day = rfc3339(sending.first_paid_ns)[:DAY_CHARS]
-        printer.warn(f"nothing was paid now: these payments were made on {day} ({NEW_OR_CORRECTED}{with_new_ids})")
+        sentence = f"nothing was paid now: these payments were made on {day}"
+        printer.warn(sending.refunds.explain(sentence, NEW_OR_CORRECTED + with_new_ids, len(payments)))
     elif sending.refused and batch_id:
         how = f"unless they were paid since, {UNPAID_ALONE}{with_new_ids}, and never the whole file"
         printer.note(f"note: refused rows stay refused ({how})")

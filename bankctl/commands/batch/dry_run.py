@@ -16,6 +16,7 @@ from bankctl.batch.guard.moved_ids import refuse_moved_ids
 from bankctl.batch.guard.summary import money, summary_of, totals_of
 from bankctl.batch.layout import BatchInvalid, Fault
 from bankctl.batch.plan import Plan, Step
+from bankctl.batch.refunded import WHOLLY, Refunds
 from bankctl.batch.report import (
     DAY_CHARS,
     FIRST_COLUMNS,
@@ -23,8 +24,10 @@ from bankctl.batch.report import (
     Result,
     differs_in_labels,
     kind_of,
+    may_be_paid_before,
     rows_of,
     transfers_of,
+    with_refund,
 )
 from bankctl.batch.source.loading import refuse_file
 from bankctl.batch.source.table import Source
@@ -79,12 +82,13 @@ def rehearse(context: CommandContext, file: str, source: Source, plan: Plan, as_
     decided = decide(context, plan, as_of.index)
     results = cast("Sequence[Result]", decided.results)
     ledger = Lookups(context, at_least=as_of.index)
-    summary = summary_of(source, plan, results, ledger) if context.printer.takes_notes else []
+    refunds = find_refunds(context, plan, decided)
+    summary = summary_of(source, plan, results, refunds, ledger) if context.printer.takes_notes else []
 
     def rows() -> Iterator[Row]:
         for step, result in zip(plan.steps(), results, strict=True):
             new = {} if result.repeated else {"index": None, "time": None}
-            shown = rows_of(step, result, {}, is_repeated=result.repeated)
+            shown = rows_of(step, result, {}, refunds, is_repeated=result.repeated)
             if result.ok and not result.repeated:  # most rows, and they have no cause to name
                 yield from [{**row, **new, "words": kind_of(result)} for row in shown]
                 continue
@@ -99,21 +103,35 @@ def rehearse(context: CommandContext, file: str, source: Source, plan: Plan, as_
         context.printer.note(line)
     verdict.enforce()
     if verdict.free_batch_id:
-        require_every_row(context, file, plan, decided, verdict)
-        if unpaid := paid_before(plan, decided):
-            context.printer.warn(f"this run would not pay {unpaid}")
+        require_every_row(context, file, plan, decided, verdict, refunds)
+    if verdict.free_batch_id and (unpaid := paid_before(plan, decided, refunds)):
+        context.printer.warn(f"this run would not pay {unpaid}")
+    else:
+        refunds.warn()
     return max((exit_code(one.error) if one.error else Exit.OK for one in results), key=SEVERITY.index, default=Exit.OK)
 
 
-def confirm_batch(context: CommandContext, source: Source, plan: Plan, index: int, decided: DryRunResult) -> None:
+def find_refunds(context: CommandContext, plan: Plan, decided: DryRunResult) -> Refunds:
+    refunds = Refunds(context, decided.last_index)
+    steps = zip(plan.steps(), cast("Sequence[Result]", decided.results), strict=True)
+    refunds.add_steps(step for step, result in steps if may_be_paid_before(result, is_repeated=result.repeated))
+    return refunds
+
+
+def confirm_batch(
+    context: CommandContext, source: Source, plan: Plan, index: int, decided: DryRunResult, refunds: Refunds
+) -> None:
     """Show the summary of a dry run, and return if the user agrees. Raises CommandFailed and BankError."""
     results = cast("Sequence[Result]", decided.results)
     if not all(result.repeated for result in results):  # Otherwise nothing can move.
         warn_of(context, AsOf(index, LINEARIZABLE), decided.last_index, is_denied=decided.denied)
-        ask_user(context, *summary_of(source, plan, results, Lookups(context)))
+        summary = summary_of(source, plan, results, refunds, Lookups(context))
+        ask_user(context, *summary, *filter(None, [refunds.summary()]))
 
 
-def require_every_row(context: CommandContext, file: str, plan: Plan, decided: DryRunResult, verdict: Verdict) -> None:
+def require_every_row(
+    context: CommandContext, file: str, plan: Plan, decided: DryRunResult, verdict: Verdict, refunds: Refunds
+) -> None:
     """Refuse a new batch unless each row would be paid, or is paid already. Raises CommandFailed and BankError."""
     results = cast("Sequence[Result]", decided.results)
     faults = []
@@ -121,14 +139,14 @@ def require_every_row(context: CommandContext, file: str, plan: Plan, decided: D
         if not step.payments[0].tx_id and (result.repeated or isinstance(result.error, IdConflict)):
             return  # --run has begun this file. A correction would change its ids, and pay the paid rows again.
         if not result.ok:
-            faults.append(fault_of(step, result))
+            faults.append(fault_of(step, result, refunds))
     if faults:
         error = BatchInvalid(faults)
         error.warning = MAY_BE_PAID if verdict.warnings else CORRECT_IN_PLACE
         raise refuse_moved_ids(context, plan, decided.index) or refuse_file(context, file, error)
 
 
-def paid_before(plan: Plan, decided: DryRunResult) -> str:
+def paid_before(plan: Plan, decided: DryRunResult, refunds: Refunds) -> str:
     """Say how much of a new batch is paid already under the ids of its rows, or return "" if nothing is."""
     steps = zip(plan.steps(), cast("Sequence[Result]", decided.results), strict=True)
     if not (rows := [row for step, result in steps if result.ok and result.repeated for row in step.payments]):
@@ -137,15 +155,20 @@ def paid_before(plan: Plan, decided: DryRunResult) -> str:
     parts = [f"{money(amount, unit)} of {money(totals[unit], unit)}" for unit, amount in totals_of(rows).items()]
     why = f"earlier runs have paid the ids of {rows_in_words(len(rows))}, the first in line {rows[0].line}"
     advice = "only if these are new payments, send them alone, with new ids and a new --batch-id"
-    return f"{' and '.join(parts)}: {why} ({advice})"
+    return refunds.explain(f"{' and '.join(parts)}: {why}", advice, len(rows))
 
 
-def fault_of(step: Step, result: Result) -> Fault:
+def fault_of(step: Step, result: Result, refunds: Refunds) -> Fault:
     """Say why a step would not be paid, in the line that has the cause."""
-    rows = zip(step.payments, transfers_of(step, result), rows_of(step, result, {}, is_repeated=False), strict=True)
+    shown = rows_of(step, result, {}, refunds, is_repeated=False)
+    rows = zip(step.payments, transfers_of(step, result), shown, strict=True)
     payment, transfer, row = min(rows, key=lambda one: one[1].reason is Reason.OTHER_LEG_REFUSED)
     sentence = words_of(result, transfer, row)
-    if isinstance(result.error, IdConflict):
+    if refunds.state_of(step) == WHOLLY:
+        sentence += f"; {step.tx_id} was refunded since: to pay it again, write a new tx_id"
+    elif isinstance(result.error, IdConflict):
+        notes = [(one.line, note) for one in step.payments if (note := refunds.row_note(one))]
+        sentence += "".join(f"; line {line} was {note}" for line, note in notes)
         sentence += f"; if {step.tx_id} was refused or is another payment, write a new tx_id"
         if differs_in_labels(result):
             sentence += "; if it is the same payment, leave the row out, or give its first --label"
@@ -230,8 +253,9 @@ def sample(ids: Sequence[str]) -> Sequence[str]:
 def line_of(row: Row) -> str:
     """Format a row of a dry run as one line, with its outcome and the cause."""
     amount = money_in(int(str(row["amount"])), row)
+    words = with_refund(row["words"], row)
     group = f"  transaction {row['group']}" if row["group"] else ""
-    return f"{row['row']}  {row['from']} -> {row['to']}  {amount}  {row['words']}  id {row['tx_id']}{group}"
+    return f"{row['row']}  {row['from']} -> {row['to']}  {amount}  {words}  id {row['tx_id']}{group}"
 
 
 def words_of(result: Result, transfer: Transfer, row: Row) -> str:

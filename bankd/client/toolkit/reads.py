@@ -1,24 +1,27 @@
 """Reads for reports, exports and backups that the methods of a client do not offer in the form that they need."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
 from bankd.client.account_operations import AccountOperations
 from bankd.client.cluster_operations import fetch_parts
 from bankd.client.core import calls, cluster_calls
 from bankd.client.core.pending import Extension
+from bankd.client.core.records import transfer_of
 from bankd.client.operations import Client as Client
 from bankd.client.operations import run
 from bankd.client.payments.node_reads import NodeReads as NodeReads
 from bankd.client.payments.reader import PaymentReader as PaymentReader
 from bankd.client.refund_plans import plan_reverse as plan_reverse
+from bankd.client.results import Transfer
 from bankd.client.retry import RetryPolicy
 from bankd.client.sync import SyncBankClient
 from bankd.client.toolkit.blocking import run_blocking
 from bankd.client.turnover import TurnoverOperations
-from bankd.core.ledger.queries import LogPage, Query
+from bankd.core.ledger.queries import GetRows, LogPage, Query
+from bankd.errors import BankError
 from bankd.status import SnapshotTaken
-from bankd.types import Currency, ReadMode
+from bankd.types import Currency, ReadMode, TxId
 
 T = TypeVar("T")
 
@@ -32,6 +35,21 @@ read_turnover: Final = TurnoverOperations.turnover
 
 async def read_currencies(client: Client, read: ReadMode, timeout_s: float | None) -> tuple[Currency, ...]:
     return await run(client, calls.list_currencies(read), timeout_s)
+
+
+def read_refunded(
+    bank: SyncBankClient, row_ids: Sequence[str], read: ReadMode, timeout_s: float
+) -> list[Transfer] | None:
+    """Return the refunded ones of at most GET_ROWS_MAX rows, or None if the node is too old. Raises BankError."""
+    ids = tuple(map(TxId, row_ids))
+    query = GetRows(ids, listed=ids)  # The node leaves out the listed rows that have not changed.
+    try:
+        found, _ = run_blocking(run(bank, calls.get_rows(query, read), timeout_s))
+    except BankError as error:
+        if error.reason != "PROGRAM_TOO_OLD":
+            raise
+        return None
+    return None if found is None else [transfer_of(row) for row in found.rows if row.reversed]
 
 
 def read_log(bank: SyncBankClient, after: int, timeout_s: float) -> LogPage:

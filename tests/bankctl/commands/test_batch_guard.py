@@ -125,7 +125,7 @@ def test_each_currency_needs_its_total(send, bank):
 def test_warning_says_which_lookalikes_were_refunded(send, bank):
     bank.reverse(bank.transfer("firm", "ann", 20_00, tx_id="early"))
     bank.reverse(bank.transfer("firm", "ben", 19_00, tx_id="late"), 1)
-    assert "under early (refunded since) and late (" in send(PLAIN).err
+    assert "under late (partly refunded since: 0.01 of 19.00) and early (refunded since); of" in send(PLAIN).err
 
 
 def test_lookalikes_are_a_warning_that_nothing_hides(send, bank):

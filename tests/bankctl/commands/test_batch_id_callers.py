@@ -106,3 +106,15 @@ def test_undo_of_a_caller_passes_over_the_record_and_leaves_the_id_used(send, ba
     bank.undo(plan)
     assert ([*plan.left_out], got(bank, "job:")) == ([], NOTHING)
     assert (send("job", list_of("job"), "--batch-id job").exit, got(bank, "job:")) == (Exit.OK, NOTHING)
+
+
+def test_tenant_learns_of_refunds_also_from_an_account_that_it_cannot_read(send, bank):
+    bank.submit([legs.open("pooled:x"), legs.open("pooled:y")])
+    file = "tx_id,from,to,amount\nundone,pool,pooled:x,1.00\nkept,pool,pooled:y,2.00\n"
+    send("pooled", file, "--batch-id refunds")
+    bank.reverse("undone")
+    for flags in "", "--dry-run":
+        ran = send("pooled", file, f"--batch-id refunds {flags}")
+        assert (ran.exit, ["refunded since" in line for line in ran.lines[-2:]]) == (Exit.OK, [True, False]), ran
+    assert send("pooled", file.replace("undone", "again"), "--batch-id refunds-b").exit is Exit.OK
+    assert [bank.get_balance(f"pooled:{name}").balance for name in "xy"] == [1_00, 2_00]

@@ -42,7 +42,8 @@ def test_each_row_says_what_would_happen_and_why(ask):
     assert [line.rpartition("  id ")[0] for line in ran.lines] == [
         "",
         "1  acct1 -> acct2  2.00  already paid on 2023-11-14, nothing would move",
-        "2  acct1 -> acct2  3.00  would be an id conflict (recorded with another amount)",
+        "2  acct1 -> acct2  3.00  would be an id conflict (recorded with another amount); refunded since "
+        "(to pay it again, send it alone with a new tx_id under a new --batch-id)",
         "3  acct2 -> acct1  1.00  would be an id conflict (recorded with another reverses)",
         "4  acct1 -> acct2  10.00  would be committed",
         "5  acct2 -> acct1  11.00  would be committed",
@@ -51,7 +52,8 @@ def test_each_row_says_what_would_happen_and_why(ask):
         "8  acct1 -> acct2  1.50  would be an id conflict (recorded with another amount)",
     ]
     assert ran.lines[0] == "dry run as of index 6: nothing is sent"
-    assert "8 rows: 1 already paid, 3 would be an id conflict, 2 would be committed" in ran.err
+    conflicts = "1 would be an id conflict but refunded since, 2 would be an id conflict"
+    assert f"8 rows: 1 already paid, {conflicts}, 2 would be committed" in ran.err
     assert ask("balance acct1 -o json").json["balance"] == "1050"
 
 

@@ -5,10 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from bankd.client import SyncBankClient
 from bankd.errors import Exit
 from tests.books.export.banks import Books
 from tests.project.manual.examples import ROOT
-from tests.project.manual.sessions import Reader
+from tests.project.manual.sessions import FILE, Reader
 
 TODAY = "2026-12-02T09:00"
 FILES = {
@@ -42,6 +43,8 @@ BANKS = {
         account create firm --initial 10000.00
         account create ann
         account create ben
+        account create cem
+        account create shop
     """,
     "recipes/migrate.md": "",
     "finance/books.md": """
@@ -86,19 +89,24 @@ def save_files():
         Path(name).write_text(content)
 
 
+def reader_of(page, server, time_machine):
+    reader = Reader(server, time_machine)
+    for line in map(str.strip, BANKS[f"{page.parent.name}/{page.name}"].strip().splitlines()):
+        if line[0].isdigit():
+            reader.wait_until(line)
+        else:
+            assert reader.type(f"bankctl {line}")[0] in (Exit.OK, Exit.REFUSED), line
+    reader.wait_until(TODAY)
+    return reader
+
+
 def follow(page, time_machine, age="young"):
     save_files()
     books = Books(spilled=age == "old")
     books.ledger.files.file_rows = 2
     books.ledger.before_read = lambda query: books.add()  # The rows so far go to files.
     with books.nodes() as [server]:
-        reader = Reader(server, time_machine)
-        for line in map(str.strip, BANKS[f"{page.parent.name}/{page.name}"].strip().splitlines()):
-            if line[0].isdigit():
-                reader.wait_until(line)
-            else:
-                assert reader.type(f"bankctl {line}")[0] in (Exit.OK, Exit.REFUSED), line
-        reader.wait_until(TODAY)
+        reader = reader_of(page, server, time_machine)
         followed = reader.follow(page.read_text())
         for command in re.findall(r"\| `(bankctl .*?)`", followed):  # those in tables
             assert reader.type(command)[0] is Exit.OK, command
@@ -112,3 +120,37 @@ def test_page_shows_what_its_commands_print(name, age, tmp_path, monkeypatch, ti
     page = ROOT / "docs" / name
     assert "```console\n$ bankctl" in page.read_text()
     assert follow(page, time_machine, age) == page.read_text()
+
+
+# For each command of the steps: its exit code, the payees whose rows it calls refunded, and all balances afterwards.
+ACCOUNTS = ("firm", "ann", "ben", "cem", "shop")
+CORRECTIONS = [
+    (0, [], [6100, 2000, 1900, 0, 0]),  # salaries
+    (0, [], [10000, 0, 0, 0, 0]),
+    (0, ["ben", "ann"], [10000, 0, 0, 0, 0]),
+    (0, [], [6910, 2000, 1090, 0, 0]),
+    (0, [], [6560, 2050, 1390, 0, 0]),  # bonus
+    (0, [], [6910, 2000, 1090, 0, 0]),
+    (0, ["ben", "ann"], [6910, 2000, 1090, 0, 0]),
+    (0, [], [6830, 2050, 1120, 0, 0]),
+    (0, [], [6710, 2130, 1120, 40, 0]),  # tips
+    (0, [], [6710, 2130, 1120, 15, 25]),
+    (1, [], [6790, 2050, 1120, 15, 25]),
+    (0, ["ann"], [6790, 2050, 1120, 15, 25]),
+    (0, [], [6777, 2058, 1120, 20, 25]),
+]
+
+
+def test_steps_to_undo_a_file_and_pay_it_again_leave_every_balance_right(tmp_path, monkeypatch, time_machine):
+    monkeypatch.chdir(tmp_path)
+    page = ROOT / "docs/finance/batch.md"
+    steps = "".join(part for part in page.read_text().split("\n## ") if part.startswith(("Pay a file", "Undo a file")))
+    for name, content in FILE.findall(steps):
+        Path(name).write_text(content)
+    with Books().nodes() as [server], SyncBankClient(server.address) as bank:
+        reader = reader_of(page, server, time_machine)
+        commands = re.findall(r"^(?:\$ )?(bankctl .*)", steps, re.MULTILINE)
+        for command, expected in zip(commands, CORRECTIONS, strict=True):
+            code, screen = reader.type(command)
+            refunded = re.findall(r"-> (\w+) [^>]*? move; refunded since", " ".join(screen.split()))
+            assert (code, refunded, [bank.get_balance(name).balance / 100 for name in ACCOUNTS]) == expected, command

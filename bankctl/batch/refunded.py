@@ -1,0 +1,131 @@
+"""Find the paid rows of a file that were refunded since, and put that into words.
+
+A refunded row keeps its id, so the ledger still answers it as paid, and that answer does not show the refund. A sender
+who is told only that would leave the payee unpaid. Refunds change the messages, but never what is sent, because a
+refund may be meant to stay.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final
+
+from bankctl.batch.payment import Payment
+from bankctl.batch.plan import Step
+from bankctl.batch.tally import rows_in_words
+from bankctl.errors import OutOfTime
+from bankctl.ledger.lookups import Lookups
+from bankctl.ledger.rows import money_of
+from bankctl.session.command_context import CommandContext
+from bankd.client import Transfer
+from bankd.errors import BankError
+
+WHOLLY: Final = "refunded since"
+IN_PART: Final = "partly refunded since"
+
+
+class Refunds:
+    """The refunded rows of one file. `at_least` is the log index that a node must have applied."""
+
+    def __init__(self, context: CommandContext, at_least: int | None) -> None:
+        self._printer = context.printer
+        self._ledger = Lookups(context, at_least=at_least)
+        self._has_failed = False
+        self._rows: dict[int, tuple[Payment, Transfer]] = {}  # each with its record, by the number of the row
+
+    def read(self, row_ids: Collection[str]) -> Mapping[str, Transfer]:
+        """Return the refunded payments among these ids. A failure is only a warning, so it cannot stop a batch."""
+        try:
+            return {} if self._has_failed else self._ledger.refunded(row_ids)
+        except (BankError, OutOfTime):
+            self._has_failed = True
+            self._printer.warn("refunds could not be read, so a paid row may have been refunded (--dry-run asks again)")
+            return {}
+
+    def add_steps(self, steps: Iterable[Step]) -> None:
+        """Look up the rows of steps whose ids were on record before this run."""
+        rows = {
+            step.row_id(row): (row, request)
+            for step in steps
+            for row, request in zip(step.payments, step.requests, strict=True)
+        }
+        for row_id, record in self.read(rows).items():
+            row, request = rows[row_id]
+            self._add(row, (request.source, request.target), record)
+
+    def add_rows(self, rows: Mapping[str, Payment]) -> None:
+        """Look up rows by the ids under which they may have been paid."""
+        for row_id, record in self.read(rows).items():
+            row = rows[row_id]
+            self._add(row, (row.source, row.target), record)
+
+    def _add(self, row: Payment, accounts: tuple[str, str], record: Transfer) -> None:
+        # After an id conflict, the record may be another row's, whose refund is no reason to pay this one again.
+        if (record.source, record.target) == accounts:
+            self._rows[row.number] = row, record
+
+    def state_of(self, step: Step) -> str:
+        """Return WHOLLY, IN_PART or "". A transaction is wholly refunded only if each of its rows is."""
+        records = [self._rows[row.number][1] for row in step.payments if row.number in self._rows] if self._rows else []
+        if not records:
+            return ""
+        return WHOLLY if sum(map(is_wholly_refunded, records)) == len(step.payments) else IN_PART
+
+    def qualify(self, outcome: str, step: Step) -> str:
+        """Add the refunds of a step to the few words by which a summary counts it."""
+        return f"{outcome} but {state}" if (state := self.state_of(step)) else outcome
+
+    def row_note(self, row: Payment) -> str:
+        """Say how much of a row was paid back, or return "" if it has no refund."""
+        if row.number not in self._rows:
+            return ""
+        _, record = self._rows[row.number]
+        advice = f" (to pay it again, {how_to_pay_again([row])})" if is_wholly_refunded(record) else ""
+        return refund_words(record) + advice
+
+    def summary(self) -> str:
+        """Return a sentence about all refunded rows, or "" if there is none."""
+        wholly = [row for row, record in self._rows.values() if is_wholly_refunded(record)]
+        in_part = [row for row, record in self._rows.values() if not is_wholly_refunded(record)]
+        parts = [_count(in_part, IN_PART)] if in_part else []
+        if wholly:
+            advice = f"to pay a wholly refunded row again, {how_to_pay_again(wholly)}, unless you have done so"
+            parts.append(f"{_count(wholly, WHOLLY)} ({advice})")
+        return "; ".join(parts)
+
+    def explain(self, sentence: str, advice: str, paid_rows: int) -> str:
+        """Add the summary to a sentence about all paid rows. `advice` is for those that are still paid, if any."""
+        if sum(is_wholly_refunded(record) for _, record in self._rows.values()) < paid_rows:
+            sentence += f" ({advice})"
+        return f"{sentence}; {self.summary()}" if self._rows else sentence
+
+    def warn(self) -> None:
+        """Print the summary. The rows of a table, CSV or JSON do not show refunds."""
+        if self._rows:
+            self._printer.warn(self.summary())
+
+
+def is_wholly_refunded(record: Transfer) -> bool:
+    return 0 < record.reversed == record.amount
+
+
+def refund_words(record: Transfer) -> str:
+    if is_wholly_refunded(record):
+        return WHOLLY
+    return f"{IN_PART}: {money_of(record, record.reversed)} of {money_of(record, record.amount)}"
+
+
+def count_still_paid(records: Collection[Transfer]) -> str:
+    """Say how many of these payments are still paid, or return "" if none of them has a refund."""
+    wholly, refunded = sum(map(is_wholly_refunded, records)), sum(record.reversed > 0 for record in records)
+    if not refunded:
+        return ""
+    in_part = f" ({refunded - wholly} {IN_PART})" if refunded > wholly else ""
+    return f"{len(records) - wholly} still paid{in_part}" + (f", {wholly} {WHOLLY}" if wholly else "")
+
+
+def how_to_pay_again(rows: Iterable[Payment]) -> str:
+    return f"send it alone{' with a new tx_id' if any(row.tx_id for row in rows) else ''} under a new --batch-id"
+
+
+def _count(rows: Collection[Payment], state: str) -> str:
+    verb, place = ("was", "in line") if len(rows) == 1 else ("were", "the first in line")
+    return f"{rows_in_words(len(rows))} {verb} {state}, {place} {min(row.line for row in rows)}"

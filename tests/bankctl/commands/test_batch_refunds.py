@@ -1,0 +1,127 @@
+"""Each message about a paid row says if the row was refunded since, and no refund makes a file pay more."""
+
+import pytest
+
+from bankctl.ledger import lookups
+from bankd.client.toolkit import reads
+from bankd.client.toolkit.answers import NOT_SENT
+from bankd.errors import Exit, Unavailable
+from tests.bankctl.commands.sent_files import bank as bank
+from tests.bankctl.commands.sent_files import received
+from tests.bankctl.commands.sent_files import send as send
+from tests.bankctl.commands.sent_files import unnamed_bank as unnamed_bank
+
+pytestmark = pytest.mark.slow
+
+PLAIN = "from,to,amount\nclub,ann,10.00\nclub,ben,20.00\nclub,cem,40.00\n"
+WITH_IDS = "tx_id,from,to,amount\n01,club,ann,10.00\n02,club,ben,20.00\n03,club,cem,40.00\n"
+TOGETHER = "transaction,tx_id,from,to,amount\n1,t,club,ann,10.00\n1,t,club,ben,20.00\n1,t,club,cem,40.00\n"
+DATED = PLAIN.replace("amount", "amount,value_date").replace(".00", ".00,03/11/2023")
+MOVED = "tx_id,from,to,amount\n01,club,ben,20.00\n02,club,cem,40.00\n03,club,ann,10.00\n"
+LEFT = {"ben": 15_00, "cem": 40_00}
+SUMMARY = "1 row was partly refunded since, in line 3; 1 row was refunded since, in line 2 (to pay a wholly refunded"
+COUNTS = "2 still paid (1 partly refunded since), 1 refunded since"
+
+
+@pytest.fixture(autouse=True)
+def _recent_payments(server, time_machine):
+    time_machine.move_to(server.bank.clock_ns / 10**9)
+
+
+def refund(bank):
+    """Ann pays all back, Ben a part, and Cem nothing."""
+    ids = {row.target: row.tx_id for row in bank.iter_transfers("club")}
+    bank.reverse(ids["ann"])
+    bank.reverse(ids["ben"], 5_00)
+
+
+@pytest.mark.parametrize("flags", ["", "--dry-run"])
+@pytest.mark.parametrize("content", [PLAIN, WITH_IDS, TOGETHER], ids=["plain", "ids", "transaction"])
+def test_each_row_names_its_refund_and_is_not_paid_again(bank, send, content, flags, monkeypatch):
+    monkeypatch.setattr(lookups, "PAGE_ROWS", 1)
+    send(content, "--batch-id nov")
+    refund(bank)
+    ran = send(content, f"--batch-id nov {flags}")
+    ann, ben, cem = ran.lines[-3:]
+    assert "; refunded since (to pay it again, send it alone" in ann
+    assert ("new tx_id" in ann) == (content != PLAIN)
+    assert "; partly refunded since: 5.00 EUR of 20.00 EUR  " in ben
+    assert "refunded" not in cem
+    assert "1 already paid but partly refunded since" in ran.err
+    assert ("1 already paid but refunded since" in ran.err) == (content != TOGETHER)
+    assert (ran.exit, ran.err.count(SUMMARY), received(bank)) == (Exit.OK, 1, LEFT)
+
+
+@pytest.mark.parametrize("flags", ["-o json", "-o csv", "-o jsonl --dry-run", "-o csv --dry-run"])
+def test_values_for_programs_stay_and_a_warning_names_the_refunds(bank, send, flags):
+    send(WITH_IDS)
+    before = send(WITH_IDS, flags)
+    refund(bank)
+    after = send(WITH_IDS, flags)
+    assert (after.exit, after.out, SUMMARY in after.err, "refund" in before.err) == (Exit.OK, before.out, True, False)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "code", "words"),
+    [
+        ((WITH_IDS, ""), (WITH_IDS, "--batch-id b --dry-run"), 0, SUMMARY),
+        ((WITH_IDS, ""), (WITH_IDS, "--label a=2"), 7, SUMMARY),
+        ((PLAIN, "--label a=1"), (PLAIN, "--label a=2"), 2, SUMMARY),
+        ((PLAIN, "--id-prefix x-"), (PLAIN, "--id-prefix x- --label a=2"), 2, SUMMARY),
+        ((DATED, "--date-order day-first"), (DATED, "--date-order month-first"), 2, SUMMARY),
+        ((TOGETHER, ""), (TOGETHER, "--batch-id b --label a=2"), 2, "line 2 was refunded since (to pay it again, send"),
+        ((WITH_IDS, ""), (WITH_IDS.replace("\n0", "\n"), ""), 2, f"of the earlier payments: {COUNTS}"),
+        ((WITH_IDS, ""), (MOVED, ""), 7, f"under these ids: {COUNTS}"),
+        ((WITH_IDS, ""), (PLAIN, "--refuse-lookalikes"), 2, f"03 and 01 (refunded since); of these payments: {COUNTS}"),
+    ],
+    ids=["new batch", "conflict", "label", "prefix", "dates", "transaction", "respelled", "moved", "duplicates"],
+)
+def test_message_about_a_file_that_was_sent_in_another_form_names_the_refunds(bank, send, first, second, code, words):
+    send(*first)
+    refund(bank)
+    ran = send(*second)
+    assert (ran.exit, words in ran.err, received(bank)) == (code, True, LEFT), ran.err
+
+
+def test_only_a_row_that_is_still_paid_is_to_be_left_out(bank, send):
+    send(WITH_IDS, "--batch-id a --label batch=a")
+    refund(bank)
+    ann, ben, cem, _ = send(WITH_IDS, "--batch-id b --label batch=b").err.splitlines()
+    assert ann.endswith("01 was refunded since: to pay it again, write a new tx_id")
+    assert ["leave the row out" in line for line in (ann, ben, cem)] == [False, True, True]
+    assert ("partly refunded since: 5.00 EUR" in ben, "refunded" in cem) == (True, False)
+    last = send(WITH_IDS.replace("01", "01b"), "--batch-id b --label batch=a").err.splitlines()[-1]
+    assert ("did not pay 60.00 EUR" in last, "partly refunded" in last) == (True, True)
+    assert received(bank) == LEFT | {"ann": 10_00}
+
+
+def test_refund_of_another_payment_under_its_id_is_not_that_of_the_row(bank, send):
+    send(WITH_IDS)
+    refund(bank)
+    ran = send(MOVED, "--dry-run")
+    assert (ran.out.count("id conflict"), "refunded" in ran.out) == (3, False)
+
+
+def test_refunded_duplicates_do_not_hide_one_that_is_still_paid(bank, send):
+    for number in range(5):
+        bank.transfer("club", "ann", 10_00, tx_id=f"old-{number}")
+        if number:
+            bank.reverse(f"old-{number}")
+    said = send(PLAIN, "--dry-run -v").err
+    assert "under old-0, old-4 (refunded since)" in said
+    assert "of these payments: 1 still paid, 4 refunded since" in said
+    assert "line 2 looks like old-0 of 2023-11-14; of 5 such payments: 1 still paid" in said
+    bank.reverse("old-0")
+    said = send(PLAIN, "--dry-run").err
+    assert ("0 still paid" in said, "keep it in this file" in said, "only the unpaid" in said) == (True, True, False)
+
+
+@pytest.mark.parametrize(("error", "code"), [(Unavailable(NOT_SENT), 0), (KeyboardInterrupt(), 130)])
+def test_rows_are_reported_if_their_refunds_cannot_be_read(bank, send, monkeypatch, error, code):
+    def fail(*_):
+        raise error
+
+    send(WITH_IDS)
+    monkeypatch.setattr(reads, "read_refunded", fail)
+    ran = send(WITH_IDS)
+    assert (ran.exit, ran.out.count("already paid"), "refunds could not be read" in ran.err) == (code, 3, not code)
