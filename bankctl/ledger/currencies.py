@@ -11,7 +11,7 @@ from typing import Final
 
 from bankctl.errors import CommandFailed, Failure, usage
 from bankctl.ledger.lookups import ONE_BY_ONE_MAX, Lookups, if_known
-from bankctl.session.command_context import CommandContext
+from bankctl.session.command_context import HISTORY_S, CommandContext
 from bankd.client.toolkit.options import GLANCE
 from bankd.errors import BankError, Code, Exit
 from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, ReadMode, Stale
@@ -27,6 +27,7 @@ class Currencies:
 
     def __init__(self, context: CommandContext, *, read: ReadMode | None = None) -> None:
         self._reads = READS if read is None else (Stale(), read)  # A stale read must work without a leader.
+        self._account_timeout_s = None if read is None else HISTORY_S  # A listing waits as long as for its pages.
         self._context = context
         self._by_code: dict[str, Currency] = {}
         self._by_account: dict[str, Currency] = {}
@@ -108,7 +109,8 @@ class Currencies:
         for read in self._reads:
             if account not in self._by_account:
                 with if_known():
-                    found = self._context.bank.get_balance(account, read=read, timeout_s=self._context.left_s())
+                    timeout_s = self._context.left_s() or self._account_timeout_s
+                    found = self._context.bank.get_balance(account, read=read, timeout_s=timeout_s)
                     self._by_account[account] = Currency(found.currency, found.exponent)
         return self._by_account.get(account)
 

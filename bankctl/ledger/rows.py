@@ -25,7 +25,9 @@ from bankctl.printing.columns import (
     Row,
     Value,
     bound,
+    decimal_in,
     has_rare_values,
+    money_in,
     to_the_millisecond,
 )
 from bankctl.printing.limits import LIMITS, USE
@@ -53,6 +55,19 @@ def _amount_cell(amount: int, row: Row) -> str:
 
 
 AMOUNT: Final = attrs.evolve(MONEY, cell=_amount_cell)
+
+
+def _currency_of_balance(row: Row) -> Row:
+    code = row.get("balance_currency")
+    return row if code is None else {"currency": code, "exponent": row["balance_exponent"]}
+
+
+# The balance of the account whose history is listed. `balance_values` gives it that account's currency.
+BALANCE: Final = attrs.evolve(
+    MONEY,
+    cell=lambda balance, row: money_in(balance, _currency_of_balance(row)),
+    csv=lambda balance, row: decimal_in(balance, _currency_of_balance(row)),
+)
 # The arguments of the legs that are not payments, as they were sent.
 SETTINGS: Final = (
     Column("floor", BOUND, aside=True, rare=True),
@@ -134,6 +149,14 @@ def needs_wide(context: CommandContext, columns: Sequence[Column], first_rows: I
 def money_of(holder: Transfer | Account | Hold, minor_units: int) -> str:
     """Write an amount in the currency of this row, account or hold."""
     return format_money(minor_units, holder.exponent, holder.currency)
+
+
+def balance_values(row: Transfer, account: str | None, currencies: Currencies) -> Row:
+    """Return the currency for BALANCE. Only a row that moved money is sure to have the currency of its account."""
+    if not account or row.balance is None or (row.ok and row.kind in PAYMENT_KINDS):
+        return {}
+    currency = currencies.of(account)
+    return {"balance_currency": currency.code, "balance_exponent": currency.exponent}
 
 
 def leg_values(row: Transfer) -> Row:

@@ -6,13 +6,16 @@ from typing import Final
 
 import attrs
 
+from bankctl.ledger.currencies import Currencies
 from bankctl.ledger.outcomes import STATUS, action, named_values, optional_columns, outcome, row_of
 from bankctl.ledger.rows import (
     AMOUNT,
+    BALANCE,
     OF_CARDS,
     OF_SPENDING,
     OF_WATERFALLS,
     OTHER_KINDS,
+    balance_values,
     leg_columns,
     money_of,
     needs_wide,
@@ -45,7 +48,7 @@ CHANGES: Final = (
     Column("to", EXACT_TEXT),
     Column("amount", AMOUNT),
     Column("status", STATUS),
-    Column("balance", MONEY),  # of the account, after the change
+    Column("balance", BALANCE),  # of the account, after the change
     *optional_columns(EXACT_TEXT),
     Column("index", INT),
     Column("available", MONEY),
@@ -73,12 +76,13 @@ def watch(
     one_by_one = {Format.JSON: Format.JSONL, Format.TABLE: Format.TEXT}  # the others need the end of the list
     printer = attrs.evolve(context.printer, format=one_by_one.get(context.printer.format, context.printer.format))
     seen = after or ""
+    currencies = Currencies(context, read=read)
 
     def shown(found: Iterator[ChangesPage]) -> Iterator[Row]:
         nonlocal seen
         for page in found:
             for change in page.changes:
-                row = row_of_change(change, account)
+                row = row_of_change(change, account, currencies)
                 yield {**row, "line": line_of(change, row)} if printer.format is Format.TEXT else row
                 seen = change.position
             seen = page.position
@@ -87,7 +91,7 @@ def watch(
     try:
         found = pages(context, account, after, kind, read)
         first = next(found)
-        first_rows = (row_of_change(change, account) for change in first.changes)
+        first_rows = (row_of_change(change, account, currencies) for change in first.changes)
         if printer.format is Format.CSV:
             wide = wide or bool(kind) or needs_wide(context, CHANGES, first_rows, more=True)
         rows = islice(shown(chain([first], found)), limit)
@@ -123,11 +127,12 @@ def pages(
     raise context.out_of_time()
 
 
-def row_of_change(change: Change, asked: str | None) -> Row:
+def row_of_change(change: Change, asked: str | None, currencies: Currencies) -> Row:
     """Return the output row of a change. If only the account `asked` is watched, the row has its balance."""
     if change.transfer is not None:
         kind = "reversal" if change.transfer.reverses else change.transfer.kind.value
-        return {**row_of(change.transfer), "change": kind, "position": change.position}
+        of_balance = balance_values(change.transfer, asked, currencies)
+        return {**row_of(change.transfer), **of_balance, "change": kind, "position": change.position}
     account = change.account
     assert account is not None, "a change is one of the two"
     return {
@@ -149,7 +154,7 @@ def line_of(change: Change, row: Row) -> str:
     else:
         done = change.transfer
         assert done is not None, "a change is one of the two"
-        balance = [] if done.balance is None else [f"balance {money_of(done, done.balance)}"]
+        balance = [] if done.balance is None else [f"balance {BALANCE.cell(done.balance, row)}"]
         tx_id = [f"id {done.tx_id}"] if done.tx_id else []  # an expiry has none
         parts = [action(done), outcome(done), *balance, *tx_id, *named_values(NAMED, row)]
     return "  ".join([to_the_millisecond(change.time_ns), *parts, f"position {change.position}"])

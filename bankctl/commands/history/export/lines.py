@@ -25,6 +25,7 @@ from bankctl.commands.history.export.export_file import (
 )
 from bankctl.commands.history.watch import CHANGES, row_of_change
 from bankctl.errors import Reached, usage
+from bankctl.ledger.currencies import Currencies
 from bankctl.ledger.lookups import Lookups
 from bankctl.ledger.rows import OF_CARDS, OF_SPENDING, OF_WATERFALLS
 from bankctl.parsing.periods import period
@@ -197,11 +198,12 @@ class ChangeFeed:
         self._context = context
         self._account = account
         self._read = read
+        self._currencies = Currencies(context, read=read)
         self._kinds = tuple(LegKind)
         self._index = 0  # of the latest answer
 
     def rows(self, changes: Sequence[Change]) -> list[Row]:
-        return [row_of_change(change, self._account) for change in changes]
+        return [row_of_change(change, self._account, self._currencies) for change in changes]
 
     def other_currency(self, change: Change) -> str:
         """Return the code of the currency of a change, or "" if that is the default currency."""
@@ -235,6 +237,8 @@ class ChangeFeed:
             earlier = [{**row, **dict.fromkeys([column.key for column in OF_WATERFALLS])} for row in rows]
             rows += earlier + [{**row, "asked": None} for row in earlier]
         rows += [{**row, **dict.fromkeys([column.key for column in OF_SPENDING])} for row in rows]
+        # Up to 0.10.0, a balance had the decimals of its row's currency, even if the account has another one.
+        rows += [{**row, "balance_currency": None} for row in rows]
 
         def is_line(row: Row) -> bool:
             return lines.encode([row]).replace(b"'", b"") == line.replace(b"'", b"")
