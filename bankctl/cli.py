@@ -24,6 +24,7 @@ from bankd import __version__
 from bankd.base.terminal.output import discard_output, prepare_streams
 from bankd.base.terminal.terminal import END_SIGNALS
 from bankd.errors import Exit
+from bankd.types import Stale
 from bankd.wire.tracing.setup import start_as_environment_says
 
 
@@ -68,7 +69,9 @@ def run(argv: Sequence[str], host: Host) -> Exit:
             printer.note(f"{name} is empty, which counts as not set")
         for sentence in ignored_flags(asked):
             printer.warn(sentence)
-        context = CommandContext(options, printer, may_create=may_create_bank(asked))
+        sends_batch = asked.values.get("dry_run") is False  # There --read is only for the dry run.
+        needs_leader = sends_batch or not isinstance(asked.values.get("read"), Stale)
+        context = CommandContext(options, printer, may_create=may_create_bank(asked), needs_leader=needs_leader)
         return execute(asked, context)
     except ENDINGS as error:
         reached = context.reached if context else None

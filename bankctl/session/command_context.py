@@ -58,10 +58,13 @@ class CommandContext:
     A command that writes keeps `reached` up to date. If anything cuts the command short, the error includes it.
     """
 
-    def __init__(self, options: Options, printer: Printer, *, may_create: bool = False) -> None:
+    def __init__(
+        self, options: Options, printer: Printer, *, may_create: bool = False, needs_leader: bool = True
+    ) -> None:
         self.options = options
         self.printer = printer
         self._may_create = may_create
+        self._needs_leader = needs_leader
         self.reached: Reached | None = None
         self._bank: SyncBankClient | None = None
         self._node: SharedNode | None = None  # of --data
@@ -94,7 +97,9 @@ class CommandContext:
 
             self._bank = self.make_client(SyncBankClient)
             if self.printer.takes_notes and self._node is None:
-                self._explainer = Explainer(self._bank, self.target.endpoints, self.options.timeout, self.printer)
+                self._explainer = Explainer(
+                    self._bank, self.target.endpoints, self.options.timeout, self.printer, self._needs_leader
+                )
         return self._bank
 
     @property
@@ -298,12 +303,18 @@ class Explainer:
     """
 
     def __init__(
-        self, bank: "SyncBankClient", endpoints: Sequence[str], limit_s: float | None, printer: Printer
+        self,
+        bank: "SyncBankClient",
+        endpoints: Sequence[str],
+        limit_s: float | None,
+        printer: Printer,
+        needs_leader: bool,
     ) -> None:
         self._bank = bank
         self._endpoints = endpoints
         self._limit_s = limit_s
         self._printer = printer
+        self._needs_leader = needs_leader
         self._lock = Lock()  # a thread that prints while the interpreter ends would abort it
         self._is_over = False
         self._timer = Timer(EXPLAIN_AFTER_S, self._explain_wait)
@@ -324,11 +335,11 @@ class Explainer:
                 self._printer.note(f"{trouble}: waiting{limit}")
 
     def _find_trouble(self) -> str:
-        """Empty: a node knows a leader, so the call just takes long."""
+        """Empty: a node can serve the command, so the call just takes long."""
         trouble = ""
         for endpoint in self._endpoints:
             try:
-                if self._bank.cluster.node_status(endpoint, timeout_s=ASK_S_MAX).leader_id:
+                if self._bank.cluster.node_status(endpoint, timeout_s=ASK_S_MAX).leader_id or not self._needs_leader:
                     return ""
                 trouble = "the nodes have no leader yet"
             except NotAllowed as error:

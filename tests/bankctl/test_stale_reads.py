@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from bankctl.session.command_context import Explainer
 from bankd.client import legs
 from bankd.errors import Exit
 from bankd.types import LINEARIZABLE
@@ -74,3 +75,23 @@ def test_command_ends_as_it_does_with_a_leader(server, unnamed_bank, ask, line, 
 def test_payment_still_asks_the_leader_before_it_calls_a_currency_unknown(server, ask):
     assert ask("transfer acct1 acct2 1 --currency JPY").exit is Exit.REFUSED
     assert LINEARIZABLE in read_modes(server)
+
+
+@pytest.mark.parametrize("tx_id", ["nothing", "batch-id:nov"])
+@pytest.mark.parametrize("read", ["linearizable", "at-least:1", "stale"])
+def test_only_a_linearizable_read_says_that_a_transfer_has_not_happened(ask, tx_id, read):
+    ran, is_sure = ask(f"status {tx_id} --read {read}"), read == "linearizable"
+    assert (ran.exit, "not happened" in ran.err, "may be behind" in ran.err) == (Exit.NOT_FOUND, is_sure, not is_sure)
+
+
+def test_slow_command_does_not_say_that_it_waits_for_a_leader(server, ask, monkeypatch, tmp_path):
+    stop = Explainer.stop
+
+    def explain_and_stop(explainer):
+        explainer._explain_wait()
+        stop(explainer)
+
+    monkeypatch.setattr(Explainer, "stop", explain_and_stop)
+    server.bank.leader_id = ""
+    ran = ask(f"export {tmp_path / 'out.csv'} --read stale")
+    assert (ran.exit, ran.err) == (Exit.OK, "")

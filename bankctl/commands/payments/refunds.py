@@ -1,6 +1,7 @@
 """`reverse` with an id: pay back one transfer, one leg, or a transaction."""
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from datetime import date
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -12,6 +13,7 @@ from bankctl.commands.payments.refund_wording import FlagAdviser, plan_listing
 from bankctl.commands.payments.sending import before_sending, id_conflict, was_sent
 from bankctl.commands.payments.transfers import find, not_recorded, send_once
 from bankctl.errors import CommandFailed, failure_of, usage
+from bankctl.ledger.causes import LOOK_S
 from bankctl.ledger.currencies import Currencies, read_amount
 from bankctl.ledger.rows import money_of
 from bankctl.parsing.slips import warn_of_value_dates
@@ -23,8 +25,9 @@ from bankd.client.rules.price import paid_by
 from bankd.client.rules.refunds import Refund
 from bankd.client.rules.totals import has_moved, is_charge
 from bankd.client.toolkit.blocking import blocking
+from bankd.client.toolkit.causes import beside_balance
 from bankd.client.toolkit.reads import plan_reverse
-from bankd.errors import Exit, IdConflict, TransferRefused
+from bankd.errors import BankError, Exit, IdConflict, InsufficientFunds, TransferRefused
 from bankd.types import LINEARIZABLE, Currency, HoldState, LegKind
 
 T = TypeVar("T")
@@ -95,6 +98,11 @@ def _show_plan(context: CommandContext, make_plan: Callable[[], RefundPlan]) -> 
     except TransferRefused as error:
         code = error.metadata.get("currency")
         failure = failure_of(error, Currencies(context).named(code).exponent if code else None)
+        if isinstance(error, InsufficientFunds) and "available" in error.metadata:
+            with suppress(BankError, CommandFailed):  # The refusal stands without this detail.
+                source = context.bank.get_account(error.metadata["from"], timeout_s=context.at_most_s(LOOK_S))
+                has, _, needed = failure.message.rpartition(", ")
+                failure = attrs.evolve(failure, message=f"{has}{beside_balance(source)}, {needed}")
         raise CommandFailed(attrs.evolve(failure, hint="this was a dry run")) from None
     context.printer.listing(plan_listing(plan))
     if plan.denied:

@@ -47,7 +47,7 @@ from bankd.errors import (
     NotATransfer,
     TransferRefused,
 )
-from bankd.types import DEFAULT_CURRENCY, Currency, HoldState, LegKind, ReadMode, Reason
+from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, HoldState, LegKind, ReadMode, Reason
 
 COLUMNS: Final = (
     Column("tx_id", TEXT, "TX ID"),
@@ -206,9 +206,7 @@ def lack_of_funds(done: Transfer, known: Background) -> str:
     source = known.account(done.source)
     held = f"; {money_of(source, source.held)} is held" if source and source.held else ""
     beyond = " beyond the hold" if done.beyond else ""
-    return (
-        f"{done.source} has {has}{beside_balance(done, known)}, {up_to}{needed} needed{beyond}{held}{overdraft(done)}"
-    )
+    return f"{done.source} has {has}{beside_balance(source)}, {up_to}{needed} needed{beyond}{held}{overdraft(done)}"
 
 
 def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
@@ -218,9 +216,9 @@ def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
         with suppress(ValueError):
             found = find(context, f"{id_prefix or context.id_prefix}{BATCH_ID}{parse_run(name)}", read)
         if found is None:
-            raise not_recorded(tx_id, "if the batch was sent with an id prefix, put that in front")
+            raise not_recorded(tx_id, "if the batch was sent with an id prefix, put that in front", read)
     if found is None:
-        raise not_recorded(tx_id, "sending it with the same id is safe")
+        raise not_recorded(tx_id, "sending it with the same id is safe", read)
     if isinstance(found, Transaction):
         return transactions.show(context, found)
     missing = find_missing(context, [found]).get(found.tx_id, ())
@@ -230,8 +228,11 @@ def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
     return Exit.OK if found.ok else Exit.REFUSED
 
 
-def not_recorded(tx_id: str, hint: str) -> CommandFailed:
+def not_recorded(tx_id: str, hint: str, read: ReadMode = LINEARIZABLE) -> CommandFailed:
     message = f"transfer {tx_id} is not recorded: as of now it has not happened"
+    if read != LINEARIZABLE:
+        message = f"transfer {tx_id} is not recorded on the node that answered, which may be behind"
+        hint += "; to be sure, use --read linearizable"
     return CommandFailed(
         Failure(Exit.NOT_FOUND, Code.NOT_FOUND, "TRANSFER_NOT_FOUND", message, hint, False, {"client_tx_id": tx_id})
     )

@@ -104,7 +104,7 @@ class Wording:
             beyond = self.money(done, done.beyond)
             return f"{source} had {found} available for the {beyond} beyond the hold{self.overdraft(done)}"
         if done.reason is Reason.INSUFFICIENT_FUNDS:
-            return f"{source} had {found}{beside_balance(done, known)}{self.overdraft(done)}"
+            return f"{source} had {found}{beside_balance(known.account(done.source))}{self.overdraft(done)}"
         if done.reason is Reason.INVALID_REVERSAL and done.available:
             return f"{found} of {done.reverses} was left to reverse"
         causes: Mapping[Reason | None, str] = {
@@ -229,9 +229,8 @@ def used_text(use: LimitUse, money: Callable[[int], str]) -> str:
     return " and ".join(used)
 
 
-def beside_balance(done: Transfer, known: Background) -> str:
+def beside_balance(source: Account | None) -> str:
     """Return the words that qualify what the source had, such as " available", if that was not its balance."""
-    source = known.account(done.source)
     if source is None:
         return ""
     return " available" if source.held else " above its floor" if source.floor else ""

@@ -50,7 +50,11 @@ def test_dry_run_takes_a_leg_and_ends_with_the_refusal_of_the_refund(reverse, ba
     changes = [{"account": "ann", "amount": "1000"}, {"account": "shop", "amount": "-1000"}]
     assert (json.loads(ran.out)["changes"], any(moved)) == (changes, False)
     bank.update_account("shop", floor=98_00)
-    for words, cause in {"picnic#1": "has 1.00, 10.00", "lunch": "6.00", "picnic#1 --amount 11": "10.00"}.items():
+    for words, cause in {
+        "picnic#1": "has 1.00 above its floor, 10.00",
+        "lunch": "6.00",
+        "picnic#1 --amount 11": "10.00",
+    }.items():
         ran, _ = reverse(f"{words} --tx-id r --dry-run")
         assert (ran.exit, cause in ran.err, bank.get_transaction("r")) == (1, True, None), ran.err
 
@@ -100,3 +104,4 @@ def test_dry_run_is_refused_with_the_decimals_of_the_refund(reverse, bank, origi
     for flags in "--dry-run", "":
         ran, _ = reverse(f"{original} {flags}")
         assert (ran.exit, figure in ran.err, "minor units" in ran.err) == (1, True, False), ran.err
+        assert (f"{figure} above its floor" in ran.err) == (obstacle.source == "courier"), ran.err
