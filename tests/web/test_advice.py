@@ -74,3 +74,9 @@ def test_advice_names_json_fields(api, route, body, words):
 def test_advice_for_a_query_does_not_name_none(api):
     status, problem = api.call("GET", "changes", params={"after": ""})
     assert (status, "without it the page begins now" in problem["detail"]) == (422, True), problem
+
+
+def test_advice_names_the_fields_to_keep_and_the_preview_once(api):
+    body = {"original": "picnic", "amount": 5_00, "force": True, "value_date": "2026-11-30"}
+    detail = api.post("reversals", "key", body)[1]["detail"]
+    assert [detail.count(words) for words in ('"force"', '"value_date"', "/v1/refund-plans")] == [1, 1, 1], detail

@@ -53,7 +53,7 @@ class BodyAdviser(Adviser):
         return _send({"original": leg.tx_id, "amount": str(amount), **({"labels": labels} if labels else {})})
 
     def reminder(self) -> str:
-        return "; keep your Idempotency-Key, memo and other notes; /v1/refund-plans shows the result without paying"
+        return '; keep your route, Idempotency-Key, "force", "value_date", "memo", "reference" and "labels"'
 
     def preview(self) -> str:
         return "/v1/refund-plans"
