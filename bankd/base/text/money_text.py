@@ -24,7 +24,9 @@ _GROUPED: Final = re.compile(  # digits in groups of three, all separated by the
 )
 _SCIENTIFIC: Final = re.compile(r"([0-9])(?:[.,]([0-9]+))?[eE]\+?([0-9]{1,2})", re.ASCII)
 # As accountants write an amount below 0: (30.00), $-30.00, 30.00- or 30.00 DR. But 30.- is 30 without cents.
-_NEGATIVE: Final = re.compile(r"\A[-−]|\A[^0-9a-z]{0,5}[-−–(][^0-9a-z]{0,5}[0-9]|[0-9] ?(?:[-−–]|DR|Dr)[^0-9a-z]*\Z")
+_NEGATIVE: Final = re.compile(
+    r"\A[-−].*[0-9]|\A[^0-9a-z]{0,5}[-−–(][^0-9a-z]{0,5}[0-9]|[0-9] ?(?:[-−–]|DR|Dr)[^0-9a-z]*\Z"
+)
 
 
 def parse_money(text: str, exponent: int = DEFAULT_CURRENCY.exponent, *, decimal_mark: str = ".") -> int:

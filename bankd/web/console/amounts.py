@@ -49,8 +49,10 @@ class Amount:
 
 
 def names_currency(word: str, currencies: Sequence[Currency]) -> bool:
-    """Whether a word stands for one of these currencies, or for a well-known one."""
-    is_known = is_known_sign(word) or is_known_sign(word.upper()) or _NAME.fullmatch(word) is not None
+    """Whether a word stands for one of these currencies, or for a well-known one. `Ron` is a name, and not RON."""
+    is_known = (
+        is_known_sign(word) or (word.islower() and is_known_sign(word.upper())) or _NAME.fullmatch(word) is not None
+    )
     return is_known or any(is_sign_of(word, one.code) for one in currencies)
 
 

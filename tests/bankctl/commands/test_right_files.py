@@ -178,3 +178,8 @@ def test_ambiguous_total_advises_no_flag_that_is_only_for_the_file(bank, send):
 def test_only_a_dash_alone_is_skipped_and_only_with_the_flag(bank, send, amount):
     assert_refused(send(f"{HEAD}club,ben,{amount}\nclub,ann,5.00", "--skip-zero-rows"), bank, "amount")
     assert_refused(send(f"{HEAD}club,ben,-\nclub,ann,5.00"), bank, "add --skip-zero-rows")
+
+
+@pytest.mark.parametrize(("amount", "words"), [("-", "is not an amount"), ("- €", "is not an"), ("-5", "is negative")])
+def test_dash_without_a_number_is_not_called_negative(bank, send, amount, words):
+    assert_refused(send(f"{HEAD}club,ben,{amount}"), bank, words)
