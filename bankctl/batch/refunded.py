@@ -20,6 +20,8 @@ from bankd.errors import BankError
 
 WHOLLY: Final = "refunded since"
 IN_PART: Final = "partly refunded since"
+# Nothing links a refunded row to a later payment that replaced it, so no advice may assume that it is still owed.
+IF_SETTLED: Final = "if it was paid again already or the refund is to stay"
 
 
 class Refunds:
@@ -78,8 +80,9 @@ class Refunds:
         if row.number not in self._rows:
             return ""
         _, record = self._rows[row.number]
-        advice = f" (to pay it again, {how_to_pay_again([row])})" if is_wholly_refunded(record) else ""
-        return refund_words(record) + advice
+        if not is_wholly_refunded(record):
+            return refund_words(record)
+        return f"{WHOLLY} (leave the row out {IF_SETTLED}; to pay it again, {how_to_pay_again([row])})"
 
     def summary(self) -> str:
         """Return a sentence about all refunded rows, or "" if there is none."""
@@ -98,7 +101,7 @@ class Refunds:
         return f"{sentence}; {self.summary()}" if self._rows else sentence
 
     def warn(self) -> None:
-        """Print the summary. The rows of a table, CSV or JSON do not show refunds."""
+        """Print the summary. The rows of CSV and JSON do not show refunds."""
         if self._rows:
             self._printer.warn(self.summary())
 
@@ -122,8 +125,11 @@ def count_still_paid(records: Collection[Transfer]) -> str:
     return f"{len(records) - wholly} still paid{in_part}" + (f", {wholly} {WHOLLY}" if wholly else "")
 
 
-def how_to_pay_again(rows: Iterable[Payment]) -> str:
-    return f"send it alone{' with a new tx_id' if any(row.tx_id for row in rows) else ''} under a new --batch-id"
+def how_to_pay_again(rows: Collection[Payment]) -> str:
+    """The refunded rows of a transaction must stay atomic, and its other rows must not be paid twice."""
+    is_leg = any(row.legs > 1 for row in rows)
+    what = "it and any other wholly refunded rows of its transaction" if is_leg else "it alone"
+    return f"send {what}{' with a new tx_id' if any(row.tx_id for row in rows) else ''} under a new --batch-id"
 
 
 def _count(rows: Collection[Payment], state: str) -> str:

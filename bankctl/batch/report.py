@@ -27,13 +27,19 @@ from bankd.types import Currency, Reason, TransferStatus
 _TEXTS: Final = frozenset({*BY_NAME, "value_date", "labels"})  # what a line shows after the id
 DAY_CHARS: Final = 10  # of a time in RFC 3339
 
+
+def _status_cell(status: str, row: Row) -> str:
+    """A table has room for the refund of a row, but not for the advice in parentheses."""
+    return with_refund(STATUS.cell(status, row), row).partition(" (")[0]
+
+
 FIRST_COLUMNS: Final = (
     Column("row", INT),
     Column("tx_id", TEXT, "TX ID"),
     Column("from", TEXT),
     Column("to", TEXT),
     Column("amount", MONEY),
-    Column("status", STATUS),
+    Column("status", attrs.evolve(STATUS, cell=_status_cell)),
     Column("index", INT),
     Column("time", TIME, in_table=False),
     Column("error", TEXT),
@@ -138,6 +144,11 @@ def may_be_paid_before(result: Result, *, is_repeated: bool) -> bool:
 
 def differs_in_labels(result: Result) -> bool:
     return isinstance(result.error, IdConflict) and tuple(result.error.differs) == ("labels",)
+
+
+def hides_difference(result: Result) -> bool:
+    """Whether an id conflict names no field, as for a tenant's transaction. It may still be the same payment."""
+    return isinstance(result.error, IdConflict) and tuple(result.error.differs) == ("client_tx_id",)
 
 
 def kind_of(result: Result) -> str:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from bankctl.batch.guard.batch_id import id_refusal
 from bankctl.batch.guard.lookalikes import Key, key_of
 from bankctl.batch.plan import Plan, Step
-from bankctl.batch.refunded import count_still_paid, is_wholly_refunded
+from bankctl.batch.refunded import IF_SETTLED, count_still_paid, is_wholly_refunded
 from bankctl.batch.sent_before import day_of
 from bankctl.errors import CommandFailed
 from bankctl.ledger.lookups import Lookups
@@ -57,7 +57,8 @@ def refuse_moved_ids(context: CommandContext, plan: Plan, index: int) -> Command
                 message += f"; of the payments under these ids: {counts}"
             if any(map(is_wholly_refunded, paid)):
                 advice += (
-                    "; to pay a refunded row again, add it to them: --dry-run of the earlier file shows the refunds"
+                    f"; leave a refunded row out {IF_SETTLED}; to pay it again, put it into the new file, too"
+                    "; --dry-run of the earlier file shows the refunds"
                 )
             return id_refusal("IDS_MOVED", message, advice)
     return None

@@ -262,7 +262,7 @@ def send(context: CommandContext, file: str, prepared: Prepared, options: BatchO
         how = "see bankctl status ID; if that payment was refused or is another one, send the row alone with a new id"
         how += ", under a new --batch-id" if options.batch_id else ""
         context.printer.note(f"note: a row was not paid now, because its id was used with other fields ({how})")
-    advise(context.printer, sending, plan.payments, options.batch_id)
+    advise(context.printer, sending, plan.payments, options.batch_id, paid_before)
     if paid_before:  # After thousands of rows, only the last lines are read.
         context.printer.warn(f"this run did not pay {paid_before}")
     elif sending.repeated < sending.steps:  # Otherwise `advise` has named the refunds.
@@ -319,7 +319,9 @@ def how_to_go_on(run: str | None, id_prefix: str, batch_id: str | None = None) -
     return f"send the same file again{f' with {flags}' if flags else ''}: no row takes effect twice"
 
 
-def advise(printer: Printer, sending: Sending, payments: Sequence[Payment], batch_id: str | None) -> None:
+def advise(
+    printer: Printer, sending: Sending, payments: Sequence[Payment], batch_id: str | None, paid_before: str
+) -> None:
     """Tell users who expected money to move what to do. No advice may lead to a second payment of a row.
 
     A new batch id pays every row without an id. So a whole file gets one only if its payments are new, or if it was
@@ -333,7 +335,9 @@ def advise(printer: Printer, sending: Sending, payments: Sequence[Payment], batc
     elif sending.repeated == sending.steps > 0:
         day = rfc3339(sending.first_paid_ns)[:DAY_CHARS]
         sentence = f"nothing was paid now: these payments were made on {day}"
-        printer.warn(sending.refunds.explain(sentence, NEW_OR_CORRECTED + with_new_ids, len(payments)))
+        if not (paid_before and sending.refunds.summary()):  # Otherwise the next warning has the refunds and advice.
+            sentence = sending.refunds.explain(sentence, NEW_OR_CORRECTED + with_new_ids, len(payments))
+        printer.warn(sentence)
     elif sending.refused and batch_id:
         how = f"unless they were paid since, {UNPAID_ALONE}{with_new_ids}, and never the whole file"
         printer.note(f"note: refused rows stay refused ({how})")

@@ -16,13 +16,14 @@ from bankctl.batch.guard.moved_ids import refuse_moved_ids
 from bankctl.batch.guard.summary import money, summary_of, totals_of
 from bankctl.batch.layout import BatchInvalid, Fault
 from bankctl.batch.plan import Plan, Step
-from bankctl.batch.refunded import WHOLLY, Refunds
+from bankctl.batch.refunded import IF_SETTLED, WHOLLY, Refunds
 from bankctl.batch.report import (
     DAY_CHARS,
     FIRST_COLUMNS,
     LATER_COLUMNS,
     Result,
     differs_in_labels,
+    hides_difference,
     kind_of,
     may_be_paid_before,
     rows_of,
@@ -164,14 +165,15 @@ def fault_of(step: Step, result: Result, refunds: Refunds) -> Fault:
     rows = zip(step.payments, transfers_of(step, result), shown, strict=True)
     payment, transfer, row = min(rows, key=lambda one: one[1].reason is Reason.OTHER_LEG_REFUSED)
     sentence = words_of(result, transfer, row)
+    leave_out = "leave the row out" + (" with the rest of its transaction" if len(step.payments) > 1 else "")
     if refunds.state_of(step) == WHOLLY:
-        sentence += f"; {step.tx_id} was refunded since: to pay it again, write a new tx_id"
+        sentence += f"; {step.tx_id} was refunded since: {leave_out} {IF_SETTLED}; to pay it again, write a new tx_id"
     elif isinstance(result.error, IdConflict):
         notes = [(one.line, note) for one in step.payments if (note := refunds.row_note(one))]
         sentence += "".join(f"; line {line} was {note}" for line, note in notes)
         sentence += f"; if {step.tx_id} was refused or is another payment, write a new tx_id"
-        if differs_in_labels(result):
-            sentence += "; if it is the same payment, leave the row out, or give its first --label"
+        if differs_in_labels(result) or hides_difference(result):
+            sentence += f"; if it is the same payment, {leave_out}, or give its first --label"
     elif result.repeated:
         sentence += "; to try it again, write a new tx_id"
     return Fault(payment.line, sentence)
@@ -262,6 +264,8 @@ def words_of(result: Result, transfer: Transfer, row: Row) -> str:
     """Return the outcome of one row of a step, with its cause."""
     if differs_in_labels(result):
         return f"{kind_of(result)} (recorded with other labels, or another --label)"
+    if hides_difference(result):
+        return f"{kind_of(result)} (recorded with other fields or labels)"
     if isinstance(result.error, IdConflict):
         return f"{kind_of(result)} (recorded with another {', '.join(result.error.differs)})"
     if result.repeated:

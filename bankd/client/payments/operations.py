@@ -164,6 +164,7 @@ class PaymentOperations(Client, Protocol):
           ValueError: the selection is missing, or one of its three conditions is given but empty.
           InvalidArgument: more than 100,000 legs match (reason "SELECTION_TOO_LARGE"). Divide the period, and begin
             with the latest part.
+          NotAllowed: the caller is a tenant, and may not send one of the reversals.
         """
         from bankd.client.payments.search import Search
         from bankd.client.payments.undo import Planner

@@ -133,8 +133,8 @@ def test_lookalikes_are_a_warning_that_nothing_hides(send, bank):
     bank.transfer("firm", "ben", 19_01)
     bank.transfer("ben", "firm", 19_00)
     warning = (
-        f"1 of 2 rows looks like payments that were made on {rfc3339(first.time_ns)[:10]}, "
-        "with the same accounts and amounts, under early "
+        f"1 of 2 rows looks like a payment that was made on {rfc3339(first.time_ns)[:10]}, "
+        "with the same accounts and amount, under early "
         "(for a correction, send only the unpaid rows; only new payments get a new --batch-id)"
     )
     assert f"warning: {warning}\n" in send(PLAIN, "--dry-run").err

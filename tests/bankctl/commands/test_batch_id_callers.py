@@ -118,3 +118,38 @@ def test_tenant_learns_of_refunds_also_from_an_account_that_it_cannot_read(send,
         assert (ran.exit, ["refunded since" in line for line in ran.lines[-2:]]) == (Exit.OK, [True, False]), ran
     assert send("pooled", file.replace("undone", "again"), "--batch-id refunds-b").exit is Exit.OK
     assert [bank.get_balance(f"pooled:{name}").balance for name in "xy"] == [1_00, 2_00]
+
+
+def test_tenant_is_advised_to_leave_a_paid_transaction_out_and_learns_no_field(send, bank):
+    bank.submit([legs.open("pooled:v"), legs.open("pooled:w")])
+    file = "transaction,tx_id,from,to,amount\n1,both,pool,pooled:v,1.00\n1,both,pool,pooled:w,2.00\n"
+    send("pooled", file, "--batch-id t1 --label batch=1")
+    said = send("pooled", file, "--batch-id t2 --label batch=2").err
+    assert "same payment, leave the row out with the rest of its transaction, or give its first --label" in said
+    assert "client_tx_id" not in said
+    assert send("pooled", file.replace("2.00", "3.00"), "--batch-id t2 --label batch=1").err == said
+    assert send("pooled", file, "--batch-id t2 --label batch=1").exit is Exit.OK
+    assert [bank.get_balance(f"pooled:{name}").balance for name in "vw"] == [1_00, 2_00]
+
+
+@pytest.mark.parametrize("way", ["admin", "owner", "ids"])
+def test_tenant_can_follow_the_advice_for_an_undo_with_an_outside_payee(url, send, bank, way):
+    def run(caller, line):
+        return bankctl(*line.split(), environ={"BANKCTL_ENDPOINTS": url, "BANKCTL_TOKEN": ALL_TOKENS[caller]})
+
+    own, outside, selection = f"pooled:{way}", f"job:{way}", f"--label undo={way} --prefix pooled:"
+    bank.submit([legs.open(own), legs.open(outside)])
+    file = f"tx_id,from,to,amount\n{way}-out,pooled:club,{outside},2.00\n{way}-in,pooled:club,{own},1.00\n"
+    send("pooled", file, f"--label undo={way}")
+    undo = f"reverse {selection} --yes"
+    ran = run("pooled", undo)
+    assert (ran.exit, "undo-" in ran.err, bank.get_balance(own).balance) == (Exit.NOT_ALLOWED, False, 1_00)
+    assert f"to undo the payment {way}-out, this caller needs the account '{outside}'; ask a caller" in ran.err
+    assert "needs the role manager, because it has force" in run("pooled", f"{undo} --force").err
+    steps = {
+        "admin": [("admin", undo)],
+        "owner": [("job", "reverse owner-out"), ("pooled", undo)],
+        "ids": [("pooled", f"history {selection}"), ("pooled", "reverse ids-in")],
+    }
+    assert {run(*step).exit for step in steps[way]} == {Exit.OK}
+    assert [bank.get_balance(name).balance for name in (own, outside)] == [0, 2_00 if way == "ids" else 0]

@@ -20,6 +20,7 @@ DATED = PLAIN.replace("amount", "amount,value_date").replace(".00", ".00,03/11/2
 MOVED = "tx_id,from,to,amount\n01,club,ben,20.00\n02,club,cem,40.00\n03,club,ann,10.00\n"
 LEFT = {"ben": 15_00, "cem": 40_00}
 SUMMARY = "1 row was partly refunded since, in line 3; 1 row was refunded since, in line 2 (to pay a wholly refunded"
+SETTLED = "if it was paid again already or the refund is to stay"
 COUNTS = "2 still paid (1 partly refunded since), 1 refunded since"
 
 
@@ -43,7 +44,9 @@ def test_each_row_names_its_refund_and_is_not_paid_again(bank, send, content, fl
     refund(bank)
     ran = send(content, f"--batch-id nov {flags}")
     ann, ben, cem = ran.lines[-3:]
-    assert "; refunded since (to pay it again, send it alone" in ann
+    assert f"; refunded since (leave the row out {SETTLED}; to pay it again, send it" in ann
+    assert ("send it alone" in ran.out + ran.err) == (content != TOGETHER)
+    assert ("other wholly refunded rows of its transaction" in ann) == (content == TOGETHER)
     assert ("new tx_id" in ann) == (content != PLAIN)
     assert "; partly refunded since: 5.00 EUR of 20.00 EUR  " in ben
     assert "refunded" not in cem
@@ -69,7 +72,7 @@ def test_values_for_programs_stay_and_a_warning_names_the_refunds(bank, send, fl
         ((PLAIN, "--label a=1"), (PLAIN, "--label a=2"), 2, SUMMARY),
         ((PLAIN, "--id-prefix x-"), (PLAIN, "--id-prefix x- --label a=2"), 2, SUMMARY),
         ((DATED, "--date-order day-first"), (DATED, "--date-order month-first"), 2, SUMMARY),
-        ((TOGETHER, ""), (TOGETHER, "--batch-id b --label a=2"), 2, "line 2 was refunded since (to pay it again, send"),
+        ((TOGETHER, ""), (TOGETHER, "--batch-id b --label a=2"), 2, "line 2 was refunded since (leave the row out if"),
         ((WITH_IDS, ""), (WITH_IDS.replace("\n0", "\n"), ""), 2, f"of the earlier payments: {COUNTS}"),
         ((WITH_IDS, ""), (MOVED, ""), 7, f"under these ids: {COUNTS}"),
         ((WITH_IDS, ""), (PLAIN, "--refuse-lookalikes"), 2, f"03 and 01 (refunded since); of these payments: {COUNTS}"),
@@ -83,12 +86,12 @@ def test_message_about_a_file_that_was_sent_in_another_form_names_the_refunds(ba
     assert (ran.exit, words in ran.err, received(bank)) == (code, True, LEFT), ran.err
 
 
-def test_only_a_row_that_is_still_paid_is_to_be_left_out(bank, send):
+def test_only_a_row_that_is_still_paid_is_to_be_left_out_in_any_case(bank, send):
     send(WITH_IDS, "--batch-id a --label batch=a")
     refund(bank)
     ann, ben, cem, _ = send(WITH_IDS, "--batch-id b --label batch=b").err.splitlines()
-    assert ann.endswith("01 was refunded since: to pay it again, write a new tx_id")
-    assert ["leave the row out" in line for line in (ann, ben, cem)] == [False, True, True]
+    assert ann.endswith(f"01 was refunded since: leave the row out {SETTLED}; to pay it again, write a new tx_id")
+    assert ["same payment, leave the row out" in line for line in (ann, ben, cem)] == [False, True, True]
     assert ("partly refunded since: 5.00 EUR" in ben, "refunded" in cem) == (True, False)
     last = send(WITH_IDS.replace("01", "01b"), "--batch-id b --label batch=a").err.splitlines()[-1]
     assert ("did not pay 60.00 EUR" in last, "partly refunded" in last) == (True, True)
@@ -125,3 +128,31 @@ def test_rows_are_reported_if_their_refunds_cannot_be_read(bank, send, monkeypat
     monkeypatch.setattr(reads, "read_refunded", fail)
     ran = send(WITH_IDS)
     assert (ran.exit, ran.out.count("already paid"), "refunds could not be read" in ran.err) == (code, 3, not code)
+
+
+def test_row_that_was_refunded_and_paid_again_can_be_left_out(bank, send):
+    head, ben, cem = "tx_id,from,to,amount\n", "ben-1,club,ben,300.00\n", "cem-1,club,cem,7.00\n"
+    send(head + ben, "--batch-id a --label batch=a")
+    bank.reverse("ben-1")
+    send(head + "ben-1b,club,ben,30.00\n", "--batch-id b --label batch=b")
+    flags = "--batch-id c --label batch=c"
+    assert f"leave the row out {SETTLED}" in send(head + ben + cem, flags).err
+    assert f"leave a refunded row out {SETTLED}" in send(head + ben.replace("-1", "-1c"), f"{flags} --dry-run").err
+    assert (send(head + cem, flags).exit, received(bank)) == (Exit.OK, {"ben": 30_00, "cem": 7_00})
+
+
+@pytest.mark.parametrize("content", [MOVED, WITH_IDS.replace("\n0", "\n")], ids=["moved", "respelled"])
+def test_refusal_of_a_whole_file_offers_to_leave_a_refunded_row_out(bank, send, content):
+    send(WITH_IDS)
+    refund(bank)
+    assert f"leave a refunded row out {SETTLED}" in send(content).err
+
+
+@pytest.mark.parametrize("flags", ["", "--dry-run"])
+def test_table_names_the_refunds_and_a_new_batch_sums_them_up_once(bank, send, flags):
+    send(WITH_IDS)
+    refund(bank)
+    ran = send(WITH_IDS, f"--batch-id b -o table {flags}")
+    assert ran.err.count(SUMMARY) == 1
+    _, ann, ben, cem = ran.lines
+    assert ("committed; refunded since  " in ann, "partly refunded" in ben, "refunded" in cem) == (True, True, False)

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from bankd.client import SyncBankClient
+from bankctl.batch.sender import Sending
+from bankd.client import SyncBankClient, legs
 from bankd.errors import Exit
 from tests.books.export.banks import Books
 from tests.project.manual.examples import ROOT
@@ -154,3 +155,34 @@ def test_steps_to_undo_a_file_and_pay_it_again_leave_every_balance_right(tmp_pat
             code, screen = reader.type(command)
             refunded = re.findall(r"-> (\w+) [^>]*? move; refunded since", " ".join(screen.split()))
             assert (code, refunded, [bank.get_balance(name).balance / 100 for name in ACCOUNTS]) == expected, command
+
+
+def test_steps_also_pay_the_rows_that_an_interrupted_run_never_paid(tmp_path, monkeypatch, time_machine):
+    monkeypatch.chdir(tmp_path)
+    page = ROOT / "docs/finance/batch.md"
+    steps = page.read_text().partition("## Undo a file")[2].partition("\n### ")[0]
+    undo, check, pay = re.findall(r"^\$ (bankctl .*)", steps, re.MULTILINE)
+    to_copy = re.findall(r"`(.*?)`", "".join(re.findall(r"^\|(.*)\| Copy it", steps, re.MULTILINE)))
+    rows = ["firm,ann,10.00", "firm,ben,20.00", "firm,cem,40.00", "firm,shop,80.00", "firm,cem,5.00"]
+    Path("salaries.csv").write_text("\n".join(["from,to,amount", *rows]))
+    submit = Sending._submit
+
+    def refuse_cem_and_stop(sending, chunk):
+        bank.submit([legs.update("cem", ceiling=0)])
+        submit(sending, chunk[:3])
+        raise KeyboardInterrupt
+
+    with Books().nodes() as [server], SyncBankClient(server.address) as bank:
+        reader = reader_of(page, server, time_machine)
+        with monkeypatch.context() as patch:
+            patch.setattr(Sending, "_submit", refuse_cem_and_stop)
+            reader.type(check.partition(" --dry-run")[0])
+        bank.transfer("ben", "shop", 1_00)  # So Ben's row stays paid.
+        reader.type(undo)
+        outcomes = re.findall(r"firm -> (.*?) id batch-", " ".join(reader.type(check)[1].split()))
+        assert [sum(words in outcome for outcome in outcomes) for words in to_copy] == [1, 1, 1, 1]
+        owed = [row for row, outcome in zip(rows, outcomes, strict=True) if any(words in outcome for words in to_copy)]
+        Path("salaries-b.csv").write_text("\n".join(["from,to,amount", *owed]))
+        bank.submit([legs.update("cem", ceiling=45_00)])
+        assert reader.type(pay)[0] is Exit.OK
+        assert [bank.get_balance(name).balance / 100 for name in ACCOUNTS] == [9845, 10, 19, 45, 81]
