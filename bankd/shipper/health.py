@@ -70,7 +70,10 @@ class Health:
         if behind_s <= self._interval_s + BEHIND_S:
             return None
         shipment = self._core.shipment
-        cause = "its base is still on the way" if shipment and not shipment.base else "check the speed of the store"
+        if shipment and not shipment.base:
+            cause = "its base is still on the way"
+        else:
+            cause = "check the speed of the store, and of the connection to the bank"
         return f"{self._location} lacks the writes of the last {rough_duration(behind_s)} ({cause})"
 
     def report(self) -> None:

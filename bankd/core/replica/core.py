@@ -272,6 +272,7 @@ class Replica:
                 self._reads.refresh_age(now_ns)
             case DiskHangs():  # A refusal makes clients ask another node, and a timeout does not.
                 self._answer_all(self._reads.take_beyond(self.raft.commit_index), refusals.disk_hangs())
+                self.snapshots.refuse_calls(refusals.disk_hangs(), self._answer)
             case HistoryRead():
                 self._take_history(event)
             case _:

@@ -193,9 +193,14 @@ class Snapshots:
 
     def refuse_all(self, refusal: Refusal, answer: AnswerCall) -> None:
         """Refuse every call: this state must not be saved."""
+        self.refuse_calls(refusal, answer)
+        self._next = None
+
+    def refuse_calls(self, refusal: Refusal, answer: AnswerCall) -> None:
+        """Refuse the calls that wait. The snapshots that are due are still taken."""
         for _, call in self._calls:
             answer(call.reply_to, refusal)
-        self._calls, self._next = [], None
+        self._calls = []
 
 
 def _taken(snapshot: SnapshotRef) -> SnapshotTaken:

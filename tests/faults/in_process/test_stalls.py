@@ -161,3 +161,12 @@ async def test_watch_with_at_least_leaves_a_node_whose_disk_hangs(cluster, clien
         await client.move("a", "b", 1)
         with trio.fail_after(STALL_S):
             assert (await anext(pages)).changes
+
+
+async def test_node_whose_disk_hangs_refuses_a_call_that_waits_for_a_snapshot(cluster, client, faults):
+    await open_two(client)
+    victim = cluster.followers()[0]
+    faults.slow_syncs(victim, by_s=2 * STALL_S)
+    await client.move("a", "b", 1)
+    with trio.fail_after(STALL_S + 1), pytest.raises(Unavailable, match="its disk hangs"):
+        await client.bank.cluster.snapshot(f"{victim}:1", timeout_s=60)
