@@ -58,7 +58,10 @@ def packed_labels(labels: object, *, may_remove: bool = False) -> str:
 
 
 class NamedLifetime(dict[str, Any]):
-    """The values of a hold whose caller has named `expires_in`. For 7 days they are equal to those of the default."""
+    """Marks the values of a hold whose caller passed `expires_in` explicitly.
+
+    The default of 7 days is not stored, so only this type tells an explicit 7 days from an omitted argument.
+    """
 
 
 def names_lifetime(values: Mapping[str, Any]) -> bool:

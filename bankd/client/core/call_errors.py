@@ -97,9 +97,9 @@ def deadline_error(request: RetryState | None, failure: Refusal | None, idempote
 
 
 def with_cause(error: BankError, cause: Refusal, is_connected: bool) -> BankError:
-    """Return the error of a call whose time ran out, with the reason why its node is silent.
+    """Add `cause`, the reason why the node is not responding, to the error of a call that timed out.
 
-    An OutcomeUnknown stays one. If there is no connection, the cause replaces the refusal of an earlier try.
+    An OutcomeUnknown keeps its type. If there is no connection, `cause` replaces an Unavailable or a DeadlineExceeded.
     """
     if isinstance(error, Unavailable | DeadlineExceeded) and not is_connected:
         return to_error(cause)

@@ -53,7 +53,7 @@ from bankd.wire.refusal_codec import to_error
 from bankd.wire.turnover import check_together
 
 _EMPTY: Final = {one.name: one.empty for one in OPTIONAL}
-_TAKE: Final = {one.name: whole if one.kind is Kind.NUMBER else text for one in OPTIONAL}
+_CONVERTERS: Final = {one.name: whole if one.kind is Kind.NUMBER else text for one in OPTIONAL}
 _NOW: Final = Moment()
 _new_balance: Final = fast_maker(Balance)
 
@@ -81,7 +81,7 @@ def read_call(
     decode: Callable[[bytes], T],
     encode: Callable[[Any, ReadMode], bytes] = codec.encode_read,
 ) -> ClientCall[T]:
-    """Build a read as its row in the call table says. Raises InvalidArgument if a node would refuse it."""
+    """Build a read from the query's entry in `RPC_OF`. Raises InvalidArgument if a node would refuse it."""
     rpc = RPC_OF[type(query)]
     _raise_if(rpc.validate(query))
     call = ClientCall(rpc.method, encode(query, mode), decode, features=rpc.needed_features(query))
@@ -94,7 +94,7 @@ def _rows_call(
     decode: Callable[[bytes], T],
     encode: Callable[[Any, ReadMode], bytes],
 ) -> ClientCall[T]:
-    """Like `read_call`, but a node that is too old to have extensions is asked only for the other kinds of rows."""
+    """Like `read_call`, but drop `LegKind.EXTEND` from a filter of several kinds if the node is too old for it."""
     asked = read_call(query, mode, decode, encode)
     other_kinds = tuple([kind for kind in query.kinds if kind != LegKind.EXTEND])
     if other_kinds in ((), query.kinds):
@@ -187,7 +187,7 @@ def list_accounts(
 
 
 def list_sources(prefix: str, after: str) -> ClientCall[queries.AccountsPage]:
-    """Build a linearizable read of the accounts with a prefix. The page keeps its records, which saves time."""
+    """Build a linearizable read of the accounts with a prefix. For speed, it returns raw records, not `Account`s."""
     query = queries.ListAccounts(after, PAGE_RECORDS_MAX, prefix=prefix)
     return read_call(query, LINEARIZABLE, lambda body: codec.decode_answer(queries.AccountsPage, body)[0])
 
@@ -237,7 +237,10 @@ def list_closed_periods(mode: ReadMode) -> ClientCall[tuple[ClosedPeriod, ...]]:
 
 
 def closed_periods_if_known(account: str, mode: ReadMode) -> ClientCall[tuple[ClosedPeriod, ...]]:
-    """Like `list_closed_periods`, but a node that is too old for it is asked for the account, and yields no periods."""
+    """Like `list_closed_periods`, but return no periods if the node is too old to support them.
+
+    An old node is sent a read of `account` as a placeholder, and the response is discarded.
+    """
     asked = list_closed_periods(mode)
     older = asked._replace(method=Method.GET_ACCOUNT, body=get_account(account, mode).body, decode=lambda _: ())
 
@@ -250,9 +253,13 @@ def closed_periods_if_known(account: str, mode: ReadMode) -> ClientCall[tuple[Cl
 
 @attrs.frozen
 class SiftedPage(TransfersPage):
-    """The answer to a query with hints. Asked again, a node may leave out other rows, so no offset is stable."""
+    """A page that the node has filtered by the query's hints, `totals` or `only_refunded`.
 
-    row_tokens: tuple[str, ...] = ()  # of a page from each row on
+    The same query may omit different rows next time, so an offset into the page is not stable. To resume in the middle
+    of the page, use `row_tokens`.
+    """
+
+    row_tokens: tuple[str, ...] = ()  # for each row, the token of a page that starts at that row
 
 
 def list_transfers(conditions: ListTransfers, page_token: str, mode: ReadMode) -> ClientCall[TransfersPage]:
@@ -313,7 +320,10 @@ def get_transfer_status(tx_id: TextLike, mode: ReadMode) -> ClientCall[Transfer]
 
 
 def get_rows(query: queries.GetRows, mode: ReadMode) -> ClientCall[tuple[queries.RowsFound | None, int]]:
-    """The result has the answer and its log index. An older node gets a cheap call instead, and yields None."""
+    """Build a read that returns the rows and their log index.
+
+    A node that is too old for `GetRows` is sent a status request as a cheap placeholder, and the result is `(None, 0)`.
+    """
     asked: ClientCall[tuple[queries.RowsFound | None, int]]
     asked = read_call(query, mode, lambda body: codec.decode_answer(queries.RowsFound, body)[:2])
     older = asked._replace(method=Method.GET_NODE_STATUS, body=b"", decode=lambda _: (None, 0))
@@ -331,7 +341,7 @@ def get_transaction(tx_id: TextLike, mode: ReadMode) -> ClientCall[Transaction]:
 
 
 def get_transaction_rows(tx_id: TextLike, mode: ReadMode) -> ClientCall[tuple[list[Transfer], LogIndex]]:
-    """The result has the header and the legs, and the log index of the answer."""
+    """Build a read that returns a transaction's header and legs, and the log index of the response."""
 
     def decode(body: bytes) -> tuple[list[Transfer], LogIndex]:
         found, index, _age_ms = codec.decode_answer(queries.TransactionFound, body)
@@ -371,7 +381,7 @@ def transfer_row(source: TextLike, target: TextLike, amount: IntLike, tx_id: Tex
         amount = money("amount", amount)
     row = TransferRow(idempotency_key=tx_id, source=source, target=target, amount=amount)
     for name, value in given.items():
-        if value is not _EMPTY[name] and (value := _TAKE[name](name, value)):
+        if value is not _EMPTY[name] and (value := _CONVERTERS[name](name, value)):
             row.optional = {**row.optional, name: value}
     if row.optional:
         row.since = needed_version(row.optional)
@@ -384,10 +394,10 @@ def batches(
     """Cut transfers into validated batches. A sequence is validated at once, and an iterator batch by batch."""
     if isinstance(transfers, Sequence):
         return list(_batches(iter(transfers), check_batch_size(batch_size), make_ids))
-    return _batches(map(_with_own_labels, transfers), check_batch_size(batch_size), make_ids)
+    return _batches(map(_with_copied_labels, transfers), check_batch_size(batch_size), make_ids)
 
 
-def _with_own_labels(row: TransferRequest) -> TransferRequest:
+def _with_copied_labels(row: TransferRequest) -> TransferRequest:
     """Copy the labels of a row, because a generator may change the same dict for its next row."""
     if isinstance(row, TransferRequest) and isinstance(row.labels, Mapping):
         return attrs.evolve(row, labels=dict(row.labels))
@@ -399,7 +409,7 @@ def _batches(
 ) -> Iterator[TransferBatch | LegBatch]:
     first_row = 0
     while rows := list(islice(transfers, batch_size)):
-        _check_kind(rows, first_row)
+        _check_row_types(rows, first_row)
         made = make_ids(sum([row.tx_id is None for row in rows]))
         has_made_ids, fresh_ids = len(made) == len(rows), iter(made)
         tx_ids = made if has_made_ids else [next(fresh_ids) if row.tx_id is None else row.tx_id for row in rows]
@@ -410,7 +420,7 @@ def _batches(
             column(int, money, "amount", [row.amount for row in rows], first_row),
         )
         optional = {
-            name: column(type(empty), _TAKE[name], name, values, first_row)
+            name: column(type(empty), _CONVERTERS[name], name, values, first_row)
             for name, empty in _EMPTY.items()
             if (values := list(map(getattr, rows, repeat(name), repeat(empty)))).count(empty) < len(rows)
         }
@@ -424,11 +434,14 @@ def _batches(
 
 
 def _needs_legs(rows: list[TransferRequest]) -> bool:
-    """Return whether a row has a value date or labels. Attributes of these names in another class mean nothing."""
+    """Return whether any row has a value date or labels, which only a transaction can carry.
+
+    Duck-typed rows are ignored, because their attributes of these names may mean something else.
+    """
     return bool([row for row in rows if isinstance(row, TransferRequest) and (row.value_date or row.labels)])
 
 
-def _check_kind(rows: list[TransferRequest], first_row: int) -> None:
+def _check_row_types(rows: list[TransferRequest], first_row: int) -> None:
     """Raise TypeError for a row that is not like a `TransferRequest`.
 
     Another class with the same fields will do. It may lack those that 0.1.0 did not have, such as `memo`.
@@ -477,7 +490,8 @@ def _account_or_any(account: object) -> AccountId | None:
     return None if account is None else AccountId(text("account", account))
 
 
-# For these three arguments, the client has other words or reasons than a node. Programs may compare them.
+# The client validates the next three arguments itself, with messages or reasons that differ from a node's. Programs may
+# depend on them.
 
 
 def page_limit(given: object, what: str) -> int:

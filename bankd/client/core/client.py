@@ -78,7 +78,7 @@ class ClientCore:
     def __init__(self, options: ClientOptions, *, random_bytes: Callable[[int], bytes]) -> None:
         self.finished: list[AnyPending] = []
         self.wake_at = inf
-        self._flight_max = options.max_in_flight
+        self._in_flight_max = options.max_in_flight
         self._in_flight = 0
         self._backoff = Backoff(options.retry, random_bytes)
         self._spans = _make_spans()
@@ -115,7 +115,7 @@ class ClientCore:
 
     @property
     def has_many_rows(self) -> bool:
-        """Whether so many transfers or transactions wait that they should not wait for further callers."""
+        """Whether enough transfers or transactions are queued to send them without waiting for more callers."""
         return self._coalescer.has_half_of_burst
 
     @property
@@ -232,7 +232,7 @@ class ClientCore:
 
     def take_back(self, connection: Connection, call_id: int, pending: Pending[T], now: float) -> None:
         """Forget a call that was `sent`, because the driver has got its answer in another way."""
-        if (request := connection.calls.get(call_id)) is None:  # It has ended, or is in a further try.
+        if (request := connection.calls.get(call_id)) is None:  # The call has ended, or is being retried.
             self.cancel(pending, now)
         else:
             self._finish(pending)
@@ -253,7 +253,7 @@ class ClientCore:
                 if frame.kind is FrameKind.RESPONSE and not frame.flags and frame.call_id in connection.calls:
                     self._answered(connection, frame.call_id, frame.body, now)
                 else:
-                    self._take(connection, frame, now)
+                    self._handle_frame(connection, frame, now)
         except (ProtocolError, TlsFailed, HandshakeRefused) as error:
             self.reject(connection, error, now)
         self._admit_waiting(now)
@@ -269,7 +269,7 @@ class ClientCore:
         self._admit_waiting(now)
 
     def turned_away(self, connection: Connection, refusal: Refusal, now: float) -> None:
-        """Record that the connection could not be made, for a reason that its calls report in the same words."""
+        """Record that the connection could not be made. Unlike `disconnected`, report `refusal` to callers as it is."""
         self._connection_lost(connection, refusal, now)
         self._admit_waiting(now)
 
@@ -326,7 +326,7 @@ class ClientCore:
         if self._connector.search.next_address:
             self._connector.open_probe(now)
             self.wake_at = min((self.wake_at, *self._connection_times(now)))
-        if self._in_flight >= self._flight_max:
+        if self._in_flight >= self._in_flight_max:
             self._backlog.append(item)
         else:
             self._admit(item, pending, now)
@@ -346,7 +346,7 @@ class ClientCore:
             self._ensure_connection(now)
 
     def _admit_waiting(self, now: float) -> None:
-        while self._backlog and self._in_flight < self._flight_max:
+        while self._backlog and self._in_flight < self._in_flight_max:
             item = self._backlog.popleft()
             for pending in _callers(item):
                 self._admit(item, pending, now)
@@ -373,7 +373,7 @@ class ClientCore:
             if request.call.for_node is not None:
                 request.call = request.call.for_node(connection.features)
             if request.call.features & ~connection.features:
-                self._pass_over(connection, request, now)
+                self._skip_old_node(connection, request, now)
                 return
         if connection.unbound_id and not self._known.claim(request, connection.unbound_id):
             self._connector.leave_other_cluster(connection)
@@ -382,11 +382,11 @@ class ClientCore:
             return
         if connection.unbound_id and request.call.unbound_body is not None:
             request.call = request.call._replace(body=request.call.unbound_body)
-        if not connection.calls:  # its silence counts from now on
+        if not connection.calls:  # The connection was idle, so the ping timer starts now.
             self.wake_at = min(self.wake_at, now + PING_AFTER_S)
         connection.send(request, self.next_call_id(), now)
 
-    def _pass_over(self, connection: Connection, request: Request, now: float) -> None:
+    def _skip_old_node(self, connection: Connection, request: Request, now: float) -> None:
         """Try each other node once, because this node is too old for the call. A rolling upgrade may be in progress."""
         if request.refusal is None or not request.passed_over:
             request.refusal = too_old(connection.node_id, connection.software)
@@ -401,7 +401,7 @@ class ClientCore:
 
     # Answers
 
-    def _take(self, connection: Connection, frame: Frame, now: float) -> None:
+    def _handle_frame(self, connection: Connection, frame: Frame, now: float) -> None:
         if connection.state is ConnectionState.OPENING:
             self._connector.hello_received(connection, frame, now)
             self._ensure_connection(now)
@@ -425,7 +425,7 @@ class ClientCore:
             case FrameKind.PING:
                 connection.pong(frame)
             case FrameKind.PONG:
-                pass  # the connection has noted that something came
+                pass  # `Connection.feed` has already reset the ping timer.
             case _:
                 raise ProtocolError(f"a node sent {frame.kind.name} to a client")
 

@@ -1,4 +1,4 @@
-"""Build the calls that operators make, as calls.py builds those to the ledger, and judge an upgrade beforehand."""
+"""Build the administrative calls, and check the preconditions of an upgrade. calls.py builds the ledger's calls."""
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
@@ -33,7 +33,7 @@ def _call(request: object, decode: Callable[[bytes], T]) -> ClientCall[T]:
     return ClientCall(rpc.method, encode_request(request), decode, features=rpc.feature)
 
 
-def _by_name(answer_class: type[T]) -> Callable[[bytes], T]:
+def _decoder_for(answer_class: type[T]) -> Callable[[bytes], T]:
     return lambda body: decode_answer(answer_class, body)[0]
 
 
@@ -42,29 +42,29 @@ def node_status() -> ClientCall[NodeStatus]:
 
 
 def members() -> ClientCall[MeshStatus]:
-    return _call(asked.GetMembers(), _by_name(MeshStatus))
+    return _call(asked.GetMembers(), _decoder_for(MeshStatus))
 
 
 def digest(index: int) -> ClientCall[DigestReport]:
-    return _call(asked.GetDigest(LogIndex(index)), _by_name(DigestReport))
+    return _call(asked.GetDigest(LogIndex(index)), _decoder_for(DigestReport))
 
 
 def transfer_leader(target: str | None) -> ClientCall[LeadershipMoved]:
-    """Build the call. It is never sent twice, since a second one could move a leadership that had just arrived."""
+    """Build the call. It is not resent after a lost response, because that could move the leadership a second time."""
     request = asked.TransferLeadership(NodeId(target) if target else None)
-    return _call(request, _by_name(LeadershipMoved))._replace(write=True, resend=False)
+    return _call(request, _decoder_for(LeadershipMoved))._replace(write=True, resend=False)
 
 
 def change_members(add: Iterable[Newcomer], remove: Iterable[NodeId], *, is_dry: bool) -> ClientCall[MembershipReport]:
     """Build the call. It does not count as a write, because a second call continues what the first one began."""
     return ClientCall(
-        Method.CHANGE_MEMBERS, asked.encode_change(add, remove, is_dry=is_dry), _by_name(MembershipReport)
+        Method.CHANGE_MEMBERS, asked.encode_change(add, remove, is_dry=is_dry), _decoder_for(MembershipReport)
     )
 
 
 def upgrade() -> ClientCall[ClusterVersion]:
     """Build the call. It does not count as a write, because a second call waits for the same upgrade."""
-    return _call(asked.UpgradeCluster(), _by_name(ClusterVersion))
+    return _call(asked.UpgradeCluster(), _decoder_for(ClusterVersion))
 
 
 def trigger_snapshot(at_least: int) -> ClientCall[SnapshotTaken]:

@@ -5,9 +5,10 @@ wait, and then travel in one request. So the busier the callers are, the larger 
 and a single caller never waits. It is Nagle's algorithm (RFC 896), one layer up. If the cluster or its quorum is far
 away, waiting would cost a long round trip, so more requests may be in progress (core/distance.py).
 
-Callers that were answered together come back together. If such a burst shared one request, client and cluster would
-alternate and never work at the same time, and the other request would cost a log entry for a straggler. So a burst
-travels in two halves: a driver may send as soon as half of it waits, and a few rows do not take the second request.
+Callers that get their responses together tend to send their next transfers together, in a *burst*. If the whole burst
+shared one request, the client and the cluster would take turns instead of working in parallel, and the second request
+slot would spend a log entry on a straggler. So a burst is pipelined in two halves. A driver may send as soon as half of
+the burst is queued, and while a request is in flight, the next one waits for more than a quarter of it.
 
 Transactions do the same, in requests of their own. Here both are called rows (batches.py).
 
@@ -30,7 +31,9 @@ from bankd.wire.frames import HEADER_BYTES, SMALL_FRAME_BYTES_MAX
 GATHERED_IN_PROGRESS_MAX: Final = 2  # one travels while the cluster works on another
 GATHERED_ROWS_MAX: Final = 1024
 BURST_CALLERS_MIN: Final = 32  # callers; for fewer, the log entries take longer than the rows
-NEAR_FOR_S: Final = 60.0  # A client cannot see the cluster's load, so it remembers a quick response for long.
+# How long one fast response marks the cluster as near. This is long, because a client cannot tell whether slower
+# responses are due to distance or to load.
+NEAR_FOR_S: Final = 60.0
 ROUND_TRIPS_KEPT: Final = 256
 
 assert GATHERED_ROWS_MAX <= BATCH_TRANSFERS_MAX
@@ -41,18 +44,18 @@ class Coalescer:
 
     def __init__(self) -> None:
         self.rows: list[AnyRow] = []
-        self.burst_callers = 0  # how many callers there were lately, if they were BURST_CALLERS_MIN or more
-        self._under_way: deque[int] = deque()  # the rows of each request
-        self._callers_before = 0  # when the last request ended
+        self.burst_callers = 0  # the recent number of concurrent callers, or 0 if below BURST_CALLERS_MIN
+        self._in_flight: deque[int] = deque()  # the row count of each request
+        self._previous_callers = 0  # the number of callers when the last request ended
         self._distance = Distance(NEAR_FOR_S, ROUND_TRIPS_KEPT)
         self._measured_address = ""  # the node that `_distance` is about
 
     @property
     def ready(self) -> bool:
         """Whether `take` may be called now."""
-        if not self._under_way:
+        if not self._in_flight:
             return bool(self.rows)
-        has_room = len(self._under_way) < self._distance.in_flight_max(GATHERED_IN_PROGRESS_MAX)
+        has_room = len(self._in_flight) < self._distance.in_flight_max(GATHERED_IN_PROGRESS_MAX)
         return has_room and len(self.rows) > self.burst_callers // 4
 
     @property
@@ -92,7 +95,7 @@ class Coalescer:
         return requests
 
     def _request(self, call: ClientCall[list[Any]], rows: Sequence[AnyRow]) -> Request:
-        self._under_way.append(len(rows))
+        self._in_flight.append(len(rows))
         deadline = max([row.deadline for row in rows])
         return Request(call, rows, deadline, rebuild=partial(_without_finished, rows))
 
@@ -119,16 +122,16 @@ class Coalescer:
 
     def ended(self) -> None:
         """Record that a shared request was answered or given up."""
-        assert self._under_way, "a request ended that was not in progress"
+        assert self._in_flight, "a request ended that was not in progress"
         # If two requests end together, the second misses the callers of the first. So the greater count is used.
-        callers = sum(self._under_way) + len(self.rows)
-        most, self._callers_before = min(max(callers, self._callers_before), 2 * GATHERED_ROWS_MAX), callers
+        callers = sum(self._in_flight) + len(self.rows)
+        most, self._previous_callers = min(max(callers, self._previous_callers), 2 * GATHERED_ROWS_MAX), callers
         self.burst_callers = most if most >= BURST_CALLERS_MIN else 0
-        self._under_way.popleft()
+        self._in_flight.popleft()
 
 
 def rows_after(refusal: Refusal, request: Request) -> int | None:
-    """Return how many rows may travel together after a refusal, or None if each would have got it alone, too."""
+    """Return the most rows per request for the retry of a refused request, or None if splitting cannot help."""
     rows = len(request.pendings)
     if rows == 1 or refusal.reason == "OUTCOME_UNKNOWN":
         return None

@@ -6,8 +6,8 @@ Rules
 - A node must show signs of life while calls are in progress. After PING_AFTER_S of silence it is pinged, and after
   SILENCE_S_MAX the connection is given up. So a node that vanished, through a pulled cable or a stopped machine, does
   not hold calls until their deadlines.
-- Silence belongs to the connection. If a call times out or is cancelled, the node is pinged and the count goes on.
-  Otherwise a program whose calls are shorter than SILENCE_S_MAX would never leave a silent node.
+- The silence timer is per connection, not per call. If a call times out or is cancelled, the node is pinged and the
+  timer keeps running. Otherwise a program with timeouts below SILENCE_S_MAX would never leave an unresponsive node.
 - Received bytes are a sign of life when they complete a frame, or another PROGRESS_BYTES (wire/frames.py) of a response
   that a call waits for. So a large response may take its time on a slow link. One that is no longer wanted only delays
   the others, and does not keep the connection open.
@@ -81,7 +81,7 @@ class Connection:
         self.software = ""  # of the node, such as "bankd 0.1.0"
         self.features = NO_FEATURES  # that the node announces
         self.has_no_accounts = False  # as the node's last Hello says
-        self.unbound_id = ClusterId(0)  # the node's cluster, while calls must claim it (known_cluster.py)
+        self.unbound_id = ClusterId(0)  # the node's cluster id until the client binds to it (known_cluster.py)
         self.calls: dict[int, Request] = {}
         self.is_resolving = False  # set by the driver while it looks up the host's name
         self.has_more_addresses = False  # set by the driver while it tries one of several addresses of the host
@@ -139,9 +139,9 @@ class Connection:
 
     @property
     def may_be_greeted(self) -> bool:
-        """Whether the node has accepted the connection, and may only be too busy to send its Hello.
+        """Whether the node's Hello may still come: it has accepted the connection, and may just be busy.
 
-        A Hello arrives in one piece. If only a part has arrived, its length was damaged.
+        A Hello arrives in one piece, so an incomplete frame means that its length field is corrupt.
         """
         return self._sent_hello and not self._decoder.pending_bytes
 
@@ -191,7 +191,7 @@ class Connection:
             self._ping(now)  # A node does not respond to a CANCEL, so its silence would prove nothing.
 
     def _ping(self, now: float) -> None:
-        """Ask the node for a sign of life, unless it owes one already."""
+        """Queue a ping, unless one is already outstanding."""
         if self._pinged_at is None:
             self._pinged_at = now
             self._output.append(encode_frame(FrameKind.PING, Method.NONE, 0))
@@ -232,7 +232,7 @@ class Connection:
             was_established = self._tls.established
             data = self._tls.receive(data)
             if not was_established and self._tls.established:
-                self.progressed(now)  # it has its full time for the Hello, too
+                self.progressed(now)  # The TLS handshake does not count against the timeout for the Hello.
         return data
 
     def feed(self, data: bytes, now: float) -> list[Frame]:

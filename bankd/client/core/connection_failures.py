@@ -1,4 +1,4 @@
-"""Say in words why a connection has failed. Its calls report that refusal if no later try succeeds.
+"""Build the refusal that describes a failed connection. Its calls report that refusal if no retry succeeds.
 
 The client of a shared folder dials no address. So its refusals name the process that hosts the bank, and the folder
 explains why that process is silent.

@@ -47,9 +47,9 @@ class DryRunRequests:
             calls = [(step.call.method, step.call.body) for step in steps]
             body = encode_dry_request(calls, encode_read_mode(self._mode), self._at_index, keep, carried)
             features = reduce(or_, [step.call.features for step in steps], RPCS[Method.DRY_RUN].feature)
-            yield ClientCall(Method.DRY_RUN, body, partial(self._take, steps), features=features)
+            yield ClientCall(Method.DRY_RUN, body, partial(self._record_response, steps), features=features)
 
-    def _take(self, steps: Sequence[Step], body: bytes) -> LogIndex:
+    def _record_response(self, steps: Sequence[Step], body: bytes) -> LogIndex:
         """Record an answer, and return its log index. Raises ProtocolError before it changes anything."""
         response = decode_dry_response(body, [step.call.method for step in steps])
         answers = zip(steps, response.answers, strict=True)
@@ -68,7 +68,7 @@ def _results(step: Step, answer: bytes | RequestConflict) -> list[Any]:
 
 
 def _parts(steps: Sequence[Step]) -> Iterator[list[Step]]:
-    """Yield the steps of each request. There is at least one, so that a run without steps has a log index, too."""
+    """Yield the steps of each request. An empty run still gets one request, which fetches its log index."""
     part: list[Step] = []
     legs = 0
     for step in steps:

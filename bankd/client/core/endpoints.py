@@ -33,13 +33,13 @@ class Endpoints:
         assert seeds, "a client needs an endpoint to begin with"
         self._known = list(seeds)
         self._seeds = seeds
-        self._former: list[str] = []  # the seeds that belong to former members
+        self._former_seeds: list[str] = []  # the seeds that belong to former members
         self._members: tuple[str, ...] = ()
         self._members_index = LogIndex(0)
         self._failed: set[str] = set()  # in this round
         self._excused: set[str] = set()  # a subset of `_failed`
         self._reached: set[str] = set()  # These have sent a Hello.
-        self._missed: set[str] = set()  # These have failed, in any round.
+        self._ever_failed: set[str] = set()  # These have failed, in any round.
         self._hint = ""
         self._hops = 0
         self._hints_paused_until = 0.0
@@ -56,26 +56,28 @@ class Endpoints:
         """
         if not addresses or index < self._members_index:
             return
-        self._former = [
-            seed for seed in self._seeds if seed not in addresses and (seed in self._former or seed in self._members)
+        self._former_seeds = [
+            seed
+            for seed in self._seeds
+            if seed not in addresses and (seed in self._former_seeds or seed in self._members)
         ]
         self._members, self._members_index = tuple(addresses), index
-        present = [seed for seed in self._seeds if seed not in self._former]
-        self._known = list(dict.fromkeys([*present, *addresses, *self._former]))
+        present = [seed for seed in self._seeds if seed not in self._former_seeds]
+        self._known = list(dict.fromkeys([*present, *addresses, *self._former_seeds]))
 
     def reached(self, address: str) -> None:
         self._reached.add(address)
 
     def missed(self, address: str) -> None:
         """Record a failure that does not count for the round."""
-        self._missed.add(address)
+        self._ever_failed.add(address)
 
     def is_out_of_reach(self, address: str) -> bool:
         """Return whether calls would probably wait in vain for a connection to this address."""
         if address in self._reached or address in self._seeds:
             return False
         is_behind_one_address = bool(self._members and self._reached) and self._reached.isdisjoint(self._members)
-        return is_behind_one_address or address in self._missed
+        return is_behind_one_address or address in self._ever_failed
 
     def follow(self, address: str, now: float) -> bool:
         """Return whether to follow a hint that the leader is at `address`. If so, `choose` returns it next."""

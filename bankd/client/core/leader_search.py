@@ -17,7 +17,7 @@ from typing import Final
 from bankd.client.core.connection import Connection
 from bankd.client.core.endpoints import HOPS_MAX
 
-LEADER_SOUGHT_EVERY_S: Final = 5.0  # A leader that the client cannot reach costs two connections in this time.
+LEADER_SOUGHT_EVERY_S: Final = 5.0  # An unreachable leader costs two probe connections per interval.
 
 
 class LeaderSearch:

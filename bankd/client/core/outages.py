@@ -1,4 +1,4 @@
-"""Share the news of an outage between all connections of a client, and log its beginning and its end once.
+"""Share the state of an outage between all connections of a client, and log its beginning and its end once.
 
 A blocking client has a connection for each thread, and a gateway or a web server has one for each token. If each had
 to find out by itself that a node is silent, rarely used ones would fail calls long after the election.
@@ -28,14 +28,17 @@ class Outages:
         self.silences: dict[str, int] = {}  # how often the node at each address was found silent
         self._is_logged = is_logged
         self._outage: dict[str, object] = {}  # has the key _CURRENT during an outage
-        self._lacks_leader = False  # A node has said so, and no call that needs a leader was served since.
+        self._lacks_leader = False  # from a LEADERLESS refusal until a call that needs a leader is served
 
     @property
     def is_ongoing(self) -> bool:
         return bool(self._outage)
 
     def found_silent(self, address: str, silences_before: int, why: str) -> None:
-        """Record a silent node, unless that was done since the connection was opened at the count `silences_before`."""
+        """Record an unresponsive node, unless another connection has already reported it.
+
+        `silences_before` is the node's count in `silences` from when the reporting connection was opened.
+        """
         if self.silences.get(address, 0) == silences_before:
             self.silences[address] = silences_before + 1
             self.begin(why)
@@ -52,7 +55,9 @@ class Outages:
         if refusal.reason in LEADERLESS:
             self._lacks_leader = self._lacks_leader or _needs_leader(call)
         elif refusal.code is Code.NOT_FOUND or (is_final and not self._lacks_leader):
-            self.served(address, call)  # "No such account" comes from the ledger, but any node refuses a bad token.
+            # NOT_FOUND comes from the ledger, so it counts as a served call. Other final refusals do not show that a
+            # leader is back: even a leaderless node refuses a bad token.
+            self.served(address, call)
 
     def served(self, address: str, call: "ClientCall[Any]") -> None:
         """Log the end of the outage, if there is one, because this node has served a call."""
@@ -68,7 +73,7 @@ def _needs_leader(call: "ClientCall[Any]") -> bool:
     """Return whether the call is a write or a consistent read. This decodes it, because a gateway only has bytes."""
     if call.method in WRITES:
         return True
-    from bankd.wire.reads import Read  # As in `_logger`.
+    from bankd.wire.reads import Read  # Imported late, to keep startup fast.
     from bankd.wire.requests import decode_request
 
     request = decode_request(call.method, call.body)

@@ -18,8 +18,8 @@ from bankd.errors import BankError, ProtocolError
 from bankd.types import NO_END, AccountState, LegKind, Reason
 from bankd.values.times import to_datetime
 
-# The columns that `Transfer` has as they are. The others are converted, or belong to its `settings`.
-_AS_THEY_ARE: Final = frozenset(
+# These columns are copied to `Transfer` unchanged. The others are converted, or go into its `settings`.
+_COPIED_COLUMNS: Final = frozenset(
     {"memo", "reference", "reverses", "currency", "caller", "leg", "legs", "asked", "hold", "held", "released"}
     | {"at_most", "left_over", "beyond", "named_hold"}
 )
@@ -40,13 +40,13 @@ def fields_of(values: Values) -> dict[str, Any]:
     Raises:
       ProtocolError: a value is unknown to this program.
     """
-    if _AS_THEY_ARE.issuperset(values):
+    if _COPIED_COLUMNS.issuperset(values):
         return {**values}
     fields: dict[str, Any] = {}
     settings: dict[str, Any] = {}
     try:
         for name, value in values.items():
-            if name in _AS_THEY_ARE:
+            if name in _COPIED_COLUMNS:
                 fields[name] = value
             elif name in _FLAGS:
                 fields[name] = bool(value)
@@ -106,7 +106,8 @@ def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
         record.available,
     )  # fmt: skip
     row.balance = balance
-    for name, value in fields.items():  # As keywords, Python would search for each among dozens of parameters.
+    # This is faster than keyword arguments, each of which Python would match against dozens of parameters.
+    for name, value in fields.items():
         setattr(row, name, value)
     row.__class__ = Transfer
     transfer: Transfer = row

@@ -42,7 +42,7 @@ def recorded_error(row: Transfer, reason: Reason, legs: Sequence[Transfer] = (),
     """Return the error of a refused row. If its transaction has several legs, the message names the leg.
 
     `legs` are those of its transaction, if they are at hand. Only they tell what kind of chain the row is in.
-    `cause` is for a caller that knows more than the row has recorded.
+    `cause` replaces the default explanation, if the caller knows more than the row records.
     """
     chain = chain_of(row, legs) if reason is Reason.INSUFFICIENT_FUNDS else [row]
     if chain[0].to_ceiling and not chain[-1].to_ceiling:  # The whole amount was needed, whatever this target took.
@@ -142,7 +142,7 @@ def _needed(row: Transfer) -> int:
 
 
 def _may_need_less(row: Transfer, reason: Reason) -> bool:
-    """Whether the refusal is about a part of the row's amount. The ledger does not record how large that part was."""
+    """Whether the row's amount is only an upper bound of what was needed. The exact figure is not recorded."""
     if reason is Reason.INSUFFICIENT_FUNDS:
         return row.to_ceiling
     is_about_part = reason in (Reason.VELOCITY_EXCEEDED, Reason.CEILING_EXCEEDED) and not row.left_over
@@ -181,7 +181,8 @@ def limit_cause(row: Transfer, use: LimitUse) -> str:
     limit = use.limit
     account, way = (row.source, "outgoing") if limit.direction == "out" else (row.target, "incoming")
     payments = f"{use.count} of its limit of {limit.count} {way} payments a {limit.period}"
-    adds_to_hold = row.kind is LegKind.EXTEND or 0 < row.beyond < row.amount  # Then no count was tested (K44).
+    # Adding to a hold is not a new payment, so the ledger did not check the count limit (K44).
+    adds_to_hold = row.kind is LegKind.EXTEND or 0 < row.beyond < row.amount
     if limit.count is not None and use.count >= limit.count and not adds_to_hold:
         used = payments
     elif limit.count is not None and (limit.amount is None or use.amount + _needed(row) <= limit.amount):
@@ -203,7 +204,7 @@ def refusal_cause(row: Transfer, reason: Reason, chain: Sequence[Transfer], *, i
         return _lack_of_funds(row, chain, is_limited=is_limited)
     either = f"{row.source} or {row.target}" if row.target else row.source
     unit = _unit(row)
-    return _cause_in_money(row, reason, either, unit) or _other_cause(row, reason, either, unit)
+    return _limit_or_hold_cause(row, reason, either, unit) or _other_cause(row, reason, either, unit)
 
 
 def currency_cause(row: Transfer, currencies: Mapping[str, str]) -> str:
@@ -247,7 +248,7 @@ def _lack_of_funds(row: Transfer, chain: Sequence[Transfer], *, is_limited: bool
     return f"{who_had} {row.available}, {row.amount} needed {unit}"
 
 
-def _cause_in_money(row: Transfer, reason: Reason, either: str, unit: str) -> str | None:
+def _limit_or_hold_cause(row: Transfer, reason: Reason, either: str, unit: str) -> str | None:
     """Explain a refusal by a ceiling, a velocity limit, a reversal or a hold. Return None for any other reason."""
     target, needed = row.target, _needed(row)
     match reason:

@@ -3,7 +3,7 @@
 This decides whether a caller who gets no result is told "not done" or "unknown" (K11); `call_errors.py` puts that into
 words. The client uses it for its requests, and a node uses it for the calls of its gRPC clients.
 
-Invariant: once a write is in doubt, it stays in doubt. A later refusal speaks only of its own try.
+Invariant: once a write is in doubt, it stays in doubt. A later refusal says nothing about earlier tries.
 """
 
 import attrs

@@ -1,17 +1,18 @@
 """Decide whether and when a client without a connection tries the nodes again, and remember why they have failed.
 
-A *round* tries each known node once (endpoints.py). When all have failed, the first of these cases decides:
+A *round* tries each known node once (endpoints.py). A node *refuses* the client if its error is permanent, such as a
+wrong token or a wrong cluster. When all nodes have failed, the first rule that applies decides:
 
-    case                                               the waiting calls
-    some are excused, and at most another bank refuses wait, and the round tries the excused nodes again
-    a Hello is late, and a new round cannot help       wait for that Hello
-    a node refused the client, or no try is left       fail with `failure`
-    otherwise                                          wait for a new round at `retry_at`, without the late nodes
+- If some failures were excused, those nodes are tried again in the same round. After a refusal this happens only once,
+  and only if the refusal came from another bank that does not look like a restored copy.
+- If a node's Hello is late, and a new round cannot help, the calls wait for that Hello.
+- If a node refused the client, or the retry policy is exhausted, the calls fail with `failure`.
+- Otherwise the calls wait for a new round at `retry_at`, which skips the late nodes.
 
-A node *refuses* the client if a retry cannot help, as with a wrong token or another cluster. But another bank may
-only have taken an old address. It counts as a node that is down if that address is stray (known_cluster.py), or if more
-nodes of the client's own bank answer. As many are enough, unless it is this bank with another id or name. So the client
-outlasts an election, also if it has not learned the new address of a member yet.
+Reaching another bank is not always a permanent error: that bank may just have taken over a member's old address. Its
+node is treated as unreachable if the address is stray (known_cluster.py), or if the responding nodes of the client's
+own bank outnumber those of other banks. On a tie, the client keeps retrying, unless the other side may be a restored
+copy of this bank. So calls survive an election even if the client has not yet learned a member's new address.
 """
 
 from collections.abc import Set
@@ -27,8 +28,9 @@ from bankd.client.toolkit.tokens import TOKEN_UNUSABLE
 from bankd.errors import BankError, Code, Refusal
 from bankd.wire.hello import OTHER_BANK_NUMBER, OTHER_CLUSTER_ID, RENAMED_BANK
 
-# Another bank has other certificates, or none, so its node often fails before it can say who it is.
-_OF_OTHER_BANKS: Final = ("WRONG_CLUSTER", "TLS_FAILED", "TLS_REQUIRED", "TLS_NOT_SET_UP")
+# TLS errors are included because another bank has different certificates, or none. So the handshake often fails before
+# its node can identify itself.
+_OTHER_BANK_REASONS: Final = ("WRONG_CLUSTER", "TLS_FAILED", "TLS_REQUIRED", "TLS_NOT_SET_UP")
 
 
 class Rounds:
@@ -37,12 +39,13 @@ class Rounds:
     def __init__(self, options: ClientOptions, endpoints: Endpoints, backoff: Backoff) -> None:
         self.failure: Refusal | None = None  # why the last connection failed; None once a node has answered
         self.retry_at = -inf  # no connection is opened before this time
-        self.has_renewed_token = False  # after a refusal, in this round
-        self.partly_tried: set[str] = set()  # names of which some addresses have failed since the last Hello
+        self.has_renewed_token = False  # A refused token has already been renewed in this round.
+        self.partly_tried: set[str] = set()  # host names with some failed addresses since the last Hello
         self._failed_rounds = 0  # in a row
-        self._has_retried_refused = False  # the excused nodes beside another bank, in this round
-        self._own_nodes: dict[str, str] = {}  # by each address whose last connection was greeted, and has not failed
-        self._other_banks: dict[str, Refusal] = {}  # by each address whose last connection has met one
+        self._has_retried_refused = False  # This round has retried the excused nodes despite a refusal.
+        # address -> node id, if the last connection got a Hello and has not failed
+        self._own_nodes: dict[str, str] = {}
+        self._other_banks: dict[str, Refusal] = {}  # address -> refusal, if the last connection reached another bank
         self._known = options.known
         self._endpoints = endpoints
         self._backoff = backoff
@@ -59,32 +62,33 @@ class Rounds:
 
     @property
     def _may_be_restored(self) -> bool:
-        """Whether one of the other banks is the client's own, with another cluster id or name."""
+        """Whether one of the other banks may be a restored copy of this one, with a new cluster id or name."""
         return any(OTHER_CLUSTER_ID in one.message or RENAMED_BANK in one.message for one in self._other_banks.values())
 
     def greeted(self, address: str, node_id: str) -> None:
-        """Start the count again, because a node has sent its Hello."""
+        """Record a successful handshake, and reset the backoff."""
         self._failed_rounds = 0
         self.has_renewed_token = self._has_retried_refused = False
         self.partly_tried.clear()
         self._own_nodes[address] = node_id
         self._other_banks.pop(address, None)
         if self.failure is not None and self._is_outnumbered(self.failure):
-            self.failure = _as_down(self.failure.message)
+            self.failure = _as_unreachable(self.failure.message)
 
     def note_failure(self, address: str, failure: Refusal) -> None:
         """Record why a connection has failed.
 
-        An earlier refusal is kept, because it explains more, unless a former host of a shared folder may have sent it.
+        An earlier permanent error is kept, because it is more informative. A shared folder is the exception: there the
+        earlier error may come from a process that no longer hosts the bank.
         """
         self._own_nodes.pop(address, None)
         self._other_banks.pop(address, None)
-        if failure.reason in _OF_OTHER_BANKS:
+        if failure.reason in _OTHER_BANK_REASONS:
             self._other_banks[address] = failure
             if self._is_stray(address, failure) or self._is_outnumbered(failure):
-                failure = _as_down(failure.message)
+                failure = _as_unreachable(failure.message)
         elif failure.reason == "NO_ENDPOINT" and self._other_banks:  # The bank may have been replaced after all.
-            failure = _as_down(f"{failure.message}; {next(iter(self._other_banks.values())).message}")
+            failure = _as_unreachable(f"{failure.message}; {next(iter(self._other_banks.values())).message}")
         if not self._is_refused or self._is_shared_folder:
             self.failure = failure
 
@@ -95,29 +99,37 @@ class Rounds:
         return is_stranger or self._known.is_stray(address)
 
     def _is_outnumbered(self, failure: Refusal) -> bool:
-        """A removed member is never tried again, and does not count. Nor does a stranger at an unused address."""
+        """Return whether `failure` comes from another bank, and the client's own nodes outnumber the foreign ones.
+
+        A removed member that `Endpoints` has dropped is not counted, because it is never contacted again. Nor is a node
+        with a different bank number at an address that the client's bank is not known to have used.
+        """
         own = {node for address, node in self._own_nodes.items() if address in self._endpoints.known}
-        # Only another number shows that it is not this bank, restored or recovered, beside an old machine.
+        # Only a different bank number proves that a node is unrelated. Any other may belong to this bank after a
+        # restore or a recovery, while the client is still talking to a leftover node.
         strangers = {address for address, one in self._other_banks.items() if OTHER_BANK_NUMBER in one.message}
         others = sum(address not in strangers or self._known.was_own(address) for address in self._other_banks)
         wins_tie = bool(own) and not self._may_be_restored
-        return failure.reason in _OF_OTHER_BANKS and len(own) + wins_tie > others
+        return failure.reason in _OTHER_BANK_REASONS and len(own) + wins_tie > others
 
     def note_token(self, failure: Refusal | None) -> None:
-        """Record why the program's function gave no token. None means that it has given one."""
+        """Record a failure of the token function. With None, clear its earlier failure."""
         if failure is not None or (self.failure is not None and self.failure.reason == TOKEN_UNUSABLE):
             self.failure = failure
 
     def retry_excused(self) -> bool:
         """Allow the excused nodes to be tried again in this round. Return whether there are any."""
         if self.failure is not None and self._is_refused:
-            if self.failure.reason not in _OF_OTHER_BANKS or self._may_be_restored or self._has_retried_refused:
+            if self.failure.reason not in _OTHER_BANK_REASONS or self._may_be_restored or self._has_retried_refused:
                 return False
-            self._has_retried_refused = True  # A lookup that hangs is excused each time.
+            self._has_retried_refused = True  # Retry only once: a hanging DNS lookup is excused every time.
         return self._endpoints.retry_excused()
 
     def with_other_bank(self, error: BankError) -> BankError:
-        """Add to an error for want of a leader what a node has said that counted as down. It may be the cause."""
+        """Append another bank's refusal, if there was one, to a NO_LEADER error.
+
+        That bank's node was treated as unreachable, but it may be the reason why there is no leader.
+        """
         if error.reason != "NO_LEADER" or not self._other_banks:
             return error
         message = f"{error.refusal.message}; {next(iter(self._other_banks.values())).message}"
@@ -128,7 +140,8 @@ class Rounds:
         if late and not self._is_new_round_useful(late):
             return True
         if self.failure is not None and not self._is_refused and not late and not self._is_shared_folder:
-            self._outages.begin(self.failure.message)  # In a shared folder, this is how the host usually changes.
+            # A shared folder is excluded because a failed round is normal there when the host process changes.
+            self._outages.begin(self.failure.message)
         self._failed_rounds += 1
         self.has_renewed_token = self._has_retried_refused = False
         self._endpoints.begin_round(without=late)
@@ -141,5 +154,5 @@ class Rounds:
         return has_other_node and not self._is_refused and self._backoff.allows(self._failed_rounds + 1)
 
 
-def _as_down(message: str) -> Refusal:
+def _as_unreachable(message: str) -> Refusal:
     return Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", message, retryable=True)

@@ -1,7 +1,7 @@
 """Batch transactions, and give each transaction and each of its legs its outcome.
 
-A transaction is validated and encoded in the task of its caller, so a faulty one never meets the others. A request is
-then the bytes of its transactions, one after the other, which is how protobuf writes a repeated field.
+A transaction is validated and encoded in the task of its caller, so an invalid one never joins a batch. A request is
+the concatenation of its encoded transactions, which is how protobuf encodes a repeated field.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -45,7 +45,7 @@ assert LEGS_MAX <= GATHERED_LEGS_MAX <= BATCH_LEGS_MAX
 _OK, _COMMITTED_OK, _TRANSFER = Reason.OK, TransferStatus.COMMITTED_OK, LegKind.TRANSFER  # globals are faster
 _HOLD, _EXTEND, _CAPTURE, _RELEASE = LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE
 _SUBMIT: Final = Method.SUBMIT_TRANSACTIONS
-_OF_TRANSFERS: Final = transaction_features(TRANSACTIONS_SINCE)  # what a node must announce for legs that are transfers
+_TRANSFER_LEG_FEATURES: Final = transaction_features(TRANSACTIONS_SINCE)
 _NO_OUTCOME: Final = TransactionDone(None, LogIndex(0), TimeNs(0))
 _ONLY_LEGS: Final = frozenset({Leg})
 _LEG_FIELDS: Final = attrgetter("kind", "source", "target", "amount")
@@ -113,7 +113,7 @@ class FastTransaction(NamedTuple):
             return None
         if (body := encode_fast_transaction(*self)) is None:
             return None
-        return write_call(_SUBMIT, body, self._decode, _OF_TRANSFERS)
+        return write_call(_SUBMIT, body, self._decode, _TRANSFER_LEG_FEATURES)
 
     def batch(self) -> "TransactionBatch":
         return TransactionRow.batch([transaction_row(self.legs, self.tx_id, self.memo, self.reference, None, None)])
@@ -198,7 +198,7 @@ def leg_batches(valid: commands.SubmitTransfers, requests: Sequence[object], fir
         alone = TransactionRequest([make_leg.transfer(source, target, amount, **values)], tx_id)
         if isinstance(request, TransferRequest):
             alone = attrs.evolve(alone, value_date=request.value_date, labels=request.labels)
-        rows.append(_numbered_row(first_row + row, alone, make_id=str))  # It has its id.
+        rows.append(_numbered_row(first_row + row, alone, make_id=str))  # The id is set, so `make_id` is never called.
     return [LegBatch(sent) for sent in gather(rows, LEGS_MAX)]
 
 
@@ -229,7 +229,10 @@ def transaction_row(
 
 
 def _has_exact_types(leg: Leg) -> bool:
-    """Return whether decoding gives these very types. A leg from `attrs.evolve` may have an enum or numpy's int."""
+    """Return whether the leg's fields have exactly the types that decoding it would produce.
+
+    A leg that was changed with `attrs.evolve` may hold an enum member or a numpy integer instead.
+    """
     if not (type(leg.kind) is LegKind and type(leg.source) is type(leg.target) is str and type(leg.amount) is int):
         return False
     return not leg.values or all(value is True or (type(value) is str and value) for value in leg.values.values())
@@ -321,7 +324,7 @@ def _transaction(
     error: BankError | None,
 ) -> Transaction:
     tx_id, index, time_ns, legs = sent.tx_id, done.index, done.time_ns, tuple(rows)
-    if len(rows) == 1:  # its only row records both, and the notes of the leg win
+    if len(rows) == 1:  # One row records the transaction and its leg. The leg's memo, reference and value date win.
         [row] = rows
         return new_transaction(
             tx_id, status, index, time_ns, legs, error, done.leg, row.memo, row.reference, row.value_date, row.labels,

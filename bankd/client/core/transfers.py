@@ -135,7 +135,7 @@ class TransferBatch:
         return self.call_with(self.read)
 
     def call_with(self, read: Callable[[TransfersDone], T]) -> ClientCall[T]:
-        """Return the call whose result `read` makes of the answer."""
+        """Return the call for this batch, with `read` to convert the decoded response into the result."""
         rows, features = len(self.command), needed_features(self.command)
         body, decode = encode_submit_transfers(*self.command.columns), partial(_decode, read, rows)
         return ClientCall(Method.SUBMIT_TRANSFERS, body, decode, write=True, features=features)
@@ -149,7 +149,7 @@ class TransferBatch:
         if details or outcomes.count(_OK) < len(outcomes):
             for row, outcome in enumerate(outcomes):
                 if outcome != _OK or row in details:
-                    _correct(results[row], outcome, details.get(row))
+                    _apply_outcome(results[row], outcome, details.get(row))
         return results
 
     def result_at(self, row: int, done: TransfersDone) -> Transfer:
@@ -157,7 +157,7 @@ class TransferBatch:
         tx_id, source, target, amount, optional = self.command.row(row)
         result = new_transfer(tx_id, source, target, amount, _OK, done.index, done.time_ns, **optional)
         _set_exponents([result], done)
-        _correct(result, done.outcomes[row], done.details.get(row))
+        _apply_outcome(result, done.outcomes[row], done.details.get(row))
         return result
 
     def failed(self, error: BankError) -> list[Transfer]:
@@ -190,7 +190,7 @@ def columns_of(
 
 
 def check_batch_size(batch_size: IntLike) -> int:
-    """Return the rows of a request as a plain int. Raises TypeError or ValueError."""
+    """Validate `batch_size`, and return it as a plain int. Raises TypeError or ValueError."""
     batch_size = whole("batch_size", batch_size)
     if not 1 <= batch_size <= BATCH_TRANSFERS_MAX:
         raise ValueError(f"batch_size must be 1 to {BATCH_TRANSFERS_MAX}, not {batch_size}")
@@ -198,7 +198,7 @@ def check_batch_size(batch_size: IntLike) -> int:
 
 
 def judge_batch(columns: SubmitTransfers, first_row: int, *, has_made_ids: bool) -> Refusal | None:
-    """Return why these rows cannot be sent as one request, or None. Their number and their types are right.
+    """Return why these rows cannot be sent as one request, or None. The caller has checked their count and types.
 
     With `has_made_ids` the client has made all ids, so they need no check.
     """
@@ -231,7 +231,7 @@ def _set_exponents(results: Sequence[Transfer], done: TransfersDone) -> None:
         _set(result, "exponent", exponents.get(result.currency, result.exponent))
 
 
-def _correct(transfer: Transfer, outcome: int, detail: RowDetail | None) -> None:
+def _apply_outcome(transfer: Transfer, outcome: int, detail: RowDetail | None) -> None:
     """Correct a result that was made as a success, by what the answer says about its row."""
     if detail is not None:
         for name in _DETAILS:

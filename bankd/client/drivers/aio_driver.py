@@ -48,7 +48,7 @@ SEND_BYTES_MAX: Final = 16 * 1024
 # would alternate and never work at the same time. For writes the coalescer says when it is time.
 EARLY_READS: Final = 16
 
-FROZEN_TICK_S: Final = 0.01  # between two looks at the timers, while a test has frozen the loop's clock
+FROZEN_TICK_S: Final = 0.01  # the polling interval for timers while a test has frozen the loop's clock
 ALERT_S_MAX: Final = 0.2  # to send the last bytes of a connection
 
 _FAILED: Final = "the client has failed (this is a fault of bank-cluster or of the given environment: please report it)"
@@ -67,7 +67,7 @@ class _Channel:
         self.scope = anyio.CancelScope()
         self.transport: Transport | None = None  # once connected
         self.idle_writer: Event | None = None  # set while the writer has nothing to do
-        self.left_over = b""  # what a direct write did not get rid of; the writer sends it next
+        self.left_over = b""  # the unsent rest of a direct write; the writer task sends it next
         self.is_sending = False  # other bytes must wait, or they would end up inside a frame
 
 
@@ -89,12 +89,12 @@ class AioDriver:
         self.make_id, self.make_ids = ids.make, ids.make_many
         self._core = ClientCore(options, random_bytes=environment.random_bytes)
         self._channels: dict[Connection, _Channel] = {}
-        self._lookups: dict[str, NameLookup] = {}  # by address; the next try continues with what one has left
+        self._lookups: dict[str, NameLookup] = {}  # by address; a retry continues with the untried IP addresses
         self._loop: Loop | None = None
         self._process = 0  # the id of the process that opened it
         self._scope: anyio.CancelScope | None = None  # around the tasks
         self._task_group: TaskGroup | None = None
-        self._host: object = None  # the task of `_run_tasks`; asyncio forgets a task without a reference
+        self._main_task: object = None  # the task of `_run_tasks`; asyncio forgets a task without a reference
         self._ended: anyio.Event | None = None
         self._fault: Exception | None = None
         self._timer_changed: Event | None = None
@@ -125,7 +125,7 @@ class AioDriver:
                 "the client is open already: open it once, and share it between the tasks of its event loop"
             )
         if self._process not in (0, getpid()):
-            _inherited.append((self._loop, self._host, self._task_group, self._channels))
+            _inherited.append((self._loop, self._main_task, self._task_group, self._channels))
         self._core = ClientCore(self._options, random_bytes=self._environment.random_bytes)
         self._channels = {}
         self._lookups = {}
@@ -135,7 +135,7 @@ class AioDriver:
         self._process = getpid()
         scope = self._scope = anyio.CancelScope()
         begun, self._ended = anyio.Event(), anyio.Event()
-        self._host = loop.spawn(partial(self._run_tasks, loop, scope, begun, self._ended))
+        self._main_task = loop.spawn(partial(self._run_tasks, loop, scope, begun, self._ended))
         try:
             with anyio.CancelScope(shield=True):
                 await begun.wait()
@@ -152,7 +152,7 @@ class AioDriver:
         asyncio's own `task.cancel()` ends only the wait, and the tasks still end.
         """
         if self._is_open:
-            self._running()
+            self._checked_loop()
             assert self._scope is not None and self._ended is not None, "it is open"  # noqa: PT018
             self._core.close()
             self.flush()
@@ -172,7 +172,7 @@ class AioDriver:
 
     def another(self) -> "AioDriver":
         """Return a driver with its own connection to the same cluster. It is not open yet."""
-        self._running()
+        self._checked_loop()
         return AioDriver(self._options, self._environment)
 
     def known_addresses(self) -> tuple[str, ...]:
@@ -191,10 +191,10 @@ class AioDriver:
     # Calls
 
     def now(self) -> float:
-        return self._running().now()
+        return self._checked_loop().now()
 
     async def sleep(self, seconds: float) -> None:
-        await self._running().sleep(seconds)
+        await self._checked_loop().sleep(seconds)
 
     async def run(self, call: ClientCall[T], timeout_s: float) -> T:
         """Make one call and wait for its result."""
@@ -257,7 +257,7 @@ class AioDriver:
             self._core.cancel(pending, now)
         self.flush()
 
-    def _running(self) -> Loop:
+    def _checked_loop(self) -> Loop:
         """Return the loop that the client was opened in. It must be the caller's, or the caller could not be woken."""
         loop = self._loop
         if loop is None:
@@ -315,7 +315,7 @@ class AioDriver:
             channel.scope.cancel()
 
     def _send(self, channel: _Channel) -> None:
-        """Write immediately for a single caller or a server. Under load the writer does, so that calls gather."""
+        """Write at once for a single caller or a server. Otherwise wake the writer task, so that calls are batched."""
         assert channel.transport is not None, "the writer is idle, so there is a transport"
         if channel.connection.is_idle and channel.transport.has_unread():
             return  # most likely the connection has ended: the reader goes first, and flushes again
@@ -324,12 +324,12 @@ class AioDriver:
             if channel.left_over:
                 self._wake_writer(channel)
             if self._core.finished:  # invalid transfers, which are not sent
-                self._wake_finished()  # comes last, because a server may send on this connection within it
+                self._wake_finished()  # This comes last, because a server's callback may send on this connection.
         else:
             self._wake_writer(channel)
 
     def _send_early(self, calls_min: int) -> None:
-        """Write now if so many calls are queued, and the writer was woken but has not run yet."""
+        """Write now if at least `calls_min` calls are queued, and the writer task was woken but has not run yet."""
         for channel in self._channels.values():
             is_woken = channel.idle_writer is None and not (channel.is_sending or channel.left_over)
             if is_woken and channel.transport is not None and channel.connection.unsent_calls >= calls_min:
@@ -412,7 +412,7 @@ class AioDriver:
             local = local_node.connect()
             is_tcp = local.family in (AF_INET, AF_INET6)  # as a pair of sockets is on Windows
             return await (SocketStream if is_tcp else UNIXSocketStream).from_socket(local)
-        if self._environment.connect is not connect_tcp:  # a program's own way to connect gets the name of the host
+        if self._environment.connect is not connect_tcp:  # A custom `connect` resolves the host name itself.
             return await self._environment.connect(*split_address(connection.address))
         lookup = look_up(self._lookups, connection)
         if lookup.signal is not None:

@@ -144,8 +144,8 @@ class Loop:
     """The functions that the driver needs of one event loop.
 
     `is_current` returns whether the caller runs in this loop, and in the process that started it. `now` returns
-    seconds. `spawn` starts a task that has no parent task. A task whose function went through `ki_protected` leaves
-    Ctrl-C to the program. While `is_frozen` is true, the loop's own timers never become due.
+    seconds. `spawn` starts a task that has no parent task. `ki_protected` wraps a task's function so that
+    KeyboardInterrupt is not raised inside it. While `is_frozen` is true, the loop's own timers never fire.
     """
 
     is_current: Callable[[], bool]

@@ -38,7 +38,8 @@ T = TypeVar("T")
 RECEIVE_BYTES_MAX: Final = 64 * 1024
 WAIT_S_MAX: Final = 3600.0  # the system refuses an infinite wait; the core's timers are due long before
 INBOX_POLL_S: Final = 0.05  # A call that waits for an inbox looks at its connection and its timers this often.
-SOCKET_IDLE_S_MAX: Final = 60.0  # Then a call avoids the inbox, or the node would close the idle socket.
+# After this long, one call uses the socket instead of the inbox, so that the node does not close the socket as idle.
+SOCKET_IDLE_S_MAX: Final = 60.0
 INTERRUPTED: Final = "a call in a signal handler failed meanwhile: send it again with the same id"
 
 
@@ -62,22 +63,24 @@ class Sockets:
     def __init__(self, options: ClientOptions) -> None:
         self.core = ClientCore(options, random_bytes=urandom)
         self.lock = threading.RLock()  # This kind of lock knows which thread holds it.
-        self.is_lent = False  # The holder runs the iterator given to transfer_many, which may make calls here.
+        # True while the lock's holder runs the iterator given to `transfer_many`, whose own calls may borrow these
+        # sockets.
+        self.is_lent = False
         self.is_closing = False
         self._options = options
         self._sockets: dict[Connection, socket] = {}
         self._unsent: dict[Connection, memoryview] = {}  # has an entry for each connected socket
         self._resolving: Connection | None = None  # the core waits for one look-up at a time
-        self._lookups: dict[str, NameLookup] = {}  # by address; a try continues with what the last one left
+        self._lookups: dict[str, NameLookup] = {}  # by address; a retry continues with the untried IP addresses
         self._poller = new_poller()
-        self._fast: _RunningCall[Any] | None = None  # while the fast path owns it, until its answer or `_hand_over`
+        self._fast: _RunningCall[Any] | None = None  # the call on the fast path, until its response or `_hand_over`
         self._inbox: LocalInbox | None = None  # of the local node, if the newest connection leads there
         self._socket_due_at = 0.0
-        self._left_idle: Connection | None = None  # by the fast path, if the core has not acted since
+        self._cached_idle: Connection | None = None  # the fast path's last connection, until the core acts again
 
     def close(self) -> None:
         """End every call and connection."""
-        self._left_idle = None
+        self._cached_idle = None
         self._hand_over()
         self.core.close()
         self.flush()
@@ -137,11 +140,11 @@ class Sockets:
 
         The fast path leaves the core as it was. So the call after it only tests what can change between two calls.
         """
-        connection, self._left_idle = self._left_idle, None
+        connection, self._cached_idle = self._cached_idle, None
         now = real_monotonic()
         if connection is not None and not self._poller.has_ready() and self.core.is_still_idle(connection, call, now):
             return connection, now
-        self._take_in()
+        self._catch_up()
         return self.core.idle_connection(call), real_monotonic()
 
     def _try_fast_path(self, running: _RunningCall[T], connection: Connection, now: float) -> T | None:
@@ -173,13 +176,14 @@ class Sockets:
             self._hand_over()
             self.core.reject(fast.connection, malformed, real_monotonic())
             return None
-        self._left_idle = fast.connection if fast.pending is None else None
+        self._cached_idle = fast.connection if fast.pending is None else None
         return result
 
     def _ask_inbox(self, inbox: LocalInbox, fast: _RunningCall[T]) -> bool:
-        """Make the first try through the inbox, or return False. The call then has its `body`, or is in the core.
+        """Make the first try through the local node's inbox. Return False if the call must use the socket instead.
 
-        It counts as sent on its connection. So the core decides as usual after a refusal, silence, or the node's end.
+        Otherwise either `fast.body` is set, or the core has taken the call over. The call counts as sent on its
+        connection, so the core handles a refusal, a timeout or a stopped node as usual.
         """
         now = fast.sent_at
         if now >= self._socket_due_at or (wait := inbox.post(fast.call, fast.deadline)) is None:
@@ -209,13 +213,13 @@ class Sockets:
 
     def submit(self, call: ClientCall[T], timeout_s: float) -> Pending[T]:
         """Start a call. `flush` sends it."""
-        self._take_in()
+        self._catch_up()
         now = real_monotonic()
         return self.core.submit(call, now + timeout_s, now)
 
-    def _take_in(self) -> None:
+    def _catch_up(self) -> None:
         """Read what has arrived since the last call, so that nothing is sent on a closed or silent connection."""
-        self._left_idle = None
+        self._cached_idle = None
         if self._fast is not None:
             self._hand_over()
         while self._sockets and self._poller.wait(0.0):
@@ -240,7 +244,7 @@ class Sockets:
         An interrupt may have come in the middle of a frame, or before an action of the core was carried out. So all
         connections are closed, too. That also tells the nodes that the caller no longer waits.
         """
-        self._left_idle = None
+        self._cached_idle = None
         now = real_monotonic()
         for pending in pendings:
             self.core.cancel(pending, now)

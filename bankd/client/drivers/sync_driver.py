@@ -76,10 +76,10 @@ class Pool:
         Raises:
           DeadlineExceeded: other threads were using all connections until `give_up_at`.
         """
-        if not self._waiting and self._try(reservation, self._numbers):
+        if not self._waiting and self._try_acquire(reservation, self._numbers):
             return
         if any(map(_is_held_by_this_thread, list(self._members.values()))):
-            self._try(reservation, count())
+            self._try_acquire(reservation, count())
         else:
             self._wait(reservation, give_up_at)
 
@@ -95,7 +95,7 @@ class Pool:
     def _wake_next(self) -> None:
         """Let the thread that has waited longest try again."""
         if self._waiting:
-            with SuppressOwn(IndexError, RuntimeError):  # It has just left, or is awake already.
+            with SuppressOwn(IndexError, RuntimeError):  # The waiter has just left the queue, or is already awake.
                 self._waiting[0].release()
 
     def close(self) -> None:
@@ -109,7 +109,7 @@ class Pool:
         for sockets in self._members.values():
             sockets.forget_inherited()
 
-    def _try(self, reservation: Reservation, numbers: Iterable[int]) -> bool:
+    def _try_acquire(self, reservation: Reservation, numbers: Iterable[int]) -> bool:
         for number in numbers:
             sockets = self._members.get(number) or self._add(number)
             if not _is_held_by_this_thread(sockets):
@@ -133,7 +133,7 @@ class Pool:
         try:
             self._waiting.append(signal)
             may_try = self._waiting[0] is signal
-            while not (may_try and self._try(reservation, self._numbers)):
+            while not (may_try and self._try_acquire(reservation, self._numbers)):
                 if (left_s := give_up_at - real_monotonic()) <= 0.0:
                     raise lock_timeout(len(self._numbers))
                 signal.acquire(timeout=min(left_s, RETRY_S))
@@ -178,11 +178,11 @@ class SyncDriver:
 
     def open(self) -> None:
         """Make the driver usable again after `close`."""
-        if self._ours().is_closed:
+        if self._current_pool().is_closed:
             self._pools[getpid()] = Pool(self._options)
 
     def close(self) -> None:
-        self._ours().close()
+        self._current_pool().close()
 
     def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY, *, any_bank: bool = False) -> "SyncDriver":
         return SyncDriver(self._options.pinned_to(address, retry, any_bank=any_bank))
@@ -191,15 +191,15 @@ class SyncDriver:
         return SyncDriver(self._options)
 
     def make_id(self) -> str:
-        with self._ours().ids_lock:
+        with self._current_pool().ids_lock:
             return self._ids.make()
 
     def make_ids(self, count: int) -> list[str]:
-        with self._ours().ids_lock:
+        with self._current_pool().ids_lock:
             return self._ids.make_many(count)
 
     def known_addresses(self) -> tuple[str, ...]:
-        return self._ours().known_addresses
+        return self._current_pool().known_addresses
 
     def now(self) -> float:
         return real_monotonic()
@@ -212,7 +212,7 @@ class SyncDriver:
 
     def run_until(self, call: ClientCall[T], give_up_at: float) -> T:
         """Make a call without a coroutine. `give_up_at` is a time of `now`."""
-        pool, reservation = self._ours(), Reservation()
+        pool, reservation = self._current_pool(), Reservation()
         try:
             pool.acquire(reservation, give_up_at)
             return reservation.sockets.run(call, give_up_at)
@@ -241,7 +241,7 @@ class SyncDriver:
 
     async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:
         """Send the batches. The time spent waiting for other threads counts against the first one."""
-        pool, reservation = self._ours(), Reservation()
+        pool, reservation = self._current_pool(), Reservation()
         give_up_at = real_monotonic() + timeout_s
         try:
             try:
@@ -266,11 +266,11 @@ class SyncDriver:
     async def run_all(self, functions: Sequence[Callable[[], Coroutine[Any, Any, T]]]) -> list[T]:
         return in_threads(lambda function: run_blocking(function()), functions)
 
-    def _ours(self) -> Pool:
+    def _current_pool(self) -> Pool:
         """Return the pool of this process."""
-        return self._pools.get(getpid()) or self._begin_in_child()
+        return self._pools.get(getpid()) or self._reset_after_fork()
 
-    def _begin_in_child(self) -> Pool:
+    def _reset_after_fork(self) -> Pool:
         """Replace the parent's pool with a new one, at the first call after a fork.
 
         Several threads of the child may get here at once, and a lock that the fork copied may be held forever. So the

@@ -45,7 +45,7 @@ def occupy(server, client, threads):
 
 
 def waiting(client):
-    return len(client._driver._ours()._waiting)
+    return len(client._driver._current_pool()._waiting)
 
 
 def test_slow_call_holds_up_no_other_thread(server, client, threads):
@@ -99,7 +99,7 @@ def test_call_within_a_call_does_not_wait_behind_other_threads(server, threads, 
 def test_close_waits_for_the_calls_of_all_threads(server, client, threads):
     held = [occupy(server, client, threads) for _ in range(3)]
     closing = threads.submit(client.close)
-    wait_until(lambda: client._driver._ours().is_closed)
+    wait_until(lambda: client._driver._current_pool().is_closed)
     with pytest.raises(Unavailable, match="closed"):
         client.get_balance("a")
     for release, call in held:

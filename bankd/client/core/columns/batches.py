@@ -1,4 +1,4 @@
-"""Cut columns into validated requests, whose answers stay as the node sent them: a byte for each row."""
+"""Split columns into validated requests. Responses stay in their compact form, one status byte per row."""
 
 from collections.abc import Callable, Iterator, Sequence
 from datetime import date

@@ -16,8 +16,8 @@ from bankd.core.ledger.commands import SubmitTransfers
 from bankd.core.ledger.validation import COLUMNS_UNEQUAL, refuse
 from bankd.wire.refusal_codec import to_error
 
-_DAYS: Final = "value_dates"
-_OPTIONAL: Final = {column.plural: column for column in OPTIONAL} | {_DAYS: STORED["value_date"]}
+_VALUE_DATES: Final = "value_dates"
+_OPTIONAL: Final = {column.plural: column for column in OPTIONAL} | {_VALUE_DATES: STORED["value_date"]}
 _TO_LIST: Final = ("to_pylist", "tolist", "to_list")  # of Arrow; of numpy, pandas and `array`; of Polars
 _TIME_KINDS: Final = ("m", "M")  # of numpy's timedelta64 and datetime64, whose `tolist` may return integers
 _MISSING_TYPES: Final = frozenset({"NoneType", "NAType", "NaTType"})
@@ -45,7 +45,8 @@ def read_columns(given: Mapping[str, object]) -> SubmitTransfers:
     rows = _count_rows(lists)
     _check_indexes(given)
     read: dict[str, list[Any]] = {
-        name: _plain(name, lists[name]) if name in lists else [_single(name, one)] * rows for name, one in given.items()
+        name: _convert_column(name, lists[name]) if name in lists else [_convert_scalar(name, one)] * rows
+        for name, one in given.items()
     }
     optional = {column.name: read[name] for name, column in _OPTIONAL.items() if any(read.get(name, ()))}
     return SubmitTransfers(read.get("tx_ids", []), read["sources"], read["targets"], read["amounts"], optional)
@@ -55,7 +56,7 @@ def _as_list(name: str, given: Any) -> list[Any] | None:
     """Return the values of a column in a new list, or None if `given` is a single value."""
     if isinstance(given, str | bytes) or getattr(given, "ndim", None) == 0:
         return None
-    if name == _DAYS:
+    if name == _VALUE_DATES:
         given = _in_microseconds(given)
     elif getattr(getattr(given, "dtype", None), "kind", None) in _TIME_KINDS:
         raise TypeError(f"{name} is a column of times ({given.dtype}), not of {_wanted(name)}")
@@ -102,7 +103,7 @@ def _check_indexes(given: Mapping[str, Any]) -> None:
             raise to_error(refuse(COLUMNS_UNEQUAL, message, column=name))
 
 
-def _plain(name: str, values: list[Any]) -> list[Any]:
+def _convert_column(name: str, values: list[Any]) -> list[Any]:
     """Return a column whose values all have exactly the type that it needs."""
     kind, convert = _converter(name)
     if list(map(type, values)).count(kind) == len(values):
@@ -118,17 +119,17 @@ def _plain(name: str, values: list[Any]) -> list[Any]:
     ]
 
 
-def _single(name: str, value: object) -> object:
-    """Return a value that counts for every row."""
+def _convert_scalar(name: str, value: object) -> object:
+    """Convert a single value that was passed in place of a column, and applies to every row."""
     kind, convert = _converter(name)
-    if name == _DAYS and type(value).__name__ == "datetime64":
+    if name == _VALUE_DATES and type(value).__name__ == "datetime64":
         value = _in_microseconds(value).item()
     return kind() if name in _OPTIONAL and _is_missing(value) else convert(name, value)
 
 
 def _converter(name: str) -> tuple[type, Callable[[str, object], object]]:
     is_number = name == "amounts" or (name in _OPTIONAL and _OPTIONAL[name].kind.is_number)
-    return (int, _amount) if is_number else (str, _day if name == _DAYS else _text)
+    return (int, _amount) if is_number else (str, _day if name == _VALUE_DATES else _text)
 
 
 def _wanted(name: str) -> str:
@@ -149,7 +150,7 @@ def _amount(place: str, value: object) -> int:
 
 
 def _day(place: str, value: object) -> str:
-    """Midnight without a time zone is a date, because pandas has no other type for dates."""
+    """Convert a value date. A naive datetime at midnight counts as a date, because pandas stores dates that way."""
     if isinstance(value, datetime) and value.tzinfo is None and value.time() == time():
         value = value.date()
     return day(place, value)
