@@ -86,7 +86,7 @@ class RefundPlanOperations(Client, Protocol):
         left_s, refund = countdown(self, timeout_s), Refund.of(amount, pro_rata, currency, account, prefix, payer)
         fields = WriteFields(tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, labels=labels)
         original = await id_to_refund(self, original, refund, tx_id, left_s)
-        tried, is_denied = await _try(
+        tried, is_denied = await _dry_run(
             self, await refund_request(self, original, refund, force, fields, left_s), left_s()
         )
         if tried.error is not None:
@@ -105,18 +105,18 @@ async def plan_reverse(
     timeout_s: float | None = None,
     **notes: Any,
 ) -> RefundPlan:
-    """Return what `reverse` would pay back of one transfer or leg. The command and the route take such an id, too."""
+    """Preview `reverse` for one transfer or leg. The CLI and the HTTP API accept a leg's id, unlike `plan_refund`."""
     left_s = countdown(client, timeout_s)
     first = await run(client, calls.get_transfer_status(original, LINEARIZABLE), left_s())
     amount = await amount_to_reverse(client, first, amount, tx_id, left_s)
     request = TransactionRequest([reversing_leg(first, amount, force)], tx_id, **notes)
-    tried, is_denied = await _try(client, request, left_s())
+    tried, is_denied = await _dry_run(client, request, left_s())
     if tried.error is not None:
         raise reversals.with_limit(first, tried.legs[0], tried.error)
     return _plan_of(tried, is_denied)
 
 
-async def _try(client: Client, request: TransactionRequest, timeout_s: float) -> tuple[Transaction, bool]:
+async def _dry_run(client: Client, request: TransactionRequest, timeout_s: float) -> tuple[Transaction, bool]:
     tried = await DryRunOperations.dry_run(client, [request], read=LINEARIZABLE, timeout_s=timeout_s)
     return cast("Transaction", tried.results[0]), tried.denied
 

@@ -48,9 +48,11 @@ async def id_to_refund(
     tx_id: TextLike | None,
     left_s: Callable[[], float],
 ) -> str:
-    """Return the id of what a refund is given.
+    """Return the id of the payment to refund.
 
-    Raises InvalidArgument for a line that shows a part of its payment, and ValueError if the amount is missing.
+    A `Payment` that was listed for an account or a prefix may show only a part of its transaction, such as one seller's
+    share. Its id would refund the whole transaction, so this raises InvalidArgument unless the refund names an
+    `account` or a `prefix`. It raises ValueError if `payer` or `pro_rata` is given without an amount.
     """
     original_id, lookups = id_of("original", original), ClientLookups(client, left_s)
     is_part = isinstance(original, Payment) and original.is_part and refund.party == WHOLE_BANK
@@ -58,20 +60,21 @@ async def id_to_refund(
         raise refund.missing_amount() if is_part else await _missing_amount(lookups, original_id, refund)
     if not isinstance(original, Payment) or not is_part:
         return original_id
-    # The line may be old, or a tenant may have listed it, and this caller may see more legs.
+    # Read the transaction again: the `Payment` may be stale, or come from a tenant that sees fewer legs.
     whole = await lookups.transaction(original.transaction.tx_id)
     party = Party(original.account, original._prefix)
     if party.stands_for(whole.legs):
         return original_id
-    # If the id is taken, nothing can move. So a retry goes on, and gets the recorded outcome.
-    if tx_id is None or await _recorded(lookups, text("tx_id", tx_id)) is None:
+    # If `tx_id` is already recorded, no money can move. Let the retry through, so that it gets the recorded outcome.
+    if tx_id is None or await _find_transaction(lookups, text("tx_id", tx_id)) is None:
         raise refund_advice.part_of_payment(whole, party, refund)
     return original_id
 
 
 async def _missing_amount(lookups: Lookups, original: str, refund: Refund) -> ValueError:
-    with suppress(BankError):  # The mistake is in the call, whatever the bank says.
-        whole, refund = await lookups.transaction(original), await _with_code(lookups, refund)
+    """Return the error for a missing amount, with advice on the largest possible one if the payment can be read."""
+    with suppress(BankError):  # The advice is optional, so a failed read must not hide the ValueError.
+        whole, refund = await lookups.transaction(original), await _resolve_currency(lookups, refund)
         if whole.tx_id == original:
             return refund.missing_amount(refund_advice.Adviser(whole, refund).on_missing_amount(refund))
     return refund.missing_amount()
@@ -98,10 +101,10 @@ async def reversing_legs(
 ) -> tuple[list[Leg], Mapping[str, TextLike] | None]:
     """Return the legs of a refund, and its labels. This only reads."""
     advice = "reverse {} as a whole, or use reverse for a leg that moved money, and release for a hold"
-    whole, refund = await whole_transaction(lookups, original, advice), await _with_code(lookups, refund)
+    whole, refund = await whole_transaction(lookups, original, advice), await _resolve_currency(lookups, refund)
     part = refund_advice.select_or_advise(refund_advice.Adviser(whole, refund))
-    sent = None if tx_id is None else await _recorded(lookups, text("tx_id", tx_id))
-    plan = await _to_pay_back(lookups, part, refund, sent)
+    sent = None if tx_id is None else await _find_transaction(lookups, text("tx_id", tx_id))
+    plan = await _plan_amounts(lookups, part, refund, sent)
     if refund_label.is_wanted(part, plan, sent):
         labels = refund_label.added_to(labels)
     return [reversing_leg(leg, amount, force) for leg, amount in plan], labels
@@ -111,17 +114,19 @@ def reversing_leg(leg: Transfer, amount: int, force: bool) -> Leg:
     return make_leg.transfer(leg.target, leg.source, amount, currency=leg.currency, reverses=leg.tx_id, force=force)
 
 
-async def _with_code(lookups: Lookups, refund: Refund) -> Refund:
-    """Rows have the code of the default currency, once it has one."""
+async def _resolve_currency(lookups: Lookups, refund: Refund) -> Refund:
+    """Replace `currency=""` with the code of the default currency, which is how rows name it once it has a code."""
     return attrs.evolve(refund, currency=(await lookups.currencies())[0].code) if refund.currency == "" else refund
 
 
-async def _to_pay_back(lookups: Lookups, part: Part, refund: Refund, sent: Transaction | None) -> reversals.Plan:
+async def _plan_amounts(lookups: Lookups, part: Part, refund: Refund, sent: Transaction | None) -> reversals.Plan:
     """Return the payments that a reversal pays back, each with its amount (rules/reversals.py)."""
     original = part.original.tx_id
     reservation = None
     if refund.amount is None:
         if sent is not None and reversals.is_partial_reversal(sent.legs, part.legs):
+            # The first try of this refund may have committed between our reads of the original and of `sent`. Read the
+            # original again before concluding that `sent` was only a partial refund.
             part = select(await lookups.transaction(original), refund)
             if reversals.is_partial_reversal(sent.legs, part.legs):
                 raise reversals.conflict_with_partial(sent.tx_id, original)
@@ -129,11 +134,11 @@ async def _to_pay_back(lookups: Lookups, part: Part, refund: Refund, sent: Trans
         if needs_pro_rata(part, refund):
             raise refund_advice.several_targets(part, refund_advice.Adviser(part.original, refund))
         if hold_id := reversals.settled_hold(part):
-            reservation = await _recorded(lookups, hold_id)
+            reservation = await _find_transaction(lookups, hold_id)
     return reversals.plan_reversal(part, refund, sent, reservation)
 
 
-async def _recorded(lookups: Lookups, tx_id: str) -> Transaction | None:
+async def _find_transaction(lookups: Lookups, tx_id: str) -> Transaction | None:
     with suppress(TransferNotFound):
         return await lookups.transaction(tx_id)
     return None

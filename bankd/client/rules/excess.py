@@ -1,14 +1,16 @@
-"""Work out the legs that settle a reservation with `beyond_hold`. This module does no I/O.
+"""Build the legs that settle a reservation with `beyond_hold`. This module does no I/O.
 
-The holds pay first. There are two ways to take the *excess*, which is what they leave:
+The holds pay first. The part of the amount that they do not cover is the *excess*. It is collected in one of two ways:
 
-- With `force`, or with one source, the client knows each source's share. Each source pays with one capture, so that its
-  velocity limits count the charge as they count a tip. The ledger's `beyond_hold` would also pay for a reservation that
-  was settled a moment ago. So an extension comes first, which changes nothing, but is refused if the hold has ended.
-- Otherwise ordinary captures end the holds, and a chain of transfers pays the excess. Only a chain lets the ledger
-  decide the shares. A cluster below version 12 always gets transfers.
+- With `force`, or with a single source, the client can compute each source's share. Each source then pays with one
+  `beyond_hold` capture, so that its velocity limits count one payment. The ledger accepts such a capture even if the
+  hold has ended, so a concurrent settlement could charge the customer twice. To prevent that, a *guard* precedes the
+  capture: an extension that changes nothing, but is refused if the hold has ended.
+- Otherwise ordinary captures end the holds, and a chain of transfers (`legs.spend`) pays the excess. Only a chain lets
+  the ledger decide the shares. A cluster below version 12 always gets transfers.
 
-A hold that has expired needs no guard. Nobody can capture or release it any more, so that read cannot become stale.
+An expired hold needs no guard. It can no longer be captured or released, so the client's read cannot become stale. If
+all holds have expired and transfers pay the charge, a last leg, the *link*, names one of the holds in its memo.
 """
 
 from collections import Counter
@@ -40,20 +42,24 @@ from bankd.types import (
     LegKind,
 )
 
-_NO_MORE_TIME: Final = timedelta(milliseconds=1)  # An extension must name a time, and never shortens a hold (K61).
+_NO_OP_LIFETIME: Final = timedelta(milliseconds=1)  # An extension must name a time, and never shortens a hold (K61).
 
 
 class Source(NamedTuple):
     """One source of a reservation, as the client has read it."""
 
-    row: Transfer  # of the reservation
+    row: Transfer  # its hold leg in the reservation
     hold: Hold | None  # None: it has expired, or had nothing to reserve
     part: int  # what its hold pays
     cap: int | None  # the most that it may give beyond that
 
 
 def needs_plain_legs(error: BankError | None, steps: Sequence[Leg]) -> bool:
-    """Whether nothing was decided, because the cluster does not know a leg, or the caller may not send the link."""
+    """Return whether to send the charge again with `must_transfer`.
+
+    That is needed if the cluster is too old for one of the legs, or if the caller lacks the permission for the link. In
+    both cases the ledger has recorded nothing.
+    """
     if isinstance(error, NotAllowed):
         return "to_ceiling" in steps[-1].values
     return error is not None and error.reason in ("CLUSTER_VERSION_TOO_LOW", "PROGRAM_TOO_OLD")
@@ -67,7 +73,7 @@ class Charge:
     amount: int
     force: bool
     has_reference: bool
-    must_transfer: bool = False  # the excess must be in transfers, and the link in a check
+    must_transfer: bool = False  # pay the excess with transfers, and use a check leg as the link
 
     @property
     def rows(self) -> list[Transfer]:
@@ -117,7 +123,7 @@ class Charge:
         shares, rest, taken = [], self.excess(sources), Counter[str]()
         for row, hold, _, cap in earlier:
             is_new_payment = hold is None or self.must_transfer
-            funds = _can_give(accounts[row.source], is_new_payment) - taken[row.source]
+            funds = _spendable(accounts[row.source], is_new_payment) - taken[row.source]
             share = max(min(rest, funds, rest if cap is None else cap), 0)
             shares.append(share)
             taken[row.source] += share
@@ -138,8 +144,8 @@ class Charge:
                 steps.append(guard := self._guard(row, hold))
                 amount -= guard.amount
             if source is not sources[-1]:
-                steps.append(_stays_out_of_debt(accounts[row.source], share, amount))
-            # Without an open hold, `final` changes no money. It would only need the permissions for the target, too.
+                steps.append(_funds_check(accounts[row.source], share, amount))
+            # Without an open hold, `final` has no effect, except that it requires permissions for the target.
             steps.append(self._capture(row, amount, beyond_hold=True, final=hold is not None))
         return steps
 
@@ -147,7 +153,8 @@ class Charge:
         """Return a leg that the ledger refuses if the hold has ended. If it can, it leaves the hold open."""
         if sum([one.kind is LegKind.EXTEND for one in hold.rows]) < HOLD_EXTENSIONS_MAX:
             return _extension(row)
-        # The hold has had all its extensions, so the smallest capture stands in. After its last part, that must end it.
+        # The hold has reached its limit of extensions, so capture one minor unit as the guard. If it has also reached
+        # its limit of partial captures and releases, the guard must be a final capture of all that is held.
         takes_a_part = len(hold.rows) <= HOLD_EXTENSIONS_MAX + HOLD_PARTS_MAX
         return self._capture(row, 1 if takes_a_part else hold.held or 1, beyond_hold=False, final=not takes_a_part)
 
@@ -181,10 +188,11 @@ class Charge:
         return legs.transfer(source, hold.target, amount, currency=hold.currency, force=True, reference=self._reference)
 
     def _link(self, *, as_check: bool) -> Leg:
-        """Return a leg that moves nothing, and names an expired hold. Otherwise an undo could not find the transfers.
+        """Return a leg that moves no money, and names an expired hold, so that `undo` can find the transfers.
 
-        The payee undoes a charge, and as a tenant it sees an empty leg only if that has `to_ceiling` (K49). A check
-        stands in if the cluster is too old for that flag, or if the caller may not read the target.
+        It is the payee who undoes a charge, and a payee that is a tenant sees an empty leg only if the leg has
+        `to_ceiling` (K49). `as_check` is the fallback if the cluster is too old for that flag, or if the caller may not
+        read the target.
         """
         row = next(row for row in self.rows if row.held)
         memo = LATE_CHARGE_MEMO + row.tx_id
@@ -200,10 +208,11 @@ class Charge:
     def memo_and_labels(
         self, steps: Sequence[Leg], memo: TextLike, labels: Mapping[str, TextLike] | None
     ) -> tuple[TextLike, Mapping[str, TextLike] | None]:
-        """Return the texts of a settlement with these legs, given those of the call.
+        """Return the memo and the labels of a settlement with these legs, given those that the caller passed.
 
-        A charge after the expiry is not among the rows of a hold. So it takes the reservation's texts, by which a
-        search finds it. The call's own texts come first, also if there is no room for all labels.
+        A charge after the expiry is not listed among the hold's rows. So it inherits the reservation's memo and labels,
+        which lets a search find it. The caller's own values take precedence. If the merged labels exceed the limits,
+        only the caller's are used.
         """
         needs_open_hold = any("hold" in leg.values and "beyond_hold" not in leg.values for leg in steps)
         if needs_open_hold or not self.amount:
@@ -215,7 +224,7 @@ class Charge:
 
     @property
     def _reference(self) -> str:
-        """The reference of the legs that pay the excess. It is the order's, unless the call has its own."""
+        """The reference of the legs that pay the excess. It is the reservation's, unless the call has its own."""
         of_holds = {row.reference for row in self.rows}  # `legs.reserve` puts its reference on the legs.
         shared = of_holds.pop() if len(of_holds) == 1 else ""
         return "" if self.has_reference else self.reservation.reference or shared
@@ -223,9 +232,10 @@ class Charge:
     # Retries
 
     def recorded_legs(self, sent: Transaction) -> list[Leg]:
-        """Return the legs that repeat `sent`, or none unless it charges this reservation with this amount.
+        """Rebuild the legs of `sent` for a retry. Return [] unless it charges this amount to this reservation.
 
-        `sent` may have taken either way. Releases up to 0.7.0 always sent transfers, and no link.
+        `sent` may have paid the excess with captures or with transfers. Releases up to 0.7.0 always sent transfers, and
+        no link.
         """
         rows, link = [*sent.legs], []
         if len(rows) > 1 and charged_hold(rows[-1]) and rows[-1].memo != sent.memo:
@@ -233,7 +243,7 @@ class Charge:
         chain = [row for row in rows if _is_in_chain(row)]
         others = [row for row in rows if not _is_in_chain(row)]
         has_captures = any(row.beyond_hold for row in others)
-        steps = [step for row in others if (step := self._repeat(row, has_captures))]
+        steps = [step for row in others if (step := self._rebuild_leg(row, has_captures))]
         excess = self.amount - sum([row.amount for row in others])
         if len(steps) < len(others) or excess < 0 or bool(excess) != bool(chain):
             return []
@@ -243,7 +253,7 @@ class Charge:
             return []
         return steps + self._chain(excess, [row.at_most for row in chain]) + link
 
-    def _repeat(self, row: Transfer, has_captures: bool) -> Leg | None:
+    def _rebuild_leg(self, row: Transfer, has_captures: bool) -> Leg | None:
         """Return the leg of a recorded row that is in no chain, or None if this charge cannot have such a leg."""
         if name := row.hold or row.named_hold:
             if (placed := next((one for one in self.rows if one.tx_id == name), None)) is None:
@@ -268,20 +278,23 @@ def _is_in_chain(row: Transfer) -> bool:
 
 
 def _extension(row: Transfer) -> Leg:
-    return legs.extend(row.tx_id, expires_in=_NO_MORE_TIME, source=row.source, target=row.target, currency=row.currency)
+    return legs.extend(
+        row.tx_id, expires_in=_NO_OP_LIFETIME, source=row.source, target=row.target, currency=row.currency
+    )
 
 
-def _stays_out_of_debt(account: Account, share: int, amount: int) -> Leg:
+def _funds_check(account: Account, share: int, amount: int) -> Leg:
     """Return the check that a source still has its `share` of the excess, and the whole `amount` of its capture.
 
-    A payment since the read lowers the first, and a partial capture of its hold lowers the second.
+    The capture is forced, so the ledger would let it overdraw the account. `available_min` guards against a payment
+    since the client's read, and `balance_min` against a partial capture of the hold.
     """
     balance_min = None if account.floor == NO_FLOOR else account.floor + amount
     return legs.check(account.account, available_min=share, balance_min=balance_min)
 
 
-def _can_give(account: Account, is_new_payment: bool) -> int:
-    """Return the most that an account can give. What it adds to an open hold is no further payment (K44)."""
+def _spendable(account: Account, is_new_payment: bool) -> int:
+    """Return the most that an account can pay. Adding to an open hold does not count as a new payment (K44)."""
     if account.expired or account.state is AccountState.CLOSED:
         return 0
     funds = BALANCE_MAX if account.available is None else account.available  # None: it has no floor

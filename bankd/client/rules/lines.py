@@ -1,4 +1,7 @@
-"""Make the lines of a transaction: decide their amounts, states and other parties. This module reads nothing."""
+"""Summarize a transaction as *lines*: the `Payment` objects that `list_payments` returns.
+
+A line has an amount, a state and a counterparty, as seen by one `Party`. This module does no I/O.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
@@ -63,7 +66,7 @@ def make_lines(
 ) -> list[Payment]:
     """Return a party's line of a transaction, which placed `holds`. If it both paid and reserved, return two lines.
 
-    One amount and one state cannot describe a price beside a deposit.
+    For example, a purchase with a security deposit is both "paid" and "held", each with its own amount.
     """
     legs = party.counted_legs(transaction.legs)
     own_holds = holds_of(legs, holds)
@@ -85,7 +88,7 @@ def _paying_and_reserving(legs: Sequence[Transfer]) -> tuple[list[Transfer], lis
 
 
 def _with_whole_total(line: Payment, holds: Mapping[str, Hold]) -> Payment:
-    """Give the line of a prefix the totals of the whole payment, which are all that it takes from others' legs."""
+    """Give a prefix's line the totals of the whole payment. Its state and texts still come from its own legs."""
     legs, tx_id = WHOLE_BANK.counted_legs(line.transaction.legs), line.tx_id
     paying, reserving = _paying_and_reserving(legs)
     if reserving and any(map(has_moved, legs)):  # The whole bank sees two lines, too.
@@ -93,11 +96,13 @@ def _with_whole_total(line: Payment, holds: Mapping[str, Hold]) -> Payment:
         legs, tx_id = (reserving, next(iter(line.holds), tx_id)) if is_of_holds else (paying, tx_id)
     holds = holds_of(legs, holds)
     if line.state is not PaymentState.HELD and any(hold.state is HoldState.OPEN for hold in holds.values()):
-        return attrs.evolve(line, tx_id=tx_id)  # What others still hold says nothing about holds that have ended.
+        # This line holds nothing, so the open holds of other accounts must not determine its amount.
+        return attrs.evolve(line, tx_id=tx_id)
     totals, refunded = totals_of(sums_of(legs, holds)), line.refunded
     if refunded and (sums := _paid_and_returned(charges_of(legs, holds), line.currency)):
         paid, returned = sums
-        # The prefix's own legs count money twice that leaves its accounts, and comes to them again through others.
+        # Cap the refund at the figures of the whole payment. The prefix's own legs count money twice if it leaves the
+        # prefix's accounts and comes back through other accounts.
         refunded = min(refunded, paid.total, returned.total)
     amount = totals.get(line.currency, line.amount)
     return attrs.evolve(line, tx_id=tx_id, amount=amount, totals=Fields(totals), refunded=refunded)
@@ -152,18 +157,21 @@ def _make_line(
 
 
 def refunded_of(charges: Sequence[Transfer], currency: str, buyers: Mapping[str, int] = NO_FIELDS) -> int:
-    """Return how much of these charges has gone back in one currency, to accounts that kept none of the money.
+    """Return how much of these charges has been refunded in one currency.
 
-    These are the payers, and accounts that passed everything on, such as a wallet that a card filled for the purchase.
-    What returns to an account that kept money is no refund of the payment: a shop's waived fee has not reached the
-    buyer. A price that returns to a wallet with a larger top-up has the same rows, so it counts only if a refund has
-    named that wallet as its payer. `buyers` has what such refunds gave to each wallet (refund_label.py).
+    Money counts as refunded if it returns to an account that had no net gain from the payment: a payer, or a
+    pass-through account such as a wallet that a card topped up for the purchase. Money that returns to a net payee does
+    not count. For example, a fee that is waived for the shop never reaches the buyer.
+
+    A wallet whose top-up was larger than the price is a net payee, too, so its refund looks like a waived fee. It
+    counts only if the refund named that wallet as its `payer`. `buyers` maps each such wallet to the amount that it got
+    back (refund_label.py).
     """
     if not (sums := _paid_and_returned(charges, currency)):
         return 0
     paid, returned = sums
     payees = {account for account in paid.got if paid.change(account) > 0}
-    if not payees:  # All money went in a circle, so its way back may change no balance.
+    if not payees:  # The payment was circular, so its reversal may not change any balance either.
         return min(returned.total, paid.total)
     # `returned` has the direction of the charges, so an account that got money back has a negative change in it.
     got_back = sum(max(-returned.change(account), 0) for account in returned.paid.keys() - payees)
@@ -245,9 +253,9 @@ def _amount_function(holds: Mapping[str, Hold]) -> Callable[[Transfer], int]:
 
 
 def amounts_in(payment: Payment) -> set[tuple[str, int]]:
-    """Return each figure that a person may call its amount, with the code of the currency.
+    """Return every (currency code, amount) pair that a user might mean by the amount of this payment.
 
-    These are the amount of a leg, the total of all, what one account paid or got, and the net amount of a prefix.
+    These are the amount of each leg, the total, what each account paid or received, and the net amount of a prefix.
     """
     amounts = {(leg.currency, figure(leg)) for leg in payment.legs} | {*payment.totals.items()}
     amounts.update((code, abs(amount)) for code, amount in payment.net_amounts.items() if amount)

@@ -1,6 +1,7 @@
-"""Decide what a transaction is to some accounts: which legs they see, and whether their line stands for all of it.
+"""View a transaction from the side of a *party*: one account, all accounts with a prefix, or the whole bank.
 
-A line in the list of an account or a prefix is a view of those accounts. This module reads nothing.
+The party's *line* is the `Payment` that `list_payments` shows it. This module decides which legs belong to that line,
+and whether the line represents the whole transaction. It does no I/O.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,7 +13,7 @@ from bankd.types import LegKind
 
 
 class Party(NamedTuple):
-    """Whose list a line is in: that of an account, or else of the accounts with a prefix, or else of the whole bank."""
+    """One `account`, or else all accounts with `prefix`. If both are empty, the party is the whole bank."""
 
     account: str = ""
     prefix: str = ""
@@ -35,12 +36,12 @@ class Party(NamedTuple):
         return [leg for leg in own if leg.kind not in (LegKind.RELEASE, LegKind.EXTEND)] or own
 
     def stands_for(self, legs: Sequence[Transfer]) -> bool:
-        """Whether the party's line stands for all that these legs paid, so that a refund of the line may return it all.
+        """Whether the party's line represents the whole payment, so that refunding the line may reverse all legs.
 
         | the party | example | its line |
         |---|---|---|
         | every leg that moved money touches it | a shop that passes a fee on; a card | is the whole |
-        | only its accounts paid on balance | the buyer of a cart | is the whole |
+        | it owns all net payers | the buyer of a cart | is the whole |
         | any other | one seller of two; the fee account; one source of several | is a part |
         """
         moved = [*filter(has_moved, legs)]

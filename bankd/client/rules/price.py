@@ -1,12 +1,12 @@
-"""Tell the price that a named payer paid from the money that the payer got in the same transaction.
+"""Separate the price that a refund's `payer` paid from the money that it received in the same transaction.
 
 | a leg to the payer | example | in a refund |
 |---|---|---|
 | returns money that the payer has paid in this transaction | a cashback | It lowers the price. |
-| comes from an account that only gives | a top-up, a bonus | It stays. |
+| comes from an account that only gives | a top-up, a bonus | It is not reversed. |
 | any other | the proceeds of an exchange | The refund is refused. |
 
-This module reads nothing.
+Legs of the last two kinds are called *incomes*. This module does no I/O.
 """
 
 from collections import Counter
@@ -22,9 +22,14 @@ def paid_by(payers: Collection[str], charges: Sequence[Transfer]) -> list[Transf
 
 
 def incomes_of(payers: Collection[str], charges: Sequence[Transfer]) -> list[Transfer]:
-    """Return the legs to the payer that may have brought the money of others. `charges` are in their order."""
+    """Return the legs to the payer that may carry other accounts' money, such as a top-up.
+
+    This traces the payer's money through `charges`, which must be in the order of the transaction. A leg that only
+    returns that money, such as a cashback, is not an income.
+    """
     sums = {of_currency.currency: of_currency for of_currency in add_up(charges)}
-    reached, returned = Counter[str](), Counter[str]()  # how much of the payer's money, by account
+    # For each account: how much of the payer's money it has received, and how much of that it has returned.
+    reached, returned = Counter[str](), Counter[str]()
     from_others, incomes = set[tuple[str, int]](), []
     for leg in charges:
         giver, of_currency = leg.source, sums[leg.currency]
@@ -35,7 +40,8 @@ def incomes_of(payers: Collection[str], charges: Sequence[Transfer]) -> list[Tra
             if not reached[giver]:
                 from_others.add((leg.target, leg.amount))
         else:
-            # A platform may be passing a top-up on: it got this very amount, or it has not kept what others gave it.
+            # The source may be forwarding a top-up, if it received exactly this amount from a third party, or if it
+            # kept less than third parties gave it.
             of_others = of_currency.got.get(giver, 0) - reached[giver]
             may_pass_on = (giver, leg.amount) in from_others or 0 <= of_currency.change(giver) < of_others
             if may_pass_on or returned[giver] + leg.amount > reached[giver]:
@@ -46,7 +52,7 @@ def incomes_of(payers: Collection[str], charges: Sequence[Transfer]) -> list[Tra
 
 
 def doubt_about(payers: Collection[str], incomes: Sequence[Transfer], selected: Sequence[Transfer]) -> str:
-    """Say why the `selected` legs cannot go back while the `incomes` stay, or return "" if they can."""
+    """Return why it is unsafe to reverse the `selected` legs without the `incomes`, or "" if it is safe."""
     by_giver = {leg.source: leg for leg in incomes}
     by_currency = {leg.currency: leg for leg in incomes}
     payees = {leg.target for leg in paid_by(payers, selected)}

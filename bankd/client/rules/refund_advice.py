@@ -1,8 +1,8 @@
-"""Advise a call in place of a refund that is refused.
+"""Suggest a call that would work, for the error message of a refused refund.
 
-A call is named only if it can be planned as things stand, and the advice names each other payer that it would refund.
-The exception is an amount without a payer. Only the caller knows the payer, so the advice asks for one, and checks only
-the total that is left.
+Each suggestion is first planned against the recorded transaction. If it would also refund other payers, the advice
+names them. The exception is an amount without a `payer`: only the caller knows who should get it, so the advice asks
+for a payer, and checks only the total that is left.
 """
 
 from collections.abc import Mapping, Sequence
@@ -110,7 +110,7 @@ class Adviser:
             return f"but no amount would work: {error}"
 
     def _on_largest(self, wanted: Refund) -> str:
-        """Raises the error that every amount would get."""
+        """Return advice that names the largest refundable amount. If no amount works, raise that BankError."""
         largest = BALANCE_MAX
         try:
             self._plan(self._with_pro_rata(attrs.evolve(wanted, amount=largest)))
@@ -124,7 +124,11 @@ class Adviser:
         return f"{most}: {self.on_call(attrs.evolve(wanted, amount=largest))[0]}"
 
     def _on_buyer(self) -> str:
-        """The one who paid these legs may be a wallet, a shop or a clearing account. Only the caller knows which."""
+        """Suggest a refund to the only net payer of the selected legs, or return "" if that is not possible.
+
+        The advice is conditional, because only the caller knows whether that account is the buyer's wallet, a shop or a
+        clearing account.
+        """
         payers = payers_of([*filter(is_charge, Part(self.original, self.given.party).paid)])
         if len(payers) == 1:
             with suppress(BankError):
@@ -141,7 +145,10 @@ class Adviser:
         return f"{advice}; the account may also be {_listed(others, 'or')}" if others else advice
 
     def _with_clear_price(self, wanted: Refund) -> list[Refund]:
-        """Return the refund with each account that makes it work. One that covers the whole price comes first."""
+        """Return the variants of `wanted` that avoid PRICE_UNCLEAR by selecting the legs of one account or prefix.
+
+        A variant that covers the whole price comes first.
+        """
         if wanted.party != WHOLE_BANK:  # Another account would refund another seller's part.
             return []
         paid = paid_by(wanted.payers_in(self.original), [*filter(is_charge, self.original.legs)])
@@ -150,12 +157,12 @@ class Adviser:
         working = [refund for refund in tried if self._works(refund)]
         if working and len(payees) == 1:
             return working
-        own = _of_own_legs(wanted)
+        own = _limited_to_payer(wanted)
         return [own, *working] if own is not None and self._works(own) else working
 
     def _on_payer_alone(self, refund: Refund) -> str:
         assert refund.amount is not None, "a refund with a payer has an amount"
-        if (own := _of_own_legs(refund)) is not None and self._works(own) and not self._other_payers(own):
+        if (own := _limited_to_payer(refund)) is not None and self._works(own) and not self._other_payers(own):
             return f"to refund this payer alone, {self.call(own)}"
         part, unit = select(self.original, refund), self._unit(refund)
         legs = [leg for leg in paid_by(part.payers, part.paid[::-1]) if leg.currency == unit.currency]
@@ -171,7 +178,7 @@ class Adviser:
         return f"to refund this payer alone, reverse an amount of single legs: {_listed(rests)}"
 
     def _gains(self, refund: Refund) -> list[tuple[str, int, str]]:
-        """Return each account of a refund, what it would get less what it would pay, and that without its sign."""
+        """Return (account, net change, formatted absolute change) for each account that a refund touches."""
         return [
             (account, sums.change(account), self.money(abs(sums.change(account)), sums))
             for sums in sums_of_plan(self._plan(refund))
@@ -184,7 +191,7 @@ class Adviser:
         return [f"{money} to {name}" for name, gain, money in self._gains(refund) if gain > 0 and name not in payers]
 
     def _note_of_other_top_ups(self, refund: Refund) -> str:
-        """Name the other buyers who would return more of a top-up than they get of the price."""
+        """Warn about other buyers who would lose money, because their reversed top-up exceeds their refund."""
         payers, charges = refund.payers_in(self.original), [*filter(is_charge, self.original.legs)]
         sellers = {leg.target for leg in paid_by(payers, charges)}
         buyers = {leg.source for leg in charges if leg.target in sellers} - payers - sellers
@@ -245,8 +252,8 @@ class Adviser:
         return wanted
 
 
-def _of_own_legs(refund: Refund) -> Refund | None:
-    """Return the refund of only the payer's legs, if its arguments can say that."""
+def _limited_to_payer(refund: Refund) -> Refund | None:
+    """Restrict a refund to the payer's own legs. Return None if `account` or `prefix` cannot express that."""
     if refund.party != WHOLE_BANK or refund.payer is None:
         return None
     if isinstance(refund.payer, Prefix):
@@ -287,6 +294,6 @@ def part_of_payment(original: Transaction, party: Party, refund: Refund) -> Inva
 
 
 def several_legs(error: NotATransfer, original: Transaction, amount: int) -> NotATransfer:
-    """Name the call that refunds `amount` of a transaction, whose id `reverse` could not take."""
+    """Return the error for `reverse` with an amount and a transaction's id, with advice on the call to use."""
     advice, _ = Adviser(original, Refund(amount)).on_call(Refund(amount))
     return NotATransfer(attrs.evolve(error.refusal, message=f"{original.tx_id} has several legs ({advice})"))

@@ -1,7 +1,9 @@
-"""Record that a refund went to its payer, where the rows alone do not show that.
+"""Label a refund to a payer that could otherwise be mistaken for a waived fee.
 
-A price that returns to a wallet with a larger top-up has the same rows as a fee that returns to a shop. Lines count
-neither as refunded, unless the refund has this label. It names no account, because both sides of a leg can read it.
+Suppose that one transaction tops up a wallet with 50, and pays a price of 30 from it. The wallet is a net payee, just
+like a shop that receives 50 and passes on a fee of 30. Reversing the 30 gives the same rows in both cases, so a
+`Payment` counts it as refunded only if the reversal has this label. The label names no account, because both sides of a
+leg can read it.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

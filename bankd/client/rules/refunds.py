@@ -1,4 +1,4 @@
-"""Check the arguments of a refund, and select the legs that they name. This module reads nothing."""
+"""Check the arguments of a refund, and select the legs that they name. This module does no I/O."""
 
 from collections.abc import Sequence
 from typing import Final, Self, TypeAlias
@@ -38,7 +38,10 @@ class Refund:
     def of(
         cls, amount: object, pro_rata: object, currency: object, account: object, prefix: object, payer: object
     ) -> Self:
-        """Return the checked arguments, but see `lacks_amount`. Raises TypeError, ValueError or InvalidArgument."""
+        """Validate the arguments. Raises TypeError, ValueError or InvalidArgument.
+
+        The caller must check `lacks_amount` itself, because the advice in that error needs a read of the payment.
+        """
         refund = cls(
             None if amount is None else money("amount", amount),
             flag("pro_rata", pro_rata),
@@ -69,7 +72,7 @@ class Refund:
 
     @property
     def has_only_amount(self) -> bool:
-        """Whether it has no argument but perhaps an amount and its payer."""
+        """Whether none of `pro_rata`, `account` and `prefix` is given."""
         return not self.pro_rata and self.party == WHOLE_BANK
 
     def given(self) -> dict[str, object]:
@@ -108,11 +111,11 @@ class Part:
     original: Transaction
     party: Party = WHOLE_BANK
     named_payers: frozenset[str] | None = None  # None: the call has no `payer`
-    staying: frozenset[str] = frozenset()  # the ids of the legs that are no part of the named payer's price
+    staying: frozenset[str] = frozenset()  # ids of legs outside the payer's price, which are not reversed
 
     @property
     def name(self) -> str:
-        """What messages call it."""
+        """A description of this part for error messages."""
         whole = f"transaction {self.original.tx_id}"
         return whole if self.party == WHOLE_BANK else f"the part of {self.party.name} in {whole}"
 
@@ -184,7 +187,7 @@ def select(original: Transaction, refund: Refund) -> Part:
 
 
 def needs_pro_rata(part: Part, refund: Refund) -> bool:
-    """Whether an amount alone does not say which legs pay it back. The legs that a named payer keeps count, too."""
+    """Whether it is ambiguous which legs pay back an amount, either with or without the `staying` legs."""
     stands_for_all = refund.party.stands_for(part.original.legs)
     return not part.has_order or not Part(part.original, WHOLE_BANK if stands_for_all else refund.party).has_order
 
@@ -193,7 +196,7 @@ def _part_of(whole: Part, party: Party) -> Part:
     if party.stands_for(whole.legs):
         return whole
     part = attrs.evolve(whole, party=party)
-    if obstacle := _obstacle(part.paid, whole.paid):
+    if obstacle := _why_inseparable(part.paid, whole.paid):
         message = f"{part.name} cannot be refunded alone, because {obstacle}: nothing was sent ({SEE_GUIDE})"
         raise InvalidArgument(refuse("PART_NOT_SEPARABLE", message, reverses=whole.original.tx_id))
     return part
@@ -209,14 +212,15 @@ def _not_a_payer(part: Part, payer: tuple[str, ...] | Prefix) -> InvalidArgument
     return InvalidArgument(refuse("NOT_A_PAYER", message, reverses=part.original.tx_id))
 
 
-def _obstacle(own: Sequence[Transfer], paid: Sequence[Transfer]) -> str:
-    """Say why a refund of only the legs `own` of all that were `paid` would leave money in the wrong account."""
+def _why_inseparable(own: Sequence[Transfer], paid: Sequence[Transfer]) -> str:
+    """Return why reversing only `own`, a subset of `paid`, could leave money in the wrong account, or else ""."""
     if own and len({leg.currency for leg in paid}) > 1:  # It might be one side of an exchange.
         return "the payment has several currencies"
     own_payers = payers_of(own)
     if gainers := own_payers - payers_of(paid):
         return f"the money would go to {min(gainers)}, which is not a payer"
-    # A buyer who gets a cashback is no payee of that seller's part. She is the payee of a voucher that tops her up.
+    # Net payers of this part do not count as its payees. So a cashback does not make the buyer a payee of the seller's
+    # part, whereas she is the payee of a part that only tops her up, such as a voucher.
     payees, own_ids = {leg.target for leg in own} - own_payers, {leg.tx_id for leg in own}
     for leg in paid:
         if leg.source in payees and leg.tx_id not in own_ids:

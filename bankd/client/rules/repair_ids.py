@@ -1,4 +1,4 @@
-"""Name the writes that an outbox's repair makes for itself. Recorded rows have these ids, so they must never change."""
+"""Derive the ids of the extra writes of an outbox repair. Recorded rows have these ids, so they must never change."""
 
 import hashlib
 
@@ -12,12 +12,15 @@ def spare_id(tx_id: str, ending: str) -> str:
 
 
 def repeated_expiry_id(hold: str) -> str:
-    """Return the id of the release of a lost hold that had expired."""
+    """Return the id of the release that replays the expiry of a hold that a restore has lost."""
     return spare_id(hold, f"expired:{_digest(hold)}")
 
 
 def lost_end_id(hold: str) -> str:
-    """Return the id of the check which says that a lost payment had ended this hold. The bank has it as expired."""
+    """Return the id of the marker, a check leg, which records that a payment lost in a restore had ended this hold.
+
+    The restored bank shows the hold as expired. The marker keeps `settle` from charging it a second time.
+    """
     return spare_id(hold, f"ended:{_digest(hold)}")
 
 

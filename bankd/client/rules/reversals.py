@@ -7,8 +7,9 @@ recorded under its id.
 Copying is wrong if the id belongs to a partial reversal. The ledger cannot detect this, because that part may equal
 what is left. The client can: a full reversal leaves nothing, so if something is left, the recorded one was partial.
 
-The client also splits an amount among the legs of a transaction: last first, or pro rata (shares.py). No arguments are
-recorded. So a call is a retry if the recorded legs reverse only legs that it selects, and give the payers its amount.
+The client also splits an amount among the legs of a transaction: last first, or pro rata (shares.py). The ledger
+records only the resulting legs, not the arguments of the refund. So a call counts as a retry if the recorded legs
+reverse only legs that the call selects, and give the payers exactly the call's amount.
 """
 
 from collections.abc import Collection, Sequence
@@ -65,12 +66,12 @@ def plan_reversal(
     if refund.pro_rata and part.paid:
         currency = part.currency(refund.currency)
         payers &= {name for leg in part.paid if leg.currency == currency for name in (leg.source, leg.target)}
-    if recorded is not None and (repeated := _repeat(part, refund, recorded, payers)):
+    if recorded is not None and (repeated := _plan_of_retry(part, refund, recorded, payers)):
         return repeated
     left = _all_that_is_left(part, refund)
     if refund.payer is not None and not refund.pro_rata:
         left = [(leg, rest) for leg, rest in left if leg.source in payers and leg.target not in payers]
-    most = _gain(payers, left)
+    most = _net_refund(payers, left)
     if most <= 0 and (refund.pro_rata or refund.payer is not None or part.party != WHOLE_BANK):
         who = "the payers" if refund.payer is None else "the payer"
         raise not_reversed(part.original.tx_id, f"{who} of {part.name} would get nothing back", refund.amount)
@@ -79,13 +80,13 @@ def plan_reversal(
     if refund.amount > most:
         raise too_much(part, most, refund.amount)
     if not refund.pro_rata:
-        return _first_of(_by_sources(left, part.original, reservation), refund.amount)
+        return _take_in_order(_sort_by_source(left, part.original, reservation), refund.amount)
     legs = [leg for leg, _ in left]
     amounts = shares.pro_rata(legs, payers, refund.amount, most)
     return [(leg, amount) for leg, amount in zip(legs, amounts, strict=True) if amount]
 
 
-def _repeat(part: Part, refund: Refund, recorded: Transaction, payers: Collection[str]) -> Plan:
+def _plan_of_retry(part: Part, refund: Refund, recorded: Transaction, payers: Collection[str]) -> Plan:
     """Return the recorded amounts if the call is a retry. Otherwise raise IdConflict, or leave that to the ledger."""
     paid = {leg.tx_id: leg for leg in part.paid}
     if not all(leg.reverses in paid for leg in recorded.legs):
@@ -93,7 +94,7 @@ def _repeat(part: Part, refund: Refund, recorded: Transaction, payers: Collectio
             return []
         raise id_conflict(recorded.tx_id, ["reverses"], None)
     plan = [(paid[leg.reverses], leg.amount) for leg in recorded.legs]
-    if refund.amount is not None and _gain(payers, plan) != refund.amount:
+    if refund.amount is not None and _net_refund(payers, plan) != refund.amount:
         raise id_conflict(recorded.tx_id, ["amount"], None)
     return plan
 
@@ -101,7 +102,8 @@ def _repeat(part: Part, refund: Refund, recorded: Transaction, payers: Collectio
 def _all_that_is_left(part: Part, refund: Refund) -> Plan:
     """Return the rest of each leg, last first. Raises InvalidReversal."""
     left = [(leg, leg.amount - leg.reversed) for leg in part.paid if leg.reversed < leg.amount]
-    if not refund.has_only_amount and any(leg.reverses for leg, _ in left):  # The ledger would not see a share of 0.
+    # The ledger refuses to reverse a refund, but a leg whose share is 0 is never sent to it. So check here.
+    if not refund.has_only_amount and any(leg.reverses for leg, _ in left):
         why = "includes a refund, which cannot be reversed (reverse its other legs by their ids)"
     elif left:
         return left
@@ -122,7 +124,7 @@ def _all_that_is_left(part: Part, refund: Refund) -> Plan:
     raise not_reversed(part.original.tx_id, f"{part.name} {why}", refund.amount)
 
 
-def _gain(payers: Collection[str], plan: Plan) -> int:
+def _net_refund(payers: Collection[str], plan: Plan) -> int:
     """Return what the payers get back, less what they give back."""
     to_payers = sum([amount for leg, amount in plan if leg.source in payers])
     return to_payers - sum([amount for leg, amount in plan if leg.target in payers])
@@ -143,7 +145,7 @@ def too_much(part: Part, left: int, amount: int) -> InvalidReversal:
     return InvalidReversal(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=metadata))
 
 
-def _first_of(left: Plan, amount: int) -> Plan:
+def _take_in_order(left: Plan, amount: int) -> Plan:
     """Take what is left of each leg until the total is `amount`."""
     plan, missing = [], amount
     for leg, available in left:
@@ -154,14 +156,17 @@ def _first_of(left: Plan, amount: int) -> Plan:
 
 
 def settled_hold(part: Part) -> str:
-    """Return the id of a captured hold if transfers may have paid an excess of its reservation, or else ""."""
+    """Return the id of a captured hold, if this may be a settlement whose excess was paid by transfers, or else "".
+
+    The caller uses the id to read the reservation, whose order of sources `_sort_by_source` needs.
+    """
     has_transfers = any(leg.kind is LegKind.TRANSFER for leg in part.paid)
     if not has_transfers or len({leg.source for leg in part.paid}) < 2:
         return ""
     return next((leg.hold for leg in part.original.legs if leg.kind is LegKind.CAPTURE), "")
 
 
-def _by_sources(left: Plan, settlement: Transaction, reservation: Transaction | None) -> Plan:
+def _sort_by_source(left: Plan, settlement: Transaction, reservation: Transaction | None) -> Plan:
     """Sort the legs of a settlement by the sources of its reservation, last first. Leave other legs as they are.
 
     The transfers of an excess follow all captures, and begin at the first source again. So in the order of the legs,

@@ -9,14 +9,15 @@ from bankd.client.results import Account, Transfer, new_transfer
 from bankd.client.transaction_results import BalanceSum, Transaction
 from bankd.types import PAYMENT_KINDS, Currency, HoldState, LegKind
 
-# Begins the memo of the leg by which a `settle` names an expired hold. Recorded rows have it, so it must never change.
+# The memo prefix of the leg that links a late `settle` to its expired hold (excess.py). Recorded rows have it, so it
+# must never change.
 LATE_CHARGE_MEMO: Final = "charge after the expiry of "
 # The memo of the release by which an outbox's repair repeats an expiry. It must never change, either.
 REPEATED_EXPIRY_MEMO: Final = "expired before a restore"
 
 
 def has_expired(hold: Hold) -> bool:
-    """Whether no person or program has ended a hold, but its time. The hold must have its `rows`."""
+    """Whether a hold has expired, or an outbox repair has replayed its expiry as a release. It needs `hold.rows`."""
     is_released = hold.state is HoldState.RELEASED and bool(hold.rows)
     return hold.state is HoldState.EXPIRED or (is_released and hold.rows[-1].memo == REPEATED_EXPIRY_MEMO)
 
@@ -37,7 +38,7 @@ def has_all_legs(transaction: Transaction) -> bool:
 
 
 def is_one_waterfall(legs: Sequence[Transfer]) -> bool:
-    """Whether all legs that moved money belong to one waterfall. Its order then says whose part an amount is."""
+    """Whether all legs that moved money belong to one waterfall. If so, a refund can follow its order."""
     numbers = [leg.leg for leg in legs if leg.ok and leg.kind in PAYMENT_KINDS]
     if not numbers:
         return False

@@ -10,7 +10,7 @@ from bankd.types import LegKind
 
 
 def recorded_legs(reservation: Transaction, amount: int, force: bool, sent: Transaction) -> list[Leg]:
-    """Return the legs that repeat `sent`, or none unless it settles this reservation with this amount."""
+    """Rebuild the legs of `sent` for a retry. Return [] unless it settles this reservation with this amount."""
     holds = [hold for hold, _ in placed_holds(reservation)]
     has_these_holds = [row.hold for row in sent.legs] == [hold.tx_id for hold in holds]
     if not has_these_holds or sum([row.amount for row in sent.legs]) != amount:

@@ -39,8 +39,9 @@ def pro_rata(legs: Sequence[Transfer], payers: Collection[str], amount: int, mos
 
     The legs come in the order in which they are paid back, and something is left of each.
     """
-    # The ledger limits each leg, but not what the payers get on balance. If they also got money, such as a cashback,
-    # refunds that race could give them a cent too much. A leg that is always rounded up runs out before that.
+    # The ledger limits the reversals of each leg, but not the payers' net refund. If the payers also received money,
+    # such as a cashback, concurrent refunds could together give them a cent too much. So one leg is always rounded up.
+    # That leg is exhausted first, and the ledger then refuses the refund that would overpay.
     rounded_up = len(legs) - 1 if any(leg.target in payers for leg in legs) else None
     flows = _round(_edges(legs, payers, amount), most, rounded_up)
     return [flow // most for flow in flows[: len(legs)]]

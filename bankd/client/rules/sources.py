@@ -28,44 +28,47 @@ PAYMENTS_COVERED: Final = 1000
 def choose(prefix: str, accounts: Sequence[AccountRecord], target: str, amount: int, code: str) -> list[str]:
     """Return the sources in the order of spending. `code` is that of the currency, as the accounts show it.
 
-    If no account can pay, one of the others is returned. The ledger then records a refusal under the id, or finds that
-    the call is the retry of a payment that was made earlier.
+    If no account is eligible, this returns an ineligible one, so that the payment is still sent. The ledger then
+    records a refusal under the id, or finds that the call is the retry of an earlier payment.
 
     Raises:
       NoSources: there is no account but the target.
     """
-    faults = partial(_faults, code)
+    faults = partial(_ineligibility, code)
     others = [one for one in accounts if one.account != target]
     if not others:
         but, note = (" other than the target", "") if accounts else ("", wildcard_note(prefix))
         message = f"no account{but} begins with {prefix!r}, so nothing was sent{note}"
-        raise to_error(refuse("NO_SOURCES", message, prefix=prefix, **_all_missing(amount)))
+        raise to_error(refuse("NO_SOURCES", message, prefix=prefix, **_shortfall_metadata(amount)))
     # The list is in byte order, which the sort keeps among equals.
     usable = sorted([one for one in others if not any(faults(one))], key=lambda one: one.spend_until)
     if len(usable) > SOURCES_USUAL_MAX:
-        usable = _fewer(usable, amount)
+        usable = _trim_sources(usable, amount)
     return [one.account for one in usable or [min(others, key=faults)]]
 
 
-def _faults(code: str, one: AccountRecord) -> tuple[bool, bool, bool]:
+def _ineligibility(code: str, one: AccountRecord) -> tuple[bool, bool, bool]:
+    """Return a flag for each reason why an account cannot pay, worst first, so that it also serves as a sort key."""
     return one.currency.code != code, one.state is AccountState.CLOSED, one.expired
 
 
-def _fewer(usable: Sequence[AccountRecord], amount: int) -> list[AccountRecord]:
-    """Leave out the last empty accounts, and then the last ones whose money is not needed even as a margin.
+def _trim_sources(usable: Sequence[AccountRecord], amount: int) -> list[AccountRecord]:
+    """Shorten the list towards SOURCES_USUAL_MAX accounts, keeping its order.
 
-    Early empty accounts stay as far as there is room, because a refund may fill one before the payment arrives.
+    Empty accounts are dropped first, from the end. Earlier ones stay if there is room, because a refund may fill one
+    before the payment arrives. Funded accounts beyond the limit stay only as far as PAYMENTS_COVERED needs them, up to
+    LEGS_MAX.
     """
     funded = [one for one in usable if one.available != 0]
     if (room := SOURCES_USUAL_MAX - len(funded)) > 0:
         dropped = set([one.account for one in usable if one.available == 0][room:])
         return [one for one in usable if one.account not in dropped]
-    totals = accumulate(map(_can_give, funded))
+    totals = accumulate(map(_spendable, funded))
     needed = 1 + sum([total < amount * PAYMENTS_COVERED for total in totals])
     return funded[: min(max(needed, SOURCES_USUAL_MAX), LEGS_MAX)]
 
 
-def _can_give(one: AccountRecord) -> int:
+def _spendable(one: AccountRecord) -> int:
     funds = BALANCE_MAX if one.available is None else one.available  # None: it has no floor
     return min([funds, *map(allowance, one.velocity)])
 
@@ -75,8 +78,8 @@ def note_left_out(done: Transaction, accounts: Sequence[AccountRecord], code: st
     if done.reason is not Reason.INSUFFICIENT_FUNDS or len(done.legs) < SOURCES_USUAL_MAX:
         return
     named = {done.legs[0].target, *[leg.source for leg in done.legs]}
-    others = [one for one in accounts if one.account not in named and not any(_faults(code, one))]
-    if left_out := sum([_can_give(one) > 0 for one in others]):
+    others = [one for one in accounts if one.account not in named and not any(_ineligibility(code, one))]
+    if left_out := sum([_spendable(one) > 0 for one in others]):
         note = (
             f"the payment named {len(done.legs)} accounts, and left out {left_out} more that have money "
             f"(send it with a new id, or in parts: one payment can take from at most {LEGS_MAX} accounts)"
@@ -85,18 +88,21 @@ def note_left_out(done: Transaction, accounts: Sequence[AccountRecord], code: st
 
 
 def note_closed(done: Transaction, accounts: Sequence[AccountRecord], amount: int) -> None:
-    """If the only source was closed, make the error a lack of funds, too. A closed target is no such case."""
+    """If the payment failed because its only source was closed, report that as insufficient funds, too."""
     if done.reason is not Reason.ACCOUNT_CLOSED or done.error is None or len(done.legs) > 1:
         return
     source = done.legs[0].source
     if _is_closed(source, accounts) or done.error.metadata.get("account") == source:  # It may have closed since.
-        add_note(done, "no account with the prefix could pay", _all_missing(amount))
+        add_note(done, "no account with the prefix could pay", _shortfall_metadata(amount))
 
 
 def check_open(sources: Sequence[str], accounts: Sequence[AccountRecord], target: str, amount: int) -> None:
-    """Raise SourcesClosed if `choose` has found only a closed account. An outbox does not store the prefix."""
+    """Raise SourcesClosed if `choose` has found only a closed account.
+
+    The outbox checks this up front. It does not store the prefix, so it cannot apply `note_closed` after sending.
+    """
     if _is_closed(source := sources[0], accounts):
-        metadata = {"from": source, "to": target, "account": source, **_all_missing(amount)}
+        metadata = {"from": source, "to": target, "account": source, **_shortfall_metadata(amount)}
         message = f"{source} was closed; no account with the prefix could pay"
         raise to_error(Refusal(Code.FAILED_PRECONDITION, "ACCOUNT_CLOSED", message, metadata=metadata))
 
@@ -105,8 +111,8 @@ def _is_closed(source: str, accounts: Sequence[AccountRecord]) -> bool:
     return any(one.account == source and one.state is AccountState.CLOSED for one in accounts)
 
 
-def _all_missing(amount: int) -> dict[str, str]:
-    """Return the figures of an `InsufficientFunds` without any money. An invalid amount is not missing."""
+def _shortfall_metadata(amount: int) -> dict[str, str]:
+    """Return the metadata of an `InsufficientFunds` with nothing available, or {} if the amount is invalid."""
     return {"available": "0", "needed": str(amount), "shortfall": str(amount)} if 0 < amount <= BALANCE_MAX else {}
 
 
@@ -118,7 +124,7 @@ def check_id(tx_id: str) -> None:
 
 
 def may_be_retry(done: Transaction) -> bool:
-    """Whether this answer may be due to accounts that an earlier try did not find.
+    """Whether this error may mean that the call is a retry, and has chosen other sources than the first try.
 
     Usually that is an id conflict. But the caller may also lack the rights for a new account, or the cluster may be too
     old for a second source.
