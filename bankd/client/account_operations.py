@@ -191,13 +191,13 @@ class AccountOperations(Client, Protocol):
         if sweep_to is not None:
             found = await run(self, calls.get_account(account, LINEARIZABLE), left_s())
             sweeps = [legs.transfer(account, sweep_to, BALANCE_MAX, currency=found.currency, up_to=True, sweep=True)]
-            # This does not ask whether the end has passed, so a later retry sends the same legs.
+            # Lift `spend_until` even if it has not passed yet, so that a later retry sends the same legs.
             end = found.spend_until_ns if sweep_expired else None
         steps = _closing_legs(account, sweeps, end)
         done = await TransactionOperations.try_submit(self, steps, tx_id=tx_id, timeout_s=left_s())
         if sweep_expired and isinstance(done.error, IdConflict):
-            # An earlier try may have found another end, so the legs are sent again with the recorded one. The id is
-            # taken, so nothing can move.
+            # `spend_until` may have changed since an earlier try, which would explain the conflict. Retry with the
+            # recorded value to get the original outcome. The id is already used, so no money can move.
             recorded = await TransactionOperations.get_transaction(self, done.tx_id, timeout_s=left_s())
             if recorded is not None:
                 steps = _closing_legs(account, sweeps, recorded.legs[-1].settings.get("spend_until"))
@@ -454,7 +454,10 @@ async def _with_balances(
 
 
 def _late_openings(accounts: list[Account], at_ns: int) -> tuple[str, ...]:
-    """A turnover knows no labels, so its own `late_openings` may be accounts that are not listed."""
+    """Return the ids of the first accounts that were opened with a balance at or after `at_ns`.
+
+    A turnover cannot filter by labels, so its own `late_openings` may name accounts that the caller did not select.
+    """
     return tuple(
         [one.account for one in accounts if one.initial_balance and one.created_ns >= at_ns][:LATE_OPENINGS_MAX]
     )
@@ -493,7 +496,10 @@ def _moment_of(
 
 
 def _closing_legs(account: TextLike, sweeps: list[Leg], end: TimeLike | None) -> list[Leg]:
-    """Return the legs that sweep and close an account. With an `end`, they lift it for the sweep, and put it back."""
+    """Return the legs that sweep and close an account.
+
+    If `end` is given, the legs remove the account's `spend_until` for the sweep, and then set it back to `end`.
+    """
     if end is None:
         return [*sweeps, legs.update(account, state=AccountState.CLOSED)]
     close = legs.update(account, state=AccountState.CLOSED, spend_until=end)

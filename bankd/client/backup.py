@@ -31,7 +31,7 @@ class LocalBackup(Protocol):
     """The backup of an embedded bank (`bankd.embedded`)."""
 
     def pauses_until_stored(self, timeout_s: float) -> Generator[float, None, None]:
-        """Do as `wait` does, but yield the seconds to sleep, so that a thread and a task can both wait."""
+        """Implement `wait` as a generator of sleep times in seconds, for both the blocking and the async client."""
 
     def status(self) -> BackupStatus: ...
 

@@ -300,7 +300,7 @@ async def _send_reversal(
 
 
 async def _with_advice(client: Client, error: NotATransfer, amount: int, timeout_s: float) -> NotATransfer:
-    """Say how to refund `amount`, if the id that `reverse` could not take belongs to a transaction."""
+    """If `reverse` was given the id of a transaction, add advice on how to refund `amount` to the error."""
     if error.metadata.get("kind") != LegKind.TRANSACTION.value:
         return error
     original = await run(client, calls.get_transaction(error.metadata["client_tx_id"], LINEARIZABLE), timeout_s)
@@ -311,12 +311,14 @@ async def amount_to_reverse(
     client: Client, original: Transfer, amount: int | None, tx_id: TextLike | None, left_s: Callable[[], float]
 ) -> int:
     """Return the amount that `reverse` sends. Raises IdConflict or InvalidReversal."""
-    amount = await _rest(client, original, tx_id, left_s) if amount is None else amount
+    amount = await _remaining_amount(client, original, tx_id, left_s) if amount is None else amount
     reversals.check_left(original, amount)
     return amount
 
 
-async def _rest(client: Client, original: Transfer, tx_id: TextLike | None, left_s: Callable[[], float]) -> int:
+async def _remaining_amount(
+    client: Client, original: Transfer, tx_id: TextLike | None, left_s: Callable[[], float]
+) -> int:
     """Return the amount that reverses all that is left of a transfer (rules/reversals.py). Raises IdConflict."""
     sent = None
     if tx_id is not None:

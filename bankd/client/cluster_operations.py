@@ -242,7 +242,7 @@ async def fetch_parts(
     write: Callable[[bytes], Awaitable[object]],
     time_for_part: Callable[[], tuple[float, Extension | None]],
 ) -> None:
-    """Read a range of a snapshot's file. `time_for_part` returns the timeout of the next part, and its extension."""
+    """Download a byte range of a snapshot file. `time_for_part` returns each part's timeout and `Extension`."""
     async with client._driver.pinned_to(endpoint, client._options.retry) as driver:
         while offset < end:
             timeout_s, extension = time_for_part()

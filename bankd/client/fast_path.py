@@ -5,7 +5,8 @@ depends on how much different code it runs. The general methods convert their ar
 request, and pass it through several coroutines. The methods here skip all of that.
 
 Like the fast paths of the ledger, they may accept a write, but never refuse one. They pass any other write to the
-general method, and any answer but a first success to the general decoder. So no error is decided in two places.
+general method, and any response other than the success of a new write to the general decoder. So the error handling is
+not duplicated.
 """
 
 from collections.abc import Callable

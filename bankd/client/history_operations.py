@@ -128,7 +128,7 @@ class HistoryOperations(Client, Protocol):
         late_openings: tuple[str, ...] = ()
         if by_value_date:
             last_index = min(at_index or page.index, page.index)
-            moved = await _moved_by_value_dates(self, text("account", account), afterwards, last_index, left_s)
+            moved = await _value_date_adjustment(self, text("account", account), afterwards, last_index, left_s)
             if (
                 page.balance is None and moved is not None
             ):  # The account was opened later, and payments were dated back.
@@ -275,10 +275,14 @@ def _begin_watch(
     return Watch(driver, after, account, mode, limit_s, ends_at, on_error, row_kinds(kinds))
 
 
-async def _moved_by_value_dates(
+async def _value_date_adjustment(
     client: Client, account: str, afterwards: Period, index: int, left_s: Callable[[], float | None]
 ) -> int | None:
-    """Return what value dates add to the balance that was recorded before a period, or None if they move nothing."""
+    """Return what to add to the recorded balance at the start of `afterwards` to get the balance by value date.
+
+    Transfers that were recorded later but backdated are added, and those recorded earlier but postdated are subtracted.
+    Return None if no value date moves a transfer across that boundary.
+    """
     if afterwards.since_ns == TIME_NS_MAX:  # A far end such as 9999-12-31 means that every payment counts.
         return None
     dated_back = Conditions(since=afterwards.since_ns, value_date_max=afterwards.first_day - timedelta(days=1))

@@ -118,7 +118,7 @@ def transfer(
     ):
         values = NO_VALUES if currency == "" else {"currency": text("currency", currency)}
     else:
-        values = notes(memo, reference, value_date) | _named(
+        values = notes(memo, reference, value_date) | _non_empty(
             currency=text("currency", currency),
             reverses=text("reverses", reverses),
             up_to=flag("up_to", up_to),
@@ -168,8 +168,10 @@ def hold(
         source, target, amount = text("source", source), text("target", target), money("amount", amount)
     values = {} if expires_in is EXPIRES_IN_DEFAULT else lifetime(expires_in) or NamedLifetime()
     if not (up_to is force is continues is False and currency == memo == reference == "" and value_date is None):
-        values |= notes(memo, reference, value_date) | _named(continues=flag("continues", continues))
-        values |= _named(currency=text("currency", currency), up_to=flag("up_to", up_to), force=flag("force", force))
+        values |= notes(memo, reference, value_date) | _non_empty(continues=flag("continues", continues))
+        values |= _non_empty(
+            currency=text("currency", currency), up_to=flag("up_to", up_to), force=flag("force", force)
+        )
     if at_most is not None:
         values["at_most"] = money("at_most", at_most)
     return Leg(_HOLD, source, target, amount, values)  # type: ignore[arg-type]
@@ -194,7 +196,7 @@ def spend(
     Raises:
       InvalidArgument: there is no source.
     """
-    values = notes(memo, reference, value_date) | _named(currency=text("currency", currency))
+    values = notes(memo, reference, value_date) | _non_empty(currency=text("currency", currency))
     return _chain(_TRANSFER, sources, target, amount, values)
 
 
@@ -213,7 +215,7 @@ def reserve(
 
     `expires_in` works as in `hold`, and all else as in `spend`.
     """
-    values = notes(memo, reference, value_date) | _named(currency=text("currency", currency)) | lifetime(expires_in)
+    values = notes(memo, reference, value_date) | _non_empty(currency=text("currency", currency)) | lifetime(expires_in)
     holds = _chain(_HOLD, sources, target, amount, values)
     if expires_in is EXPIRES_IN_DEFAULT or names_lifetime(values):
         return holds
@@ -242,18 +244,19 @@ def waterfall(
     """
     if isinstance(targets, Mapping):  # Its amounts would be ignored, and the first account might get everything.
         raise TypeError(f"targets must be a list, not {type(targets).__name__}: write a cap as AtMost(account, amount)")
-    values = notes(memo, reference, value_date) | _named(currency=text("currency", currency))
+    values = notes(memo, reference, value_date) | _non_empty(currency=text("currency", currency))
     if flag("up_to", up_to):
         values |= {"up_to": True, "to_ceiling": True}
     source, amount = AccountId(text("source", source)), money("amount", amount)
     accounts = _with_caps("target", targets, '["loan:7:interest", "loan:7:principal"]')
     first, cap = accounts[0]
     if len(accounts) == 1 and not up_to and cap.get("at_most", amount) < amount:
-        # The ledger takes the cap of a lone leg for one of its source. A second leg gets the refusal of a waterfall.
+        # On a single leg, the ledger treats the cap as a limit of the source. Add a second leg with a cap of 0, so that
+        # the ledger sees a waterfall, and its refusal says that the targets could not take the amount.
         accounts.append((first, {"at_most": 0}))
     last = len(accounts) - 1
     return [
-        Leg(_TRANSFER, source, target, amount, values | cap | _named(to_ceiling=place < last, continues=place > 0))
+        Leg(_TRANSFER, source, target, amount, values | cap | _non_empty(to_ceiling=place < last, continues=place > 0))
         for place, (target, cap) in enumerate(accounts)
     ]
 
@@ -285,7 +288,7 @@ def extend(
     values = notes(memo, reference, value_date)
     if expires_in is not None:  # A hold leaves out its default of 7 days, but an extension has no default.
         values |= lifetime(expires_in) or {"expires_in_ms": EXPIRES_IN_MS_DEFAULT}
-    return _of_hold(LegKind.EXTEND, hold, money("amount", amount), source, target, currency, values)
+    return _hold_leg(LegKind.EXTEND, hold, money("amount", amount), source, target, currency, values)
 
 
 def capture(
@@ -321,13 +324,13 @@ def capture(
     values: dict[str, Any] = {}
     if not (final is True and force is beyond_hold is False and memo == reference == "" and value_date is None):
         values = notes(memo, reference, value_date)
-        values |= _named(keep_open=not flag("final", final), force=flag("force", force))
-        values |= _named(beyond_hold=flag("beyond_hold", beyond_hold))
+        values |= _non_empty(keep_open=not flag("final", final), force=flag("force", force))
+        values |= _non_empty(beyond_hold=flag("beyond_hold", beyond_hold))
         if amount is None and beyond_hold:
             raise ValueError("beyond_hold needs an amount: without one, a capture takes only what is held")
         if amount is None and not final:
             raise ValueError("final=False needs an amount: a capture of all that is held leaves nothing to keep open")
-    return _of_hold(_CAPTURE, hold, amount, source, target, currency, values)
+    return _hold_leg(_CAPTURE, hold, amount, source, target, currency, values)
 
 
 def release(
@@ -345,7 +348,7 @@ def release(
 
     The hold ends if nothing is left. The arguments and errors are those of `capture`.
     """
-    return _of_hold(LegKind.RELEASE, hold, amount, source, target, currency, notes(memo, reference, value_date))
+    return _hold_leg(LegKind.RELEASE, hold, amount, source, target, currency, notes(memo, reference, value_date))
 
 
 def open(
@@ -382,8 +385,8 @@ def open(
     values = _settings(floor, ceiling, state, packed_labels(labels), "" if limits == NO_LIMITS else limits)
     if spend_until is not None and (end_ns := end_of_spending(spend_until)) != NO_END:
         values["spend_until"] = end_ns
-    values |= _named(currency=text("currency", currency), exist_ok=flag("exist_ok", exist_ok))
-    return _of_account(LegKind.OPEN, account, values | notes(memo, reference, value_date))
+    values |= _non_empty(currency=text("currency", currency), exist_ok=flag("exist_ok", exist_ok))
+    return _account_leg(LegKind.OPEN, account, values | notes(memo, reference, value_date))
 
 
 def update(
@@ -416,7 +419,7 @@ def update(
             "an update must name floor, ceiling, state, labels, velocity or spend_until "
             "(None leaves a setting as it is; to remove a bound, pass NO_FLOOR or NO_CEILING)"
         )
-    return _of_account(LegKind.UPDATE, account, values | notes(memo, reference, value_date))
+    return _account_leg(LegKind.UPDATE, account, values | notes(memo, reference, value_date))
 
 
 def check(
@@ -446,7 +449,7 @@ def check(
     )
     if not values:
         raise ValueError("a check must name balance_min, balance_max, available_min or available_max")
-    return _of_account(LegKind.CHECK, account, values | notes(memo, reference, value_date))
+    return _account_leg(LegKind.CHECK, account, values | notes(memo, reference, value_date))
 
 
 def currency(
@@ -465,7 +468,7 @@ def currency(
       exponent: its decimals, 0 to 9.
       default: give this code to the default currency instead, which is possible once. Its exponent is 2.
     """
-    values = _named(currency=text("code", code), is_default=flag("default", default))
+    values = _non_empty(currency=text("code", code), is_default=flag("default", default))
     values["exponent"] = whole("exponent", exponent)
     return Leg(LegKind.CURRENCY, values=values | notes(memo, reference, value_date))
 
@@ -487,7 +490,7 @@ def _chain(
     accounts = _with_caps("source", sources, '["gift:4", "wallet:ann"]')
     target, amount, last = AccountId(text("target", target)), money("amount", amount), len(accounts) - 1
     return [
-        Leg(kind, source, target, amount, values | cap | _named(up_to=place < last, continues=place > 0))
+        Leg(kind, source, target, amount, values | cap | _non_empty(up_to=place < last, continues=place > 0))
         for place, (source, cap) in enumerate(accounts)
     ]
 
@@ -507,7 +510,7 @@ def _with_caps(noun: str, given: Iterable[TextLike | AtMost], example: str) -> l
     return accounts
 
 
-def _of_hold(
+def _hold_leg(
     kind: LegKind,
     hold: Hold | TextLike,
     amount: IntLike | None,
@@ -535,14 +538,14 @@ def _of_hold(
     return Leg(kind, source, target, amount, values)  # type: ignore[arg-type]
 
 
-def _of_account(kind: LegKind, account: TextLike, values: dict[str, Any]) -> Leg:
+def _account_leg(kind: LegKind, account: TextLike, values: dict[str, Any]) -> Leg:
     return Leg(kind, AccountId(text("account", account)), values=values)
 
 
 def _settings(
     floor: IntLike | None, ceiling: IntLike | None, state: str | None, labels: str, limits: str
 ) -> dict[str, Any]:
-    values = _bounds(floor=floor, ceiling=ceiling) | _named(account_labels=labels, velocity=limits)
+    values = _bounds(floor=floor, ceiling=ceiling) | _non_empty(account_labels=labels, velocity=limits)
     if state is not None:
         values["state"] = one_of("state", state, tuple(AccountState))
     return values
@@ -552,6 +555,6 @@ def _bounds(**given: IntLike | None) -> dict[str, Any]:
     return {name: money(name, value) for name, value in given.items() if value is not None}
 
 
-def _named(**given: str | bool) -> dict[str, Any]:
+def _non_empty(**given: str | bool) -> dict[str, Any]:
     """Leave out empty texts and false flags, which are not values in a row."""
     return {name: value for name, value in given.items() if value}

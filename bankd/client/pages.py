@@ -25,7 +25,7 @@ class Page(Generic[T]):
         return len(getattr(self, self._ITEMS))
 
     def __bool__(self) -> bool:
-        """Return True, with a RuntimeWarning if the page is empty. Programs rely on that to tell a page from None."""
+        """Return True, with a RuntimeWarning if the page is empty. Programs use `if page:` to test for None."""
         if len(self) == 0:
             warn_of_truth("this list is empty", "`len(page)`")
         return True

@@ -57,7 +57,10 @@ OF_WRITE: Final = "_of_write"
 
 
 def warn_if_failed_write(status: TransferStatus, error: BankError | None) -> None:
-    """Warn the caller of a result's `__bool__`. A row that was read always has a recorded status."""
+    """Warn if the result of a failed write is used as a truth value.
+
+    Rows that were read from the history never warn: their status is not UNKNOWN, and their error lacks `OF_WRITE`.
+    """
     if error is not None and (status is TransferStatus.UNKNOWN or hasattr(error, OF_WRITE)):
         warn_of_truth(f"this write is not ok ({error.reason})", "`.ok`", stacklevel=4)
 

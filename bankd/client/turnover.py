@@ -208,7 +208,7 @@ class TurnoverOperations(Client, Protocol):
         if query.lists_groups and (after or limit is not None):
             raise ValueError("after and limit select accounts, so with groups they need a group")
         days = _days(period, query) if daily else []
-        query, most = _split(query, period, days), None if limit is None else _positive("limit", limit)
+        query, most = _with_daily_splits(query, period, days), None if limit is None else _positive("limit", limit)
         page = await _read_pages(self, query, most, read_mode(read, None, LINEARIZABLE), timeout_s)
         if not (page.totals or page.lines or after):
             warn_of_wildcard(prefix)
@@ -235,7 +235,7 @@ def _query_of(period: Period, by: str, has_beginning: bool) -> GetTurnover:
     )
 
 
-def _split(query: GetTurnover, period: Period, days: list[date]) -> GetTurnover:
+def _with_daily_splits(query: GetTurnover, period: Period, days: list[date]) -> GetTurnover:
     """Return the query that also asks for the change of each of these days."""
     starts = [Boundary(moment("day", start_of_day(day, period.zone)), day.isoformat()) for day in days[1:]]
     return attrs.evolve(query, splits=tuple(starts))

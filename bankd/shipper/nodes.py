@@ -1,6 +1,7 @@
-"""Get the log, snapshots and history files from whichever node of a bank can give them.
+"""Fetch the log, snapshots and history files of a bank, and fail over between its nodes.
 
-All nodes have the same entries and the same history files. So what one node has dropped or damaged comes from another.
+All nodes have the same entries and the same history files. So if one node has compacted an entry or has a corrupt file,
+another node may still supply it.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -29,15 +30,18 @@ T = TypeVar("T")
 
 READ_S: Final = 1.0  # If no page begins to arrive in this time, or it pauses for as long, another node is asked.
 READ_S_MAX: Final = 8.0  # If no node answers, the time doubles up to this, since the nodes may be far or busy.
-TAKE_S: Final = 60.0  # for a node to take a snapshot; it goes on after that, and the next try finds the snapshot
-PART_S: Final = 10.0  # the longest wait for more of a file
+# The timeout for taking a snapshot. The node carries on after a timeout, so the next try finds the snapshot.
+TAKE_S: Final = 60.0
+PART_S: Final = 10.0  # A download times out after this long without progress.
 
 
 class Nodes:
-    """A `LogSource`. Threads may read the log side by side, and one at a time may fetch files.
+    """A `LogSource` that reads from the nodes of a running bank.
 
-    `endpoints` are the nodes to fetch from. By default they are all that the client knows. `at_most_s` may shorten the
-    time for each call that fetches a file.
+    Several threads may read the log concurrently, but only one at a time may fetch files.
+
+    `endpoints` are the nodes to fetch from, by default all that the client knows. `at_most_s` gets the timeout of each
+    call that fetches a file, and may return a shorter one.
     """
 
     def __init__(
@@ -49,8 +53,8 @@ class Nodes:
         self._bank = bank
         self._given_endpoints = endpoints
         self._at_most_s = at_most_s
-        self._read_s = READ_S
-        self._readers: dict[str, NodeReader] = {}  # They stay connected, because each connection is audited.
+        self._read_timeout_s = READ_S
+        self._readers: dict[str, NodeReader] = {}  # kept open, because each new connection adds to the audit log
         self._snapshots: dict[str, tuple[SnapshotTaken, SnapshotHeader]] = {}  # the last one seen on each node
         self._failed: list[str] = []  # These endpoints are asked last, in this order.
 
@@ -70,24 +74,28 @@ class Nodes:
     def read_log(self, after: int) -> LogPage:
         errors: list[BankError] = []
         compacted: list[LogPage] = []
-        for read in self._ways_to_read():
+        for read in self._log_readers():
             try:
-                page = read(after, self._read_s)
+                page = read(after, self._read_timeout_s)
             except BankError as error:
                 errors.append(error)
                 continue
             if not page.is_compacted:
                 if after + len(page.bodies) >= page.applied_index:
-                    self._read_s = READ_S
+                    self._read_timeout_s = READ_S
                 return page
             compacted.append(page)
         if compacted:
             return max(compacted, key=lambda page: bool(page.digest_before))
-        self._read_s = min(2 * self._read_s, READ_S_MAX)
+        self._read_timeout_s = min(2 * self._read_timeout_s, READ_S_MAX)
         raise errors[0]
 
-    def _ways_to_read(self) -> Iterator[Callable[[int, float], LogPage]]:
-        """Yield the client, which follows the leader, and then each node by itself."""
+    def _log_readers(self) -> Iterator[Callable[[int, float], LogPage]]:
+        """Yield functions that read the log: first through the client, which follows the leader, then from each node.
+
+        The caller resumes the generator only if a read did not deliver the entries. That node is then tried last in
+        future.
+        """
         yield partial(read_log, self._bank)
         endpoints = self._endpoints()
         for endpoint in endpoints if len(endpoints) > 1 else ():
@@ -101,7 +109,7 @@ class Nodes:
         read = partial(self._bank.list_changes, limit=1, kinds=kinds, read=LINEARIZABLE, timeout_s=READ_S)
         try:
             page = read(after=index - 1)
-            while page.more and not page.changes:  # It has passed only expiries so far.
+            while page.more and not page.changes:  # The node has scanned only expiries so far, which `kinds` omits.
                 page = read(after=page.position)
         except BankError as error:
             if error.reason == HISTORY_DAMAGED:  # A damaged old file must not stop the backup of new writes.
@@ -126,7 +134,7 @@ class Nodes:
             try:
                 try:
                     return fetch(endpoint)
-                except SnapshotNotFound:  # A busy node has replaced it by newer ones.
+                except SnapshotNotFound:  # A busy node has replaced the snapshot with a newer one.
                     self._snapshots.pop(endpoint, None)
                     return fetch(endpoint)
             except SnapshotDamaged as damage:
@@ -135,7 +143,8 @@ class Nodes:
                 errors.append(error)
             self._snapshots.pop(endpoint, None)
             self._note_failure(endpoint)
-        raise next((error for error in errors if error.reason != "WRONG_CLUSTER"), errors[0])  # A stray is no cause.
+        # Prefer an error from this bank. WRONG_CLUSTER may only mean that another bank has taken over an old address.
+        raise next((error for error in errors if error.reason != "WRONG_CLUSTER"), errors[0])
 
     def _state_from(self, at_least: int, endpoint: str) -> State:
         parts = [self._open_newest_snapshot(endpoint, at_least)]
@@ -159,7 +168,7 @@ class Nodes:
     def _open_newest_snapshot(self, endpoint: str, at_least: int) -> bytes:
         """Note a node's newest snapshot in `_snapshots`, and return its first part, which has the header."""
         taken = self._bank.cluster.snapshot(endpoint, at_least=at_least, timeout_s=self._at_most_s(TAKE_S))
-        first_part = _gather(partial(self._fetch, endpoint, taken), 0, FIRST_PART)
+        first_part = _fetch_bytes(partial(self._fetch, endpoint, taken), 0, FIRST_PART)
         self._snapshots[endpoint] = taken, decode_header(first_part, Path(f"snapshot {taken.index}"), None)[0]
         return first_part
 
@@ -171,15 +180,15 @@ class Nodes:
 
 def fetch_history_file(fetch: Fetch, file: HistoryFile, begin: int) -> bytes:
     """Return the file at this byte of a snapshot's stream. Raises BankError, with DATA_LOSS if its hash is wrong."""
-    data, found = _gather(fetch, begin, begin + file.size_bytes), content_hash()
+    data, found = _fetch_bytes(fetch, begin, begin + file.size_bytes), content_hash()
     found.update(data)
     if found.digest() != file.content_id:
         raise _data_loss(f"{file_name(file)} is damaged: its hash is {found.hexdigest()}")
     return data
 
 
-def _gather(fetch: Fetch, begin: int, end: int) -> bytes:
-    """Return the parts of a stream that have these bytes. A part never goes beyond its file."""
+def _fetch_bytes(fetch: Fetch, begin: int, end: int) -> bytes:
+    """Download and join the parts of a snapshot stream that cover `begin` to `end`. A part never spans two files."""
     parts: list[bytes] = []
     fetch(begin, end, parts.append)
     return b"".join(parts)

@@ -1,4 +1,4 @@
-"""Describe what a call has answered, in the same way in the client and in the programs on top of it."""
+"""Provide the messages, warnings and JSON helpers that the client shares with the programs built on it."""
 
 import warnings
 from collections.abc import Sequence
@@ -29,7 +29,10 @@ def read_name(mode: ReadMode) -> str:
 
 
 def warn_of_truth(what: str, instead: str, stacklevel: int = 3) -> None:
-    """Warn the caller of a result's `__bool__`. The text names no id, so Python shows it once for a line of code."""
+    """Warn that a failed or empty result was used as a truth value.
+
+    The message contains no id, so that Python's default filter shows it only once per line of code.
+    """
     warnings.warn(f"{what}, but its result counts as true: test {instead} instead", RuntimeWarning, stacklevel)
 
 

@@ -23,7 +23,7 @@ def with_token(client: BankClient, token: str | Callable[[], str] = "") -> BankC
 
 
 def unbound(client: BankClient) -> BankClient:
-    """Return a client with the same options that has met no bank yet. It is not open yet."""
+    """Return a client with the same options that is not bound to any bank (core/known_cluster.py), and not open."""
     other = copy(client)
     other._set_up(attrs.evolve(client._options, known=new_known_cluster(client._options)))
     return other

@@ -38,7 +38,7 @@ BY_SETTINGS: Final = (
     Reason.ACCOUNT_NOT_EMPTY,
     Reason.ACCOUNT_EXPIRED,
 )
-# The words for a tenant, which gets no figures of other accounts.
+# The messages for a tenant, which may not see the amounts of other accounts.
 WITHOUT_FIGURES: Final[Mapping[Reason | None, str]] = {
     Reason.INSUFFICIENT_FUNDS: "{source} had too little",
     Reason.CEILING_EXCEEDED: "{target} had too little room below its ceiling",
@@ -72,7 +72,10 @@ NOTHING_KNOWN: Final = Background()
 
 @attrs.frozen
 class Wording:
-    """The sentences, with a program's own notation for figures. The first argument of each has the currency."""
+    """Builds the explanations with a program's own formatters for amounts, limits and times.
+
+    `money`, `limit` and `use` take the currency from their first argument.
+    """
 
     money: Callable[[Transfer | Account, int], str]
     limit: Callable[[Transfer | Account, Limit], str]
@@ -176,7 +179,10 @@ class Wording:
         return f"the balance of {name} was not 0{self._limit_on_sweep(account)}"
 
     def _limit_on_sweep(self, account: Account) -> str:
-        """Name a velocity limit that keeps a sweep from emptying the account. It only lowers the amount (K29)."""
+        """Name a velocity limit that keeps a sweep from emptying the account, or return "".
+
+        A limit reduces a sweep instead of refusing it (K29), so the recorded refusal does not mention the limit.
+        """
         for use in account.velocity if account.balance > 0 else ():
             limit = use.limit
             passes_amount = limit.amount is not None and use.amount + account.balance > limit.amount

@@ -1,7 +1,7 @@
-"""Name the reads from which the legs of a spend, a settlement or a refund are worked out.
+"""Define the reads that are needed to build the legs of a spend, a settlement or a refund.
 
-A client makes them within the time limit of its call. The outbox works out the same legs, and reads through the public
-methods of the client that it was given (sql/core/bank.py).
+`ClientLookups` makes them within the timeout of a client's call. The outbox builds the same legs with its own
+implementation, which uses the public methods of the client that it was given (sql/core/bank.py).
 """
 
 from collections.abc import Callable, Sequence

@@ -27,7 +27,9 @@ DEFAULT_PORT: Final = 7401
 TIMEOUT_S: Final = 5.0  # covers every try; an election takes 1 to 2 s, so one failover fits in
 IN_FLIGHT_MAX: Final = 256  # calls that may wait for answers at the same time
 BATCH_SIZE: Final = 1000  # rows of one request of transfer_many
-# For a fact that only a restore can change. At a node that may be a lone old machine, it is linearizable.
+# A stale read for facts that only a restore can change, such as an account's currency. A leaderless node may be left
+# over from before a restore, so until the client has pinned a cluster id, such a node gets a linearizable read instead.
+# core/calls.py recognizes this object by identity.
 GLANCE: Final = Stale()
 ONE_TRY: Final = RetryPolicy(tries_max=1)
 
@@ -43,7 +45,7 @@ if TYPE_CHECKING:
 
 
 class LocalInbox(Protocol):
-    """A way to a local node that is shorter than a socket."""
+    """An in-process channel to a local node, which is faster than a socket."""
 
     def post(self, call: "ClientCall[Any]", deadline_s: float) -> Callable[[float], object] | None:
         """Send a call, or return None if it needs a socket.
@@ -124,7 +126,7 @@ def _new_outages(options: "ClientOptions") -> Outages:
 
 
 def new_known_cluster(options: "ClientOptions") -> KnownCluster:
-    """Return the knowledge of a client that has met no node yet."""
+    """Return the initial `KnownCluster` of a client that has not connected yet."""
     return KnownCluster(options.cluster or "", is_local=options.local_node is not None)
 
 
@@ -211,7 +213,7 @@ class ClientOptions:
 
         `any_bank` is for questions about the node itself, which a node without accounts must answer, too.
         """
-        if self.shared_folder is not None:  # Its host reports an address at which another bank may listen.
+        if self.shared_folder is not None:  # The address that the host process reports may belong to another bank.
             address = self.shared_folder.address
         outages = Outages(is_logged=False)  # The failure of one node is no outage of the bank.
         known = self.known.without_number() if any_bank else self.known

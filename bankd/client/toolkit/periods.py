@@ -78,9 +78,9 @@ class Period:
         return self.day_of(time_ns) != self.day_of(time_ns - 1)
 
     def end_within_day(self) -> int | None:
-        """Return one of the two ends at which no day begins, or None if the period consists of whole days.
+        """Return a boundary of the period that is not the start of a day, or None if the period has whole days.
 
-        The first and the last possible time stand for any day that is too early or too late for a bank.
+        0 and TIME_NS_MAX are ignored, because `moment` clamps dates outside a bank's range to these values.
         """
         ends = [time_ns for time_ns in (self.since_ns, self.until_ns) if time_ns and time_ns != TIME_NS_MAX]
         return next((time_ns for time_ns in ends if not self.begins_day(time_ns)), None)
@@ -95,7 +95,7 @@ def next_month(first: date) -> date:
 
 
 def end_or_none(until_ns: int | None) -> int | None:
-    """Return None, which is no end, for a far end such as 9999-12-31. `moment` has made that the last possible time."""
+    """Return None (no end) for TIME_NS_MAX, to which `moment` clamps a distant date such as 9999-12-31."""
     return None if until_ns == TIME_NS_MAX else until_ns
 
 

@@ -88,7 +88,7 @@ def download_snapshot(
 
 def known_endpoints(bank: SyncBankClient) -> tuple[str, ...]:
     """Return the addresses of the nodes that a client has heard of."""
-    if bank._options.local_node is not None:  # It reports an address at which another bank may listen.
+    if bank._options.local_node is not None:  # The address that a local node reports may belong to another bank.
         return bank._options.endpoints
     return bank._driver.known_addresses()
 

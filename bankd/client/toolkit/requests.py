@@ -1,4 +1,4 @@
-"""Check requests as the client does before it sends them, for programs that must know that before they pay anything."""
+"""Validate requests without sending them, for programs that must check all input before the first payment."""
 
 from collections.abc import Iterable, Sequence
 

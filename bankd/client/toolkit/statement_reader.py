@@ -114,7 +114,7 @@ class StatementReader:
         return next((period.index for period in closed if period.last_day >= last_day), None)
 
     async def _dated_transfers(self, index: int, is_wanted: _Filter = lambda _: True) -> list[Transfer]:
-        """Return what was recorded in the period, before it but dated later, and after it but dated earlier."""
+        """Return the transfers recorded in the period, and those whose value date moves them into or across it."""
         since_ns, until_ns = self._period.since_ns, self._period.until_ns
         queries = [
             Conditions(until=since_ns, value_date_min=self._period.first_day),
