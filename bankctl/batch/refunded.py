@@ -82,7 +82,8 @@ class Refunds:
         _, record = self._rows[row.number]
         if not is_wholly_refunded(record):
             return refund_words(record)
-        return f"{WHOLLY} (leave the row out {IF_SETTLED}; to pay it again, {how_to_pay_again([row])})"
+        # Do not advise deleting the row. That changes all computed ids of the file, and pays its other rows again.
+        return f"{WHOLLY} (nothing is owed {IF_SETTLED}; to pay it again, {how_to_pay_again([row])})"
 
     def summary(self) -> str:
         """Return a sentence about all refunded rows, or "" if there is none."""

@@ -44,7 +44,7 @@ def test_each_row_names_its_refund_and_is_not_paid_again(bank, send, content, fl
     refund(bank)
     ran = send(content, f"--batch-id nov {flags}")
     ann, ben, cem = ran.lines[-3:]
-    assert f"; refunded since (leave the row out {SETTLED}; to pay it again, send it" in ann
+    assert f"; refunded since (nothing is owed {SETTLED}; to pay it again, send it" in ann
     assert ("send it alone" in ran.out + ran.err) == (content != TOGETHER)
     assert ("other wholly refunded rows of its transaction" in ann) == (content == TOGETHER)
     assert ("new tx_id" in ann) == (content != PLAIN)
@@ -72,7 +72,7 @@ def test_values_for_programs_stay_and_a_warning_names_the_refunds(bank, send, fl
         ((PLAIN, "--label a=1"), (PLAIN, "--label a=2"), 2, SUMMARY),
         ((PLAIN, "--id-prefix x-"), (PLAIN, "--id-prefix x- --label a=2"), 2, SUMMARY),
         ((DATED, "--date-order day-first"), (DATED, "--date-order month-first"), 2, SUMMARY),
-        ((TOGETHER, ""), (TOGETHER, "--batch-id b --label a=2"), 2, "line 2 was refunded since (leave the row out if"),
+        ((TOGETHER, ""), (TOGETHER, "--batch-id b --label a=2"), 2, "line 2 was refunded since (nothing is owed if"),
         ((WITH_IDS, ""), (WITH_IDS.replace("\n0", "\n"), ""), 2, f"of the earlier payments: {COUNTS}"),
         ((WITH_IDS, ""), (MOVED, ""), 7, f"under these ids: {COUNTS}"),
         ((WITH_IDS, ""), (PLAIN, "--refuse-lookalikes"), 2, f"03 and 01 (refunded since); of these payments: {COUNTS}"),
@@ -156,3 +156,13 @@ def test_table_names_the_refunds_and_a_new_batch_sums_them_up_once(bank, send, f
     assert ran.err.count(SUMMARY) == 1
     _, ann, ben, cem = ran.lines
     assert ("committed; refunded since  " in ann, "partly refunded" in ben, "refunded" in cem) == (True, True, False)
+
+
+@pytest.mark.parametrize("flags", ["", "--dry-run"])
+def test_refunded_row_does_not_advise_the_edit_that_pays_a_file_without_ids_twice(bank, send, flags):
+    send(PLAIN)
+    refund(bank)
+    ran = send(PLAIN, flags)
+    send(PLAIN.replace("club,ann,10.00\n", "") if "leave" in ran.out + ran.err else PLAIN)
+    assert received(bank) == LEFT
+    assert f"refunded since (nothing is owed {SETTLED};" in ran.out

@@ -43,7 +43,7 @@ def test_each_row_says_what_would_happen_and_why(ask):
         "",
         "1  acct1 -> acct2  2.00  already paid on 2023-11-14, nothing would move",
         "2  acct1 -> acct2  3.00  would be an id conflict (recorded with another amount); refunded since "
-        "(leave the row out if it was paid again already or the refund is to stay; "
+        "(nothing is owed if it was paid again already or the refund is to stay; "
         "to pay it again, send it alone with a new tx_id under a new --batch-id)",
         "3  acct2 -> acct1  1.00  would be an id conflict (recorded with another reverses)",
         "4  acct1 -> acct2  10.00  would be committed",
