@@ -41,7 +41,7 @@ from bankd.types import BALANCE_MAX, DEFAULT_CURRENCY, NO_CEILING, NO_END, NO_FL
 from bankd.values.classes import value_class
 from bankd.values.times import to_datetime
 
-HASH_DIGITS: Final = 32  # 128 bits: no two rows meet
+HASH_DIGITS: Final = 32  # 128 bits, so that collisions are negligible
 REMEMBERED_CELLS: Final = 1024  # most files have few different settings, and each is read only once
 
 _NO_BOUND: Final = {"floor": NO_FLOOR, "ceiling": NO_CEILING}
@@ -63,12 +63,15 @@ class Settings:
 
     @property
     def code(self) -> str:
-        """The currency as a request names it."""
+        """The currency code to put into a request, which is "" for the default currency."""
         return "" if self.currency.is_default else self.currency.code
 
     @cached_property
     def id_values(self) -> str:
-        """The values from which the request id is computed, so their format must never change. Defaults give none."""
+        """The settings as they are hashed into the request id, or "" if all are defaults.
+
+        This format must never change, or a repeated import would no longer be recognized as a retry.
+        """
         end = () if self.spend_until == NO_END else (self.spend_until,)
         values = (self.code, self.floor, self.ceiling, self.state.value, self.labels, *end)
         return "".join([f"\0{value}" for value in values]) if self.code or self.changes else ""
@@ -99,7 +102,7 @@ class NewAccount:
     line: int
     account: str
     initial_balance: int
-    has_balance: bool  # the row says what it is
+    has_balance: bool  # The row states an opening balance, or has a currency that allows none.
     in_0_2_0: str = ""  # the account's name as early builds of 0.2.0 read it (`older_versions`), if that differs
     settings: Settings = DEFAULTS
     id_prefix: str = ""
@@ -162,8 +165,12 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
             rows.append(reader.read(line, record))
         except ValueError as error:
             faults.append(Fault(line, str(error)))
-    faults += (*_repeated(rows), *_missing_balances(rows), *(() if ends_with_account else _total(rows)))
-    faults = faults or [*_misfit_headings(rows, table, layout, currencies)]
+    faults += (
+        *_duplicate_account_faults(rows),
+        *_missing_balances(rows),
+        *(() if ends_with_account else _total_row_faults(rows)),
+    )
+    faults = faults or [*_heading_faults(rows, table, layout, currencies)]
     if faults:
         raise BatchInvalid(sorted(faults, key=lambda fault: fault.line), rows)
     # If early builds read two rows as the same name, they refused the file and opened nothing.
@@ -172,7 +179,7 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
 
 
 class _RowReader:
-    """Reads the rows of one file. Each method raises ValueError: a cell is not what its column says."""
+    """Parses the rows of one file. Each method raises ValueError for an invalid cell."""
 
     def __init__(self, reading: Reading, in_0_2_0: Reading | None, amounts: Amounts, currencies: Currencies) -> None:
         self._reading = reading
@@ -212,7 +219,7 @@ class _RowReader:
         if state not in tuple(AccountState):
             raise ValueError(f"state: {record['state']!r} is not one of {words(list(AccountState))}")
         labels = to_labels(record.get("labels", ""), self._reading)
-        end = _end(record.get("spend_until", ""))
+        end = _parse_spend_until(record.get("spend_until", ""))
         return Settings(currency, floor, ceiling, AccountState(state), labels, end, frozenset(record))
 
     def _currency(self, record: Record) -> Currency:
@@ -257,11 +264,11 @@ def _how_to_add(code: str, exponent: str, default: Currency) -> str:
     return f"if it is the default currency, name it: bankctl currency add {shell_word(code)} --default; otherwise {add}"
 
 
-def _end(cell: object) -> int:
+def _parse_spend_until(cell: object) -> int:
     """Read a `spend_until`. A time without an offset is in UTC, and a day means its start."""
     text = tidy(str(cell))
     try:
-        if is_pointed_date(text):  # The table has rewritten those with one meaning, so this says what is wrong.
+        if is_pointed_date(text):  # `Table.records` has converted the valid ones, so `read_date` raises the reason.
             text = read_date(text)
         return end_ns(parse_end(text.lower() if text.isalpha() else text)) if text else NO_END
     except ValueError as error:
@@ -298,7 +305,7 @@ def _missing_balances(rows: Sequence[NewAccount]) -> Iterator[Fault]:
                 )
 
 
-def _misfit_headings(
+def _heading_faults(
     rows: Sequence[NewAccount], table: Table, layout: Layout, currencies: Currencies
 ) -> Iterator[Fault]:
     for column in ACCOUNTS.amounts:
@@ -316,13 +323,13 @@ def _has_amount(row: NewAccount, column: str) -> bool:
     return row.initial_balance != 0
 
 
-def _total(rows: Sequence[NewAccount]) -> Iterator[Fault]:
+def _total_row_faults(rows: Sequence[NewAccount]) -> Iterator[Fault]:
     total = sum(row.initial_balance for row in rows)
     if rows and 0 < rows[-1].initial_balance * 2 == total and TOTAL.match(rows[-1].account):
         yield Fault(rows[-1].line, f"account: {rows[-1].account!r} {TOTAL_ADVICE}")
 
 
-def _repeated(rows: Sequence[NewAccount]) -> Iterator[Fault]:
+def _duplicate_account_faults(rows: Sequence[NewAccount]) -> Iterator[Fault]:
     lines: dict[str, int] = {}
     for row in rows:
         if (first := lines.setdefault(row.account, row.line)) != row.line:

@@ -79,13 +79,13 @@ def account_records(table: Table, layout: Layout, reading: Reading) -> Records:
     if layout is EXPORT:
         records = _exported(records, reading)
     skipped = set(ignored) - {"account", "created_at"} | ({"exponent"} if "currency" in ignored else set())
-    has_told = "initial_balance" in ignored
+    skips_balance_check = "initial_balance" in ignored
     for line, record in records:
         if isinstance(record, dict):
             for name in skipped:
                 record.pop(name, None)
-            if not has_told and "balance" in record and record["balance"] != record.get("initial_balance"):
-                has_told = True
+            if not skips_balance_check and "balance" in record and record["balance"] != record.get("initial_balance"):
+                skips_balance_check = True
                 yield line, ValueError(OTHER_BALANCES)
             if record.pop("velocity", NO_LIMITS) not in (NO_LIMITS, []):
                 yield line, ValueError(HAS_LIMITS)

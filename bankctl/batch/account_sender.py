@@ -2,7 +2,7 @@
 
 | the row has | what is sent |
 |---|---|
-| the default currency and settings | `CreateAccount`, which every cluster knows; many share a log entry |
+| the default currency and settings | `CreateAccount`, which every cluster version supports; many share a log entry |
 | others, and no opening balance | a transaction that opens the account; a whole chunk goes in one request |
 | settings and an opening balance | `CreateAccount`, because no leg has an opening balance, and then an update |
 
@@ -28,7 +28,7 @@ from bankd.types import BALANCE_MAX, AccountId, AtLeast, LogIndex
 
 Outcome = Account | Transaction | BankError
 
-CREATED_TOGETHER: Final = 250  # a client has them all in progress at once, so they share one timeout
+CREATED_TOGETHER: Final = 250  # These requests are in flight at the same time, and share one timeout.
 
 _NOT_SENT: Final = Unavailable(NOT_SENT)
 
@@ -65,11 +65,11 @@ def send(context: CommandContext, openings: Sequence[Opening]) -> None:
         return
     if due := [one for one in openings if one.row.is_leg or one.update is not None]:
         requests, timeout_s = [transaction_of(one.row) for one in due], context.left_s() or CHUNK_S
-        _note(due, [OutcomeUnknown(IN_DOUBT)] * len(due))
-        _note(due, context.bank.submit_many(requests, batch_size=CHUNK_ROWS, timeout_s=timeout_s))
+        _store_outcomes(due, [OutcomeUnknown(IN_DOUBT)] * len(due))
+        _store_outcomes(due, context.bank.submit_many(requests, batch_size=CHUNK_ROWS, timeout_s=timeout_s))
 
 
-def _note(openings: Sequence[Opening], results: Sequence[object]) -> None:
+def _store_outcomes(openings: Sequence[Opening], results: Sequence[object]) -> None:
     """Note the outcome of each row's transaction."""
     for one, result in zip(openings, results, strict=True):
         assert isinstance(result, Transaction | BankError), f"{result} is no answer to a transaction"
@@ -81,7 +81,7 @@ def _note(openings: Sequence[Opening], results: Sequence[object]) -> None:
 
 
 def _create(context: CommandContext, openings: Sequence[Opening], rows: Sequence[NewAccount]) -> bool:
-    """Send `CreateAccount` for each row, and note its outcome in the opening at the same place.
+    """Send `CreateAccount` for each row, and store its outcome in the corresponding opening.
 
     Return whether all were answered. After a failure no further rows are sent, because each would wait for another
     timeout.
@@ -103,7 +103,7 @@ def _create(context: CommandContext, openings: Sequence[Opening], rows: Sequence
 def _find_opened_by_0_2_0(context: CommandContext, openings: Sequence[Opening]) -> bool:
     """Note which rows opened their accounts under names of 0.2.0, so that no opening balance is paid twice.
 
-    Return whether all questions were answered.
+    Return False if a request failed. The caller must then send nothing.
     """
     renamed = {one.row.in_0_2_0: one for one in openings if one.row.in_0_2_0}
     initial_balances = {name: one.row.initial_balance for name, one in renamed.items()}
@@ -113,7 +113,8 @@ def _find_opened_by_0_2_0(context: CommandContext, openings: Sequence[Opening]) 
         for opening in renamed.values():
             opening.outcome = error
         return False
-    # These accounts exist, so the requests open nothing. Each answer shows whether it was this request that did.
+    # These accounts exist, so `CreateAccount` opens nothing. It succeeds as a retry if this row once opened the
+    # account. Otherwise it fails with AccountExists, and the row must still be sent under its current name.
     asked = [renamed[name] for name in existing]
     is_answered = _create(context, asked, [attrs.evolve(one.row, account=one.row.in_0_2_0) for one in asked])
     for opening in asked:
@@ -134,7 +135,8 @@ class DrySender:
     def send(self, openings: Sequence[Opening]) -> None:
         created = [one for one in openings if not one.row.is_leg and not self._was_opened_by_0_2_0(one)]
         due = [one for one in openings if one.row.is_leg or (one.row.has_two_writes and one.may_update)]
-        # An account is in a file only once. So earlier chunks matter only by what they took from @opening (K9).
+        # Each chunk is a separate dry run, which does not see the earlier chunks. No account appears twice, so those
+        # affect it only through the balance of @opening (K9). One dummy account stands in for their opening balances.
         earlier = [AccountRequest(self._context.bank.make_tx_id(), min(self._paid, BALANCE_MAX))] if self._paid else []
         requests = [*earlier, *[_request_of(one.row) for one in created]]
         results = self._decide([*requests, *[transaction_of(one.row) for one in due]]).results[len(earlier) :]
@@ -142,7 +144,7 @@ class DrySender:
             assert isinstance(result, Account | BankError), f"{result} is no answer to an opening"
             one.opened(result)
             self._paid += result.initial_balance if isinstance(result, Account) and not result.repeated else 0
-        _note(due, results[len(created) :])
+        _store_outcomes(due, results[len(created) :])
 
     def _was_opened_by_0_2_0(self, opening: Opening) -> bool:
         """Note if the row has opened an account under its name of 0.2.0, and return whether it has."""

@@ -3,10 +3,13 @@
 It takes two steps. `Amounts.read` finds the number that a cell means, from the file alone. `Written.minor_units` then
 checks it against the currency of its account. So the currency can make an amount invalid, but never changes its value.
 
-1.250 and 1,250 have two meanings. They are read if the user states the decimal mark. They are also read if two clues
-agree: the other amounts of the file show which mark is the decimal one, and the result is how that currency is usually
-written. That is 1.250 for a currency with three decimals or more, and 1,250 for one without decimals. A comparison
-pays nothing, so one clue is enough for it: the mark that the other amounts show, or else a currency without decimals.
+1.250 and 1,250 are ambiguous, because the mark may be a decimal mark or a thousands separator. They are accepted if the
+user states the decimal mark. They are also accepted if two clues agree: the other amounts of the file show which mark
+is the decimal one, and the result is how that currency is usually written. That is 1.250 for a currency with three
+decimals or more, and 1,250 for one without decimals.
+
+`bankctl reconcile` pays nothing, so one clue is enough for it: the mark that the other amounts show, or else a currency
+without decimals.
 """
 
 import re
@@ -28,7 +31,7 @@ EXPONENTS: Final = range(EXPONENT_MAX + 1)
 
 # €.47 and $.47 USD, but not Fr.47, ₹.47, €. 47 or €.47,00, whose point ends the sign of the currency.
 _CENTS_AFTER_SYMBOL: Final = re.compile(r"[^0-9]*[^\w\s.₹]\.([0-9]++)(?!.?[0-9])")
-_TWO_MEANINGS: Final = re.compile(r"[1-9][0-9]{0,2}([.,])[0-9]{3}")
+_AMBIGUOUS: Final = re.compile(r"[1-9][0-9]{0,2}([.,])[0-9]{3}")
 _DECIMALS: Final = re.compile(r"([.,])([0-9]+)\Z")
 _OTHER_MARK: Final = {".": ",", ",": "."}
 
@@ -103,7 +106,7 @@ class Amounts:
                 raise ValueError(f"{text} has no digit before its point (write 0.{cents[1]} or {cents[1]}), {advice}")
             number = number.replace(cents[1], f"0.{cents[1]}") if self.stated == "." else number
         minus = "-" if signed and number.startswith(("-", "−")) else ""
-        number, exponents = self._with_one_meaning(number[len(minus) :], minus)
+        number, exponents = self._disambiguate(number[len(minus) :], minus)
         decimals = min(decimals_of(without_zeros(number, 0)), EXPONENT_MAX)
         parse = parse_signed if signed else parse_money
         units = parse(minus + without_zeros(number, decimals), decimals, decimal_mark="")
@@ -111,12 +114,12 @@ class Amounts:
             raise ValueError(f"{text} does not have {self.stated!r} before its decimals, as --decimal-mark says")
         return Written(text, number, units, decimals, signs, exponents)
 
-    def _with_one_meaning(self, number: str, minus: str) -> tuple[str, range]:
+    def _disambiguate(self, number: str, minus: str) -> tuple[str, range]:
         """Return a spelling of the number that cannot be misread, and the exponents for which that is certain."""
-        twofold = _TWO_MEANINGS.fullmatch(number)
+        twofold = _AMBIGUOUS.fullmatch(number)
         if twofold is None:
             return number, EXPONENTS
-        mark = self.stated or self._shown_mark
+        mark = self.stated or self._inferred_mark
         if not mark:
             raise ValueError(ambiguous(minus + number))
         if twofold[1] == mark:
@@ -124,12 +127,12 @@ class Amounts:
         return number.replace(twofold[1], ""), EXPONENTS if self.stated or self._compared_in else EXPONENTS[:1]
 
     @cached_property
-    def _shown_mark(self) -> str:
+    def _inferred_mark(self) -> str:
         """The decimal mark of the file, or "" if its amounts show none, or both."""
         marks = {mark_of(number) for number in self._numbers()} - {""}
         marks |= {"."} if self._is_exact else set()
         if not marks and self._compared_in and self._compared_in.exponent == 0:
-            marks = {_OTHER_MARK[match[1]] for number in self._numbers() if (match := _TWO_MEANINGS.fullmatch(number))}
+            marks = {_OTHER_MARK[match[1]] for number in self._numbers() if (match := _AMBIGUOUS.fullmatch(number))}
         return marks.pop() if len(marks) == 1 else ""
 
     def _numbers(self) -> Iterable[str]:
@@ -147,9 +150,9 @@ def name_of(currency: Currency) -> str:
 
 
 def mark_of(number: str) -> str:
-    """Return the decimal mark that a number shows, or "". 1,250,000 shows the point, and 1,250 shows none."""
+    """Infer the decimal mark from a number, or return "". 1,250,000 implies a point, and 1,250 implies nothing."""
     last = _DECIMALS.search(number[-SHOWN_CHARS_MAX:])
-    if last is None or _TWO_MEANINGS.fullmatch(number):
+    if last is None or _AMBIGUOUS.fullmatch(number):
         return ""
     return last[1] if number.count(last[1]) == 1 else _OTHER_MARK[last[1]]
 
@@ -169,7 +172,7 @@ def without_zeros(number: str, decimals: int) -> str:
         return number
     kept = fraction[:decimals]
     shorter = f"{whole}{mark}{kept}" if kept else whole
-    if not _TWO_MEANINGS.fullmatch(shorter):
+    if not _AMBIGUOUS.fullmatch(shorter):
         return shorter
     return f"0{shorter}" if kept else re.sub("[.,]", "", whole)
 

@@ -20,16 +20,17 @@ class Reading:
 
     def value(self, cell: str) -> str:
         """Return the id of a transfer, or a text. Raises ValueError: a spreadsheet has shortened it."""
-        return self._unmarked(cell if self.is_exact else tidy(cell), formerly=self.is_of_0_2_0)
+        return self._strip_text_marker(cell if self.is_exact else tidy(cell), formerly=self.is_of_0_2_0)
 
     def account(self, cell: str) -> str:
         """Return the id of an account. Raises ValueError: a spreadsheet has shortened it."""
         cell = cell if self.is_exact and not self.is_of_0_2_0 else tidy(cell)
-        name = self._unmarked(cell, formerly=self.is_of_0_2_0)
+        name = self._strip_text_marker(cell, formerly=self.is_of_0_2_0)
         # No customer can be called @ann, so the apostrophe of '@ann is a part of the name.
-        return self._unmarked(cell, formerly=True) if name.startswith(SYSTEM_PREFIX) else name
+        return self._strip_text_marker(cell, formerly=True) if name.startswith(SYSTEM_PREFIX) else name
 
-    def _unmarked(self, cell: str, *, formerly: bool) -> str:
+    def _strip_text_marker(self, cell: str, *, formerly: bool) -> str:
+        """Remove the apostrophe that marks a CSV cell as text. `formerly` selects the rule of early builds of 0.2.0."""
         if not self.is_csv:
             return cell
         if is_shortened(cell):

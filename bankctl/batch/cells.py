@@ -22,7 +22,7 @@ DATE_CHARS_MAX: Final = 60
 LABELS_CHARS_MAX: Final = 4096  # of a cell; far more than the ledger takes
 REMEMBERED_DAYS: Final = 1024  # a large file has few different days
 DAY_FIRST, MONTH_FIRST = "day-first", "month-first"
-FIRST_SHORT_YEAR: Final = 1970  # A year of two digits is one of the hundred from this one on.
+FIRST_SHORT_YEAR: Final = 1970  # Two-digit years are read as 1970 to 2069.
 AS_ISO: Final = "write it as 2026-11-30"
 
 _MIDNIGHT: Final = re.compile(r"[T ,]+(?:0?0:00(?::00(?:\.0+)?)?|12:00(?::00)? ?AM)\Z", re.IGNORECASE)
@@ -86,7 +86,7 @@ class FileDates:
 
     @cached_property
     def _examples(self) -> dict[str, str]:
-        """For each order that the file shows, a date that can have no other."""
+        """Map each date order found in the file to a date that proves it, such as 11/25/2026 for month-first."""
         texts = dict.fromkeys(cell for cell in self._cells() if isinstance(cell, str))
         examples: dict[str, str] = {}
         for match in filter(None, (_IN_DIGITS.fullmatch(bare_date(text)) for text in texts)):
@@ -171,7 +171,7 @@ def why_no_date(shown: str) -> str:
 def read_labels(cell: object, *, is_exact: bool = False) -> dict[str, str]:
     """Return the labels of a JSON object, or of a text such as tier=gold,region=eu. Their limits are not checked.
 
-    A pair that has a comma stands in quotes. With `is_exact`, bankctl wrote the cell, and spaces are kept.
+    A pair that contains a comma must be quoted. With `is_exact`, bankctl wrote the cell, and spaces are kept.
     """
     if isinstance(cell, dict):
         pairs = list(cell.items())

@@ -11,7 +11,7 @@ An id prefix is put in front of the whole id. A file that was begun without one 
 prefix pays nothing twice. The ids under another prefix cannot be guessed, so under a different prefix the file is a new
 batch.
 
-What the digits cover is a stored format:
+The input of the hash must never change, because the ledger stores the ids. It covers:
 - Accounts, amounts, written ids, and the HASHED columns. An amount counts as the file has it: CSV in hundredths, JSON
   in minor units. So the ids do not depend on the accounts' currencies, or on whether the accounts exist yet.
 - No other column, and no future one. With or without its value dates and labels a file has the same ids, and the ledger
@@ -31,7 +31,7 @@ from bankctl.batch.transactions import groups_of
 from bankd.core.columns import Values
 from bankd.types import ID_BYTES_MAX, LEGS_MAX
 
-HASH_DIGITS: Final = 32  # 128 bits: no two files meet
+HASH_DIGITS: Final = 32  # 128 bits, so that collisions are negligible
 NAMES_BYTES_MAX: Final = ID_BYTES_MAX - HASH_DIGITS - len(f"batch---99999999#{LEGS_MAX}")  # of the prefix and the run
 TEXTS: Final = ("memo", "reference", "reverses")
 HASHED: Final = (*TEXTS, "transaction")
@@ -65,7 +65,7 @@ class Ids:
     def _mark_transactions(self, lines: list[str]) -> None:
         """Add a digest of all legs of a transaction to the line of each.
 
-        So it counts which rows belong together, but not what the file calls their transaction.
+        The ids then depend on which rows belong together, but not on the name in the column `transaction`.
         """
         for places in self._transactions:
             all_legs = digest_of(sorted(lines[place] for place in places))
@@ -114,10 +114,11 @@ class Ids:
         return f"{self[place]}#{leg}" if leg else self[place]
 
     def of_first(self) -> set[str]:
-        """Return the ids to look up to learn whether the file was begun. If it was, at least one of them is recorded.
+        """Return the ids that show whether sending of the file has begun. If so, at least one of them is recorded.
 
-        Rows are sent in order, and refusals are recorded, too. So the first row that needs an id shows it. Before value
-        dates and labels were added to the file, that row had the lowest number among its equals.
+        Rows are sent in order, and refusals are recorded, too. So it is enough to look up the first row that needs a
+        computed id. But value dates and labels change the numbering of otherwise equal rows. If they were added to the
+        file after it was sent, that row had the lowest number of its duplicates, so that id is returned as well.
         """
         return {self.of_row(self._first), self.of_row(self._first_equal)}
 

@@ -1,7 +1,8 @@
-"""Keep the days and the force of exported payments in another bank, or warn that they are lost. This does no I/O.
+"""Preserve the dates and the `force` flags of payments that are copied from an export into another bank. No I/O.
 
-Both are part of a request. So they are sent only if the user asks: otherwise a copy that an older bankctl has begun
-would go on with id conflicts.
+The ledger compares both fields when an id is sent again, and older versions of bankctl left them out. Sending them by
+default would cause id conflicts when resuming a copy that such a version began. So they are sent only with --keep-dates
+and --keep-forced. Otherwise the user is warned that they are lost.
 """
 
 from collections.abc import Sequence
@@ -27,7 +28,11 @@ def date_by_times(payments: Sequence[Payment], zone: tzinfo) -> None:
 
 
 def force_again(payments: Sequence[Payment]) -> None:
-    """Force what was forced. Captures are forced, too: no floor could refuse them, but one can refuse their copies."""
+    """Set `force` on the payments that were originally forced, and on captures.
+
+    A capture spent money that was already reserved. It is copied as a plain transfer, which the source's floor could
+    refuse.
+    """
     for row in payments:
         row.is_forced = row.was_forced or row.is_capture
 

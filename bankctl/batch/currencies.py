@@ -33,7 +33,7 @@ class Currencies(Protocol):
 
 
 def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Currencies, source: Source) -> None:
-    """Set the currency and the amount of each payment. Copies would double the memory that a large file takes.
+    """Set the currency and the amount of each payment in place, because copies would double the memory use.
 
     Raises:
       BatchInvalid: a row has no single currency, or an amount or its heading does not fit it.

@@ -3,9 +3,11 @@
 A heading never changes an amount. It only refuses a file that would be paid in another unit or currency than it names.
 Only a heading that `--column` maps can say anything, because all others are plain names such as `amount`.
 
-Many codes and signs are also words: "second try", "PHP course", "Mo-Fr". These count only where a unit stands, as in
-`amount_try`, `Net PHP` and `Betrag (Fr.)`. SSP is Statutory Sick Pay where it names a part of the amount, as in
-`Net pay incl. SSP`. That is no rule for all codes, because `Amount incl. USD` means "with tax, in dollars".
+Many currency codes and signs are also ordinary words: "second try", "PHP course", "Mo-Fr". They are read as a currency
+only in a position where a unit is expected, as in `amount_try`, `Net PHP` and `Betrag (Fr.)`.
+
+SSP is a special case. In `Net pay incl. SSP` it means Statutory Sick Pay, and not the South Sudanese pound. Other codes
+after "incl." are still currencies, because `Amount incl. USD` means "with tax, in dollars".
 """
 
 import re
@@ -20,7 +22,7 @@ from bankd.base.text.currency_signs import SIGNS, is_known_sign, is_sign_of, spl
 from bankd.base.text.tidy import tidy
 from bankd.types import Currency
 
-_HUMP: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")  # between the words of amountInCents
+_CAMEL_CASE_BOUNDARY: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")  # between the words of amountInCents
 _WORD: Final = re.compile(r"[A-Z]{0,2}[$¥]|[^\W\d_]+|[^\w\s.-]")  # or a sign such as US$, or a bracket
 _MINOR_UNITS: Final = re.compile(
     r"(?<!per )(?<!pour )(?<!and )(?<!und )(?<!& )"  # as in "5 per cent" and "dollars and cents"
@@ -83,7 +85,8 @@ def other_currency(heading: str, currency: Currency, codes: Collection[str]) -> 
     signs = [*named_currencies(heading, codes)]
     if not currency.code:  # It may be any currency, except the other ones of the bank.
         signs = signs if all(sign in codes for sign in signs) else []
-    elif not is_known_sign(currency.code):  # The $ of many currencies may be its own, and EURC has the sign of EUR.
+    # A custom currency may use $, and a code such as EURC may use the sign of EUR.
+    elif not is_known_sign(currency.code):
         peg = currency.code[:3] if len(currency.code) == len("EURC") else ""
         signs = [] if any(sign == "$" or is_sign_of(sign, peg) for sign in signs) else signs
     names_own = any(is_sign_of(sign, currency.code) for sign in (*signs, *words_of(heading)))
@@ -99,7 +102,7 @@ def other_units(heading: str, source: Source, currency: Currency) -> str | None:
 
 
 def words_of(heading: str) -> list[str]:
-    return _WORD.findall(_HUMP.sub(" ", normalize("NFKC", heading)))
+    return _WORD.findall(_CAMEL_CASE_BOUNDARY.sub(" ", normalize("NFKC", heading)))
 
 
 def says_minor_units(heading: str) -> bool:

@@ -15,7 +15,7 @@ _ID_HEADING: Final = re.compile(r"(?:(?:client_?tx|tx|txn|trans[a-z]*|payment|pa
 _DAY_HEADING: Final = re.compile(r"(?:\A|_)(?:date|day|valuta)(?:\Z|_)|datum")
 
 TOTAL: Final = re.compile(r"(?:grand |sub)?(?:totals?|sum|summe|gesamt|somme|suma|totaal|totale)\b:?", re.IGNORECASE)
-# It names no figure, because a total that was copied from our own reading would confirm nothing.
+# This advice omits the sum on purpose. A total copied from our own output would confirm nothing.
 CONFIRM_TOTAL: Final = "if the file is right, add --expect-total with the sum from your own records"
 TOTAL_ADVICE: Final = "is the total of the other rows (delete this row)"
 
@@ -54,7 +54,7 @@ class Layout:
     takes_total: bool = False  # Its command has --expect-total.
 
     def suspicion(self, sentence: str) -> str:
-        """Return the sentence of a fault that a right file can have, too, with the flag that answers it."""
+        """Return the message of a heuristic check. Advise --expect-total as the override, if the command has it."""
         return f"{sentence}; {CONFIRM_TOTAL}" if self.takes_total else sentence
 
 
@@ -72,7 +72,7 @@ class Naming:
         return self.renamed.get(key, key)
 
     def headings(self, cells: Sequence[str], layout: Layout) -> list[str]:
-        """Return a row of headings, with the number of its column for each empty one that the user has named so."""
+        """Return the headings of a row. An empty one becomes its column number if a flag refers to that number."""
         named = self.renamed if layout.is_foreign else self.ignored
         numbered = ((str(number), cell) for number, cell in enumerate(cells, 1))
         return [number if number in named and not to_key(cell) else cell for number, cell in numbered]

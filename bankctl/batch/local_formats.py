@@ -1,8 +1,9 @@
-"""Decide about the cells of a workbook that bankctl 0.3.0 and 0.4.0 took for plain numbers, such as Japanese dates.
+"""Handle workbook cells with a locale-specific format, such as Japanese dates, that 0.3.0 and 0.4.0 read as numbers.
 
-Such a cell is a fault today. But if an older version has sent its row, correcting the cell could pay the row again: a
-date in the column tx_id was sent as the id "46357". So the CSV of the workbook keeps the plain number, and with it all
-ids. A row that is on record goes out as before, which moves nothing. Any other such row refuses the file.
+Such a cell is now an error. But if an older bankctl has sent its row, correcting the cell could pay the row again. For
+example, a date in the column tx_id was sent as the id "46357". So the conversion to CSV keeps the plain number, which
+keeps all ids the same. If every affected row is already recorded, the file is sent as before, and those rows move
+nothing. Otherwise the file is refused.
 """
 
 from collections.abc import Collection, Sequence

@@ -1,13 +1,16 @@
 """Recognise what older versions of bankctl have sent, so it is not paid again. The only I/O is to ask the ledger.
 
-Versions 0.1.0 and 0.2.0 knew no transactions, so legs are not looked for.
+A *reading* is the way one version parses the cells of a file. The same row can have different ids in two readings. A
+*place* is the index of a row in the list of payments.
+
+Versions 0.1.0 and 0.2.0 had no transactions, so legs are never looked up under their ids.
 
 Version 0.1.0 made ids from the bytes of the file, and took account names and ids with the spaces around them. What it
 recorded still counts:
 - Its id of the first row without one shows whether it sent this same file. It sent rows in order, a thousand in one
   request, so that row was decided before any later one, even if it was refused. If it is on record, the whole file goes
   out under the old ids, and the ledger prevents a second payment.
-- An id that `tidy` changed is asked for as it was typed. If it is on record, the row goes out as it was recorded.
+- An id that `tidy` changed is looked up as it was typed. If it is on record, the row is resent as it was recorded.
 - An id without spaces may have been recorded with one in front, which was removed from the file since. The program that
   wrote the file put it into every row or into none, so the first and the last id show whether to ask for the others.
 - A row that was refused because there is no account " bob" is sent to "bob" under a new id: a refused id never pays.
@@ -19,7 +22,7 @@ The first builds of 0.2.0 kept the apostrophe of `'@ann`, and tidied the account
 `0_2_0` mean that reading. What they recorded counts, too:
 - Ids are computed from the reading of 0.2.0. So the same bytes have the same ids in both programs, and the ledger
   prevents a second payment without being asked.
-- A row that is read differently now is asked for under its id of 0.2.0. If it is on record, it goes out as it was
+- A row that is read differently now is looked up under its id of 0.2.0. If it is on record, it is resent as it was
   recorded.
 
 Version 0.3.0 left the escapes in the texts of a workbook, so it read the id "a" with a line end as "a_x000D_". Names
@@ -60,7 +63,7 @@ OPEN_FIRST: Final = "open the accounts first, with bankctl account import: a ref
 
 
 def reading_in_0_2_0(reading: Reading, text: str) -> Reading | None:
-    """Return the reading of 0.2.0 of a file with this text, or None if it certainly gives the same."""
+    """Return how early builds of 0.2.0 parsed this file, or None if the result cannot differ from today's."""
     may_differ = reading.is_exact or (reading.is_csv and "'" in text and has_at_sign(text))
     return attrs.evolve(reading, is_of_0_2_0=True) if may_differ else None
 
@@ -155,7 +158,7 @@ def recorded_with_space(payments: Sequence[Payment], ledger: Ledger) -> dict[int
     def spaced_id(place: int) -> str:
         return f" {payments[place].tx_id}"
 
-    if not ledger.transfers({spaced_id(places[0]), spaced_id(places[-1])}):  # This saves a question for each row.
+    if not ledger.transfers({spaced_id(places[0]), spaced_id(places[-1])}):  # This saves a lookup for each row.
         return {}
     recorded = ledger.transfers([spaced_id(place) for place in places])
     with_space = [place for place in places if spaced_id(place) in recorded]
@@ -257,9 +260,9 @@ def name_in_0_2_0(cell: str, account: str, in_0_2_0: Reading | None) -> str:
 
 
 def maybe_opened_by_0_2_0(initial_balances: Mapping[str, int], ledger: Lookups) -> list[str]:
-    """Return those of these names of 0.2.0 that are accounts with the opening balance of their row.
+    """Return the names, as 0.2.0 read them, under which an account exists with the row's opening balance.
 
-    To open such a row under its present name might pay its opening balance twice.
+    That version may have imported the row. Importing it again under its current name would pay the balance twice.
     """
     existing = ledger.settings(initial_balances)
     return [one.account for one in existing if one.initial_balance == initial_balances[one.account]]
@@ -281,7 +284,7 @@ def choose_payments_reading(
     id_prefix: str,
     warn: Warn,
 ) -> Source:
-    """Return a workbook with those rows in the reading of 0.3.0 that would otherwise be paid again, or get a conflict.
+    """Return the workbook to send. Rows that 0.3.0 has sent keep its reading, so the ledger sees them as retries.
 
     Raises:
       BatchInvalid: it has a total row or another fault, or 0.3.0 sent it without some of its columns.
@@ -378,7 +381,7 @@ class AccountRow(Protocol):
 def choose_accounts_reading(
     readings: FileVersions, read: Callable[[Source], Sequence[AccountRow]], ledger: Lookups, warn: Warn
 ) -> Source:
-    """Return a workbook with those rows in the reading of 0.3.0 whose accounts exist in that reading.
+    """Return the workbook to import. A row keeps the reading of 0.3.0 if its account exists in that form.
 
     Otherwise "ann" would get the opening balance that "ann_x000D_" has got already.
 

@@ -32,7 +32,9 @@ def refuse_other_order(plan: Plan, source: Source, run: str | None, ledger: Reco
         attrs.evolve(row, value_date=day or row.value_date) for row, day in zip(plan.payments, days, strict=True)
     ]
     changed = [place for place, row in enumerate(plan.payments) if row.value_date != swapped[place].value_date]
-    for place in changed:  # The guard finds the file by these days if it was sent under a name that is left out now.
+    # If the file was sent under a batch name that is omitted now, the lookups below miss it. The check for look-alikes
+    # then recognizes it by these swapped dates.
+    for place in changed:
         plan.payments[place].swapped_date = days[place]
     own_days = {
         f"{request.tx_id}#{row.leg}" if row.leg else request.tx_id: row.value_date

@@ -154,7 +154,7 @@ def join_labels(of_row: str, of_flag: str) -> str:
 
 
 def is_zero(cell: object, amounts: Amounts) -> bool:
-    """A spreadsheet's accounting format saves 0 as a dash, with or without the sign of the currency."""
+    """Return whether an amount is 0. The accounting format of spreadsheets writes that as a dash, as in "- €"."""
     text = tidy(str(cell))
     for dash in ZERO_DASHES:
         if text == dash or (text.count(dash) == 1 and is_known_sign(text.strip(f"{dash} "))):
@@ -201,7 +201,10 @@ def amount_cells(records: Iterable[tuple[int, Cells | ValueError]]) -> Iterator[
 
 
 def is_ascii(payment: Payment) -> bool:
-    """The sign of a currency may be any character: if it is read wrongly, it does not fit the account."""
+    """Return whether all texts of a payment are ASCII, so that the file's encoding does not matter.
+
+    The currency sign is exempt. If it is decoded wrongly, it does not match the account, and the row is refused.
+    """
     typed = payment.typed or payment
     texts = (payment.labels, payment.transaction, *map(str, payment.optional.values()))
     return all(map(str.isascii, (typed.source, typed.target, typed.tx_id, *texts)))
@@ -212,7 +215,7 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: 
     written_id = "" if cells[3] is None else cells[3]  # 0 and false are not "no id"
     source, target, tx_id = to_text("from", cells[0]), to_text("to", cells[1]), to_text("tx_id", written_id)
     meant = (reading.account(source), reading.account(target), reading.value(tx_id))
-    if reading.is_exact:  # its accounts have no second meaning
+    if reading.is_exact:  # bankctl wrote these names, so there is no typed variant to look up.
         source, target = meant[:2]
     else:
         require_value("tx_id", meant[2])
@@ -278,7 +281,7 @@ def to_labels(cell: object, reading: Reading) -> str:
 
 
 def to_group(cell: object, reading: Reading) -> str:
-    """In JSON, transactions may be numbered with numbers."""
+    """Parse a cell of the column `transaction`. In JSON, it may be an integer. Raises ValueError."""
     value = reading.value(str(cell) if type(cell) is int else to_text("transaction", cell))
     if not reading.is_exact:
         require_value("transaction", value)

@@ -98,7 +98,7 @@ class Plan:
 
     @cached_property
     def is_wide(self) -> bool:
-        """Whether the results have values for the columns that came with transactions and currencies."""
+        """Whether the output needs the extra columns for transactions and currencies."""
         return self.needs_transactions or any(row.currency.code for row in self.payments)
 
     @cached_property
@@ -113,7 +113,7 @@ class Plan:
         return tally.rows_in_words(rows) + in_transactions
 
     def steps(self) -> Iterator[Step]:
-        """Yield the steps in the order of effect. A transaction has the place of its first row."""
+        """Yield the steps in the order of effect. A transaction is sent at the position of its first row."""
         groups = groups_of(self.payments)
         for place, payment in enumerate(self.payments):
             if not payment.transaction:
@@ -146,7 +146,8 @@ def make_plan(payments: Sequence[Payment], source: Source, run: str | None, bank
     try:
         set_currencies(payments, accounts, bank, source)
     except BatchInvalid as error:
-        # An older bankctl knows no currencies, and has paid the other rows of such a file.
+        # An older bankctl did not check currencies, so it may have paid the other rows of this file. Correcting the
+        # file would change their ids, so warn the user.
         with suppress(BankError):
             if needs_ids(payments) and own_ids(payments, run).is_begun(EitherPrefix(bank, id_prefix)):
                 error.warning = SENT_BEFORE

@@ -21,7 +21,7 @@ from bankctl.batch.source.table import Table
 from bankctl.ledger.lookups import Lookups
 from bankd.types import EXPONENT_MAX, LEGS_MAX, OPENING_ACCOUNT, PAYMENT_KINDS, LegKind, TransferStatus
 
-RECORDED_COLUMNS_MIN: Final = 4  # of those that only records have: so many are in no file of payments
+RECORDED_COLUMNS_MIN: Final = 4  # A CSV file with this many of the RECORD_ONLY columns is taken for an export.
 WRITE_AGAIN: Final = "write the file again with bankctl export, and keep all columns"
 FORCE_EXPIRED: Final = "to copy its earlier payments, add --force-expired: a refusal would use up the id"
 PAYING: Final = ("", "reversal", *PAYMENT_KINDS)  # in the columns `change` and `kind`
@@ -37,9 +37,9 @@ Record = Mapping[str, object]  # the cells of a row of RECORDED that are not emp
 
 
 def has_records(table: Table) -> bool:
-    """Whether the file has what the ledger recorded, also if a line was put above it or columns were removed.
+    """Return whether the file is an export of the ledger, even if a title was added or columns were removed.
 
-    Files of payments can have a `status` too, with other words in it.
+    A column `status` is not enough, because an ordinary payment file may have one with its own values.
     """
     text = table.text
     if not table.source.is_csv:
@@ -129,7 +129,8 @@ def incomplete(payments: Sequence[Payment], unpaid_ids: set[str]) -> Iterator[Fa
 def unpaid_rows(table: Table) -> Iterator[Fault]:
     """Yield a fault for each row that moved no money, in a DataFrame of transfers that is sent as a file of payments.
 
-    `to_pandas` and a Parquet export say this in the columns `ok` and `kind`, which such a file can only ignore.
+    `to_pandas` and a Parquet export mark such rows in the columns `ok` and `kind`. A payment file has no such columns,
+    so the user must pass them to --ignore. Without this check, refused transfers and holds would then be paid.
     """
     if not {"ok", "exponent"}.issubset(table.source.naming.ignored):
         return

@@ -72,7 +72,7 @@ class Refunds:
         return WHOLLY if sum(map(is_wholly_refunded, records)) == len(step.payments) else IN_PART
 
     def qualify(self, outcome: str, step: Step) -> str:
-        """Add the refunds of a step to the few words by which a summary counts it."""
+        """Append a step's refund state to its outcome in the summary, as in "already paid but refunded since"."""
         return f"{outcome} but {state}" if (state := self.state_of(step)) else outcome
 
     def row_note(self, row: Payment) -> str:
@@ -127,7 +127,11 @@ def count_still_paid(records: Collection[Transfer]) -> str:
 
 
 def how_to_pay_again(rows: Collection[Payment]) -> str:
-    """The refunded rows of a transaction must stay atomic, and its other rows must not be paid twice."""
+    """Return the advice for paying wholly refunded rows again.
+
+    The refunded legs of a transaction are sent together, so that they stay atomic. Its other legs are still paid, and
+    must not be sent again.
+    """
     is_leg = any(row.legs > 1 for row in rows)
     what = "it and any other wholly refunded rows of its transaction" if is_leg else "it alone"
     return f"send {what}{' with a new tx_id' if any(row.tx_id for row in rows) else ''} under a new --batch-id"

@@ -29,7 +29,7 @@ DAY_CHARS: Final = 10  # of a time in RFC 3339
 
 
 def _status_cell(status: str, row: Row) -> str:
-    """A table has room for the refund of a row, but not for the advice in parentheses."""
+    """Format the status for a table. It includes the refund, but not the advice in parentheses, which is too long."""
     return with_refund(STATUS.cell(status, row), row).partition(" (")[0]
 
 

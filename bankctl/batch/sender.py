@@ -3,8 +3,9 @@
 Sending stops if the cluster fails, the time is up, or the user presses Ctrl-C. The other rows are then reported as not
 sent.
 
-A payment was made before if its log index is not newer than the log was before the first row was sent. This needs no
-clock, and a payment that the client repeats because an answer was lost does not look like an old one.
+To tell new payments from earlier ones, the command reads the last log index before it sends the first row. A payment at
+or below that index was made before this run. This needs no clock. A payment that the client retries after a lost
+response has a higher index, and so still counts as new.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -26,7 +27,7 @@ from bankd.core.columns import OPTIONAL
 from bankd.errors import BankError, IdConflict, OutcomeUnknown, Unavailable
 from bankd.types import TransferStatus
 
-CHUNK_S: Final = 30.0  # to get one chunk answered, when --timeout does not say: some failovers long
+CHUNK_S: Final = 30.0  # The default timeout of one chunk. It is long enough for several failovers.
 
 TOO_OLD: Final = ("PROGRAM_TOO_OLD", "CLUSTER_VERSION_TOO_LOW")
 
@@ -50,7 +51,7 @@ class Prepared:
 class Sending:
     """Sends the rows and gives a result for each, in the order of effect.
 
-    The fields count steps, and hold once all results are given.
+    The fields count steps, and are final once `results` is exhausted.
     """
 
     def __init__(self, context: CommandContext, prepared: Prepared, tally: Tally) -> None:

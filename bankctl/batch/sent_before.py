@@ -1,7 +1,7 @@
 """Find the computed ids under which a file was sent before, or refuse the file. The only I/O is to ask the ledger.
 
 The ledger pays an id only once. So a file without ids is paid again exactly if it gets other ids than last time.
-`computed_ids` gives equal payments equal ids. `choose_ids` handles the changes to a file that the digest does not hide:
+`computed_ids` gives equal payments equal ids. `choose_ids` handles the changes to a file that need more care:
 
 | since it was sent, the file | what happens |
 |---|---|
@@ -151,7 +151,7 @@ def respelled(payments: Sequence[Payment]) -> Iterator[list[Payment]]:
 
 
 def with_apostrophes(row: Payment) -> Payment:
-    """The memo @ann has no apostrophe in JSON. In CSV it may have one, which is hashed with it."""
+    """Return the row as it is hashed from a CSV file that escapes @ann as '@ann. JSON has no such apostrophe."""
     texts = [row.tx_id, *map(str, row.optional.values())]
     if not has_at_sign("".join(texts)):
         return row
@@ -164,7 +164,7 @@ def with_apostrophe(text: str) -> str:
 
 
 def in_other_format(row: Payment) -> Payment:
-    """JSON counts minor units, and CSV hundredths. They differ unless the currency has two decimals."""
+    """Return the row with its amount as the other format hashes it: minor units in JSON, and hundredths in CSV."""
     is_json = row.id_amount == row.amount
     id_amount = hundredths(row.amount, row.currency.exponent) if is_json else row.amount
     return attrs.evolve(row, id_amount=id_amount)
@@ -192,8 +192,8 @@ def for_its_days(undated: Spelling, run: str | None, ledger: Records) -> Spellin
     if recorded_days and recorded_days.isdisjoint(own_days):
         return dated
 
-    # The other file may have been sent further since, so that the samples no longer show it. A file that was begun
-    # under the dated ids must keep them, or it would be paid again.
+    # The earlier file may have been resumed since, so the samples can give another answer than last time. A file that
+    # was begun under the dated ids must keep them, or it would be paid again.
     return dated if dated.ids.is_begun(ledger) else undated
 
 
@@ -229,7 +229,8 @@ def refuse_ignored_columns(
 ) -> None:
     """Refuse a file that was sent before with columns that `--ignore` names now. It would be paid again.
 
-    `fuller` has the same file with some of those columns, by their names. All payments are given as they are hashed.
+    `fuller` maps the names of some ignored columns to the file's payments when those columns are read, too. All
+    payments are given as they are hashed.
 
     Raises:
       BatchInvalid: it is such a file.

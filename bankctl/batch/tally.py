@@ -16,7 +16,7 @@ from bankd.errors import BankError, Code, Exit, Refusal
 
 T = TypeVar("T")
 
-CHUNK_ROWS: Final = 1000  # sent and answered together; as many are in doubt after a crash
+CHUNK_ROWS: Final = 1000  # The rows of one request. At most this many are in doubt after a crash.
 SEVERITY: Final = (  # from the best to the worst; the exit code of a file is that of its worst row
     Exit.OK,
     Exit.REFUSED,
@@ -28,7 +28,8 @@ SEVERITY: Final = (  # from the best to the worst; the exit code of a file is th
     Exit.OUTCOME_UNKNOWN,
     Exit.INTERNAL,
 )
-CONTINUES_AFTER: Final = frozenset(SEVERITY[: SEVERITY.index(Exit.UNAVAILABLE)])  # what the ledger said, row by row
+# These outcomes concern only one row, so sending continues after them.
+CONTINUES_AFTER: Final = frozenset(SEVERITY[: SEVERITY.index(Exit.UNAVAILABLE)])
 
 IN_DOUBT: Final = Refusal(
     Code.CANCELLED, "OUTCOME_UNKNOWN", "outcome unknown: interrupted before the answer", retryable=True
@@ -92,7 +93,7 @@ class Tally:
 
         Raises:
           KeyboardInterrupt: the sending was interrupted.
-          CommandFailed: it was cut short in another way, and no notes are printed that could say so.
+          CommandFailed: a failure stopped the sending, and notes are turned off, so only an error can report it.
         """
         printer, summary = self._context.printer, self._summary(self._counts)
         printer.flush()

@@ -1,13 +1,13 @@
 """`--batch-id`: record which list of payments an id stands for, and refuse every other list.
 
 The content of a file cannot tell a correction from next month's payments, so the sender names the list. Before the
-first row, a check that always passes is recorded under that name, with a digest of the list as its memo. A check moves
-nothing, and is no payment. The ledger records an id only once. So of two lists only one is paid, also if they race,
-and neither a search nor a clock is needed.
+first row is sent, a marker transaction is recorded under an id made from that name. Its only leg is a `check` that
+always passes and moves no money, and its memo has a digest of the list. The ledger records an id only once. So if two
+lists use the same name, even concurrently, only one is paid, and neither a search nor a clock is needed.
 
-The id of the record and its memo are stored formats. The digest has the id of each row, so two senders who agree on it
-cannot pay a row under two ids. It has no line numbers, so a sorted list is the same list. It has the number of each
-leg, because the ledger answers a transaction in another order with a conflict.
+The formats of the marker's id and memo must never change. The digest covers the id of each row, so two senders with the
+same digest cannot pay a row under two ids. It leaves out line numbers, so sorting a file does not change it. It covers
+leg numbers, because the ledger reports an id conflict if the legs of a transaction are reordered.
 """
 
 from collections.abc import Iterable, Sequence
@@ -92,7 +92,7 @@ def first_few(accounts: Iterable[str]) -> list[str]:
 
 
 def record_id(context: CommandContext, name: str) -> str:
-    """A name has no colon and no #, so this is neither a computed id nor the id of a leg."""
+    """Return the marker's id. A batch name has no colon and no #, so it cannot collide with a computed or leg id."""
     return f"{context.id_prefix}{BATCH_ID}{name}"
 
 
@@ -111,7 +111,8 @@ def other_list(name: str, time_ns: int) -> CommandFailed:
     message = (
         f"the batch {name} was sent on {rfc3339(time_ns)[:DAY_CHARS]} with another list of payments, or another --label"
     )
-    # To send the old file would pay the row that the user is correcting, or one that has a new batch id by then.
+    # Advise only a dry run of the old file. Sending it could pay the wrong row that the user is now correcting, or a
+    # row that has since been paid under a new batch id.
     advice = "once that run has ended, use its file only with --dry-run, to see which rows it has paid"
     advice = f"if only --label has changed, give it as it was; otherwise, {advice}"
     return id_refusal("BATCH_ID_USED", message, f"{advice}; then {UNPAID_ALONE}, unless you have sent them since")

@@ -79,7 +79,7 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
         return Verdict(refusal=refusal("NOT_AS_EXPECTED", "; ".join(differences), "check the file"))
     if not plan.requests:
         return Verdict()
-    # With a batch id the whole file has a dry run, and this check follows only if that finds a conflict.
+    # A new batch id gets a dry run of the whole file, and `require_every_row` checks for moved ids if a row fails.
     if not name and (moved := refuse_moved_ids(context, plan, index)):
         return Verdict(refusal=moved)
     is_strict = options.refuses_lookalikes and not options.allows_lookalikes
@@ -143,7 +143,10 @@ def unexpected_totals(plan: Plan, expected: Sequence[str]) -> Iterator[str]:
 
 
 def still_paid_first(listed: Sequence[Transfer], refunded: Mapping[str, Transfer]) -> list[Transfer]:
-    """Return the payments with their refunds, which a listed row lacks. Those that could be paid twice come first."""
+    """Sort payments so that the wholly refunded ones come last. The others are at risk of being paid twice.
+
+    Rows from a history listing do not show refunds, so each is replaced by its record in `refunded`, if there is one.
+    """
     return sorted((refunded.get(one.tx_id, one) for one in listed), key=is_wholly_refunded)
 
 

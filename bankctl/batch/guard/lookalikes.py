@@ -71,7 +71,7 @@ class Lookalikes:
             for payment, key, row_id in zip(plan.payments, map(key_of, plan.requests), self.row_ids, strict=True)
             if key in twins and row_id not in recent
         ]
-        # Equal rows share their list, so what is done for each payment is done once.
+        # Equal rows share one `twins` list. Deduplicate the lists by identity, so that each payment appears once.
         self.payments = [one for same in {id(row.twins): row.twins for row in self.rows}.values() for one in same]
 
     def find_respelled(self) -> tuple[Lookalike, Transfer] | None:
@@ -102,10 +102,12 @@ class Lookalikes:
         return next((found for file, found in files.items() if self._repeats(file)), None)
 
     def find_other_use(self, run: str, id_prefix: str) -> tuple[Transfer, str] | None:
-        """Return a payment under this name that forbids the file, and its id prefix. Raises BankError.
+        """Return a payment that shows a conflicting use of the batch name, and its id prefix. Raises BankError.
 
-        Under the sender's own prefix, it is a payment of another list. `--run` records no list, so only the ids of its
-        payments show that a file was edited. Another prefix has its own names, so there only the same list counts.
+        Under the sender's own id prefix, the conflict is a different list with the same name. `--run` records no
+        marker, so only the computed ids of its payments reveal that. Under another prefix, the name may be reused, and
+        the conflict is the same list, which would be paid twice. A file that was already begun under its present ids
+        has no conflict.
         """
         pairs = {(row.source, row.target) for row in self._plan.requests}
         own = _COMPUTED.fullmatch(next(self._computed_ids(), ""))
@@ -146,13 +148,13 @@ class Lookalikes:
             return False
         if isinstance(file, int):
             return len(known) > 1 or len(self.row_ids) == 1
-        for payment in self._further_payments(file, known):
+        for payment in self._unlisted_payments(file, known):
             keys[key := key_of(payment)] += 1
             if keys[key] > self._own_keys[key]:
                 return False
         return True
 
-    def _further_payments(self, file: str, known: Collection[Transfer]) -> Iterator[Transfer]:
+    def _unlisted_payments(self, file: str, known: Collection[Transfer]) -> Iterator[Transfer]:
         """Yield the payments of an earlier file that the search did not find. Their ids count from 1."""
         known_ids = {one.tx_id for one in known}
         numbers = {int(tx_id.rpartition("-")[2].partition("#")[0]) for tx_id in known_ids}
@@ -184,17 +186,18 @@ def run_of(payment: Transfer) -> str | None:
 
 
 def possible_forms(tx_ids: Sequence[str]) -> list[bool]:
-    """Return for each of the `forms` whether a tool may have given it to the ids of a file.
+    """Return, for each position in `forms`, whether that kind of rounding may have been applied to these ids.
 
-    A tool rounds all long ids. So if one still has its last digits, 2026122700000010 is the id after 2026122700000009,
-    and not what rounding has made of it.
+    A tool that rounds one long id rounds them all. So if a kind of rounding would still change some id, the file has
+    not been through it. In that case 2026122700000010 is simply the next id after 2026122700000009, and must not be
+    taken for its rounded form.
     """
     long = [found for tx_id in tx_ids if len(tx_id) > FLOAT_DIGITS_MAX and len(found := forms(tx_id)) > 1]
     return [all(found[place] == found[0] for found in long) for place in range(FORMS_MAX)]
 
 
 def forms(tx_id: str) -> list[str]:
-    """Return an id with its numbers in one spelling, and then what tools make of it if it is too long for a float."""
+    """Return the id with its numbers normalized, followed by its rounded forms if it is too long for a float."""
     match = _NUMBER.fullmatch(tx_id)
     if match is None:
         return [_LEADING_ZEROS.sub("", tx_id)]

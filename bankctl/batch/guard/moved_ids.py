@@ -65,7 +65,7 @@ def refuse_moved_ids(context: CommandContext, plan: Plan, index: int) -> Command
 
 
 def may_conflict(context: CommandContext, plan: Plan, index: int) -> bool:
-    """Ask by dry runs whether an id of the file is used otherwise. That is faster than a question for each id."""
+    """Return whether some row may have an id conflict. Dry runs find that out faster than a lookup for each id."""
     if not any(payment.tx_id for payment in plan.payments):
         return False
     read = AtLeast(LogIndex(index))
@@ -73,7 +73,7 @@ def may_conflict(context: CommandContext, plan: Plan, index: int) -> bool:
         requests = [step.transaction() if plan.needs_transactions else step.transfer() for step in steps]
         try:
             results = context.bank.dry_run(requests, read=read, timeout_s=context.at_most_s(LOOK_UP_S)).results
-        except BankError:  # An old node has no dry runs, and a tenant has none of rows that it may not send.
+        except BankError:  # An old node does not support dry runs, and a tenant's dry run may be denied.
             return True
         if any(isinstance(getattr(result, "error", None), IdConflict) for result in results):
             return True

@@ -1,13 +1,14 @@
 """Find the recent payments between the accounts of a file, in a bounded time.
 
-The history of either account of a row has all payments between the two. So the search lists the account that the most
-rows have, the newest payments first. With each page that does not finish it, an account moves back in the queue. So a
-busy account soon gives way to the quiet ones that it pays. If the file has many accounts on both sides, the history of
-the whole bank comes first, for as long as the questions about these accounts would take.
+The history of either account of a row contains all payments between the two. So the search starts with the account that
+appears in the most rows, and reads its history newest first. An account's priority drops with every page, so a busy
+payer soon gives way to its quiet payees. If the file has many payers and many payees, the search first reads the
+history of the whole bank, for about as long as one request for each account would take.
 
-To list a payment takes about half as long as to send one. So the search lists three payments for every ten rows of the
-file, which adds less than a third to the batch. It goes on if that has not used up the caller's `patience_s`. Its work
-is counted in rows and not in seconds, so that a slow machine finds no less.
+The search has a budget, which is counted in rows and not in seconds, so that a slow machine finds as much as a fast
+one. Listing a payment takes about half as long as sending one. The budget is three payments for every ten rows of the
+file, which adds less than a third to the time of the batch. A small file gets LISTED_ROWS_MIN. Once the budget is spent
+and the caller's `patience_s` has passed, the search ends with a short sample. LIMIT_S ends it in any case.
 """
 
 import heapq
@@ -57,14 +58,14 @@ class Recent:
         self._tokens: dict[str | None, str] = {}  # of the next page of an account. None is the whole bank.
         self._ended: set[str | None] = set()  # listed to the end, or hidden from this caller
         self._dense: set[str | None] = {None}
-        self._rows_left = max(len(requests) * LISTED_PER_ROW, LISTED_ROWS_MIN)
+        self._budget_rows = max(len(requests) * LISTED_PER_ROW, LISTED_ROWS_MIN)
         self._started_at = time.monotonic()
         self._limit_s = min(LIMIT_S, (context.left_s() or inf) * SHARE_OF_TIMEOUT)
 
     def search(self, patience_s: float) -> None:
         try:
-            for account in self._order():
-                if self._rows_left <= 0 and self._elapsed_s > patience_s:
+            for account in self._accounts_by_priority():
+                if self._budget_rows <= 0 and self._elapsed_s > patience_s:
                     break
                 self._list_page(account)
             for account in islice(self._sample(), SAMPLE_PAGES):
@@ -78,8 +79,8 @@ class Recent:
     def _elapsed_s(self) -> float:
         return time.monotonic() - self._started_at
 
-    def _order(self) -> Iterator[str | None]:
-        """Yield the account of each next page, while a pair is unchecked."""
+    def _accounts_by_priority(self) -> Iterator[str | None]:
+        """Yield the account whose next page should be read, until all pairs are checked. None is the whole bank."""
         accounts = min(len({pair[side] for pair in self.unchecked}) for side in (0, 1))
         for _ in range(accounts // ACCOUNTS_PER_PAGE + 1 if accounts > FEW_ACCOUNTS else 0):
             if None not in self._ended:
@@ -97,7 +98,7 @@ class Recent:
                 heapq.heappush(queue, (-rows[account] / (pages + 1), pages + 1, account))
 
     def _sample(self) -> Iterator[str]:
-        """Yield the account of each next page for one unchecked pair. One row can show that a file was paid."""
+        """Yield the accounts to read in order to finish one unchecked pair. A single match can reveal a paid file."""
         pair = next(iter(self.unchecked), None)
         for account in reversed(pair or ()):
             if account not in self._tokens:  # Otherwise it is known to be busy.
@@ -108,7 +109,7 @@ class Recent:
         """Read the next page of an account's history. Raises BankError, or TimeoutError at the time limit."""
         if (left_s := self._limit_s - self._elapsed_s) <= 0:
             raise TimeoutError
-        self._rows_left -= QUESTION_ROWS
+        self._budget_rows -= QUESTION_ROWS
         try:
             page = self._context.bank.list_transfers(
                 account,
@@ -129,7 +130,7 @@ class Recent:
             entries = 0 if account is None else len({transfer.index for transfer in page.transfers})
             if 0 < entries * ENTRY_ROWS <= len(page.transfers):
                 self._dense.add(account)
-            self._rows_left -= max(len(page.transfers) + entries * ENTRY_ROWS - QUESTION_ROWS, 0)
+            self._budget_rows -= max(len(page.transfers) + entries * ENTRY_ROWS - QUESTION_ROWS, 0)
             self.found.update({transfer.tx_id: transfer for transfer in page.transfers})
             self._tokens[account] = page.next_page_token
             if not page.next_page_token:

@@ -1,21 +1,21 @@
 """CSV as spreadsheets and people write it: find the column names, and the cells of every row. Pure.
 
 Rules
-- Commas, semicolons, tabs or bars separate the cells: the one that makes a row of column names of some line. A `sep=`
-  line stands above the names and says the same.
-- Rows above the column names are a title, unless they have as many cells as a row may have:
-  no payment may be passed over.
+- Commas, semicolons, tabs or bars separate the cells. The separator that finds the most known column names wins, so
+  a `sep=` line above the header is not needed.
+- Rows above the column names are a title, unless they have enough cells to be a data row. Then they are a fault,
+  because no payment may be skipped silently.
 - No row may be wider than the column names, not even by an empty cell: `firm,ann,12,50,` would pay 12.00 instead
   of 12.50.
 - If every amount is whole and two digits follow in the next cell, as in `firm,ann,12,50`, commas may have cut the
   amounts in two. That is one fault for the whole file. Ids that count up (10, 11, 12) are not cents. Three digits, as
   in `firm,ann,1,630`, are such a fault only in a currency that is written so, which the caller knows.
 - A single row is a fault if `typing_slips` finds an unquoted 1,250.00 in it, or ditto marks that swallow a row.
-- These faults are only suspicions. An expected total answers those that would make the sum of the file wrong.
+- These checks are heuristics. --expect-total turns off those whose mistake would also change the sum of the file.
 - A column that is not known is a fault, unless the caller ignores it by name: it could be the id, or another currency.
 - Tabs and spaces after a closing quote are left out. Some banks write them so that a spreadsheet keeps a cell as text.
 - The file of a bank may have no column names. The user then names its columns by their numbers.
-- Cells come out as they stand in the file, with the spaces around them: what they mean is for the caller.
+- Cells are returned verbatim, with the spaces around them. The caller interprets them.
 """
 
 import csv
@@ -51,7 +51,9 @@ _ONE_FIGURE: Final = re.compile(r"[^\d,;|]*\d[\d.,'\s]*+[^\d,;|]*")  # with any 
 _COLUMN_NUMBER: Final = re.compile(r"[1-9][0-9]{0,3}")
 _REST_OF_AMOUNT: Final = re.compile(r"\d\d|\d{3}\.\d\d")  # of 12,50 and of 1,250.00
 _COMMA_IN_NUMBER: Final = re.compile(r",(?<=[0-9],)(?:[0-9]{3}\.|000)")
-_LATE_QUOTE: Final = re.compile(r'\s+"(?:[^"]|"")*')  # and no closing one: the separator in the value has cut it in two
+# A cell with spaces before an opening quote, and no closing quote. The parser takes such a quote for text, and so has
+# split the value at a separator.
+_QUOTE_AFTER_SPACE: Final = re.compile(r'\s+"(?:[^"]|"")*')
 
 
 class JoinedRows(ValueError):
@@ -71,7 +73,10 @@ class Header:
 def csv_records(
     text: str, layout: Layout, naming: Naming, *, has_total: bool
 ) -> Iterator[tuple[int, Cells | ValueError]]:
-    """Line and cells of every row, or what is wrong with that line. `has_total` says that the sum will be checked."""
+    """Yield the line number of each row with its cells, or with a ValueError that says what is wrong.
+
+    `has_total` means that the caller checks the sum against --expect-total.
+    """
     try:
         header = find_header(text, layout, naming)
     except ValueError as error:
@@ -143,9 +148,9 @@ def may_be_thousands(whole: str, rest: str) -> bool:
 def find_split_amounts(
     text: str, header: Header, layout: Layout, may_be_one: Callable[[str, str], bool]
 ) -> tuple[int, str] | None:
-    """One fault for the whole file if a comma may have cut every amount in two.
+    """Return a line number and a message if an unquoted comma may have split every amount, as in `firm,ann,12,50`.
 
-    The first ordinary row ends the search.
+    Return None as soon as one row contradicts that pattern.
     """
     money = layout.amounts[0]
     place = header.keys.index(money) if money in header.keys else len(header.keys)
@@ -184,7 +189,10 @@ def split_sentence(whole: str, rest: str) -> str:
 
 
 def find_header(text: str, layout: Layout, naming: Naming) -> Header:
-    """The row that names every column that is required, and most others. Raises ValueError: line and sentence."""
+    """Find the header, which is the row with the most known column names.
+
+    Raises ValueError(line, message) if that row lacks a required column, or the file is empty.
+    """
     if not text.strip():
         raise ValueError(1, "the file is empty")
     if layout.is_foreign and (numbered := find_numbered_columns(text, layout, naming)):
@@ -238,7 +246,10 @@ def find_numbered_columns(text: str, layout: Layout, naming: Naming) -> Header |
 
 
 def has_numbers_as_headings(cells: Sequence[str]) -> bool:
-    """Pandas calls columns 0, 1, 2 if they have no names. A flag then means the heading, and not the place."""
+    """Return whether a row is a header such as 0, 1, 2, which pandas writes for unnamed columns.
+
+    A number in --column then refers to that heading, and not to the column's position.
+    """
     filled = [cell.strip() for cell in cells if cell.strip()]
     return filled[:1] in (["0"], ["1"]) and all(map(str.isdecimal, filled)) and counts_up(filled)
 
@@ -258,7 +269,7 @@ def known_columns(keys: Sequence[str], layout: Layout) -> set[str]:
 def csv_rows(
     text: str, separator: str, *, is_typed: bool = False, has_total: bool = False
 ) -> Iterator[tuple[int, list[str] | ValueError]]:
-    """The cells of every line that is not empty, with its number; ends at the first that is not CSV.
+    """Yield the line number and the cells of each non-empty row. On invalid CSV, yield a ValueError and stop.
 
     `is_typed` says that a person may have typed the file, with ditto marks. `has_total` is as in `csv_records`.
     """
@@ -292,7 +303,11 @@ def csv_rows(
 
 
 def are_whole_rows(lines: Sequence[str], separator: str, width: int) -> bool:
-    """Whether each line has all cells of a row, and in one column a number of the same form. A text rarely does."""
+    """Return whether the lines of one multi-line row look like separate rows that stray quotes have joined.
+
+    They do if each line has `width` cells, and some column has the same kind of number in every line. A real multi-line
+    text rarely does.
+    """
     rows = [line.split(separator) for line in lines if line.strip()]
     if any(len(cells) != width for cells in rows):
         return False
@@ -315,10 +330,11 @@ def is_blank(cells: Sequence[str]) -> bool:
 
 
 def misplaced(line: int, cells: Sequence[str], header: Header, layout: Layout, *, has_total: bool) -> str | None:
-    """What is wrong with a row, whatever its cells say."""
+    """Return what is wrong with a row's position or its number of cells, or with a value in an unnamed column."""
     keys = header.keys
     if line < header.line:
-        # Of three columns that a payment needs, a title fills fewer. An account needs one, and mostly has a balance.
+        # A title has fewer filled cells than a data row. A payment has at least three. An account needs only one, but
+        # usually has two if the header has a second known column, such as the balance.
         fewest = max(len(layout.required), min(len(known_columns(keys, layout)), 2))
         is_title = sum(not is_blank(cell) for cell in cells) < fewest and not fills_required(cells, keys, layout)
         sentence = f"{layout.item} cannot stand above the column names, which are in line {header.line}"
@@ -342,14 +358,14 @@ def misplaced(line: int, cells: Sequence[str], header: Header, layout: Layout, *
 
 
 def fills_required(cells: Sequence[str], keys: Sequence[str], layout: Layout) -> bool:
-    """Whether a row has an amount, and all other required cells of a file that lacks one of these columns."""
+    """Return whether a row has a numeric amount, and a value in each required column that the file has."""
     row = dict(zip(keys, cells, strict=False))
     number = split_signs(tidy(row.get(layout.amounts[0], "")))[0]
     return _NUMBER.fullmatch(number) is not None and all(row.get(key) for key in layout.required if key in keys)
 
 
 def why_miscounted(cells: Sequence[str], columns: int, separator: str) -> str:
-    if any(_LATE_QUOTE.fullmatch(cell) for cell in cells):
+    if any(_QUOTE_AFTER_SPACE.fullmatch(cell) for cell in cells):
         return " (remove the spaces before the quotes)"
     causes = []
     if separator == "," and len(cells) > columns:

@@ -1,4 +1,4 @@
-"""JSON lines, or one JSON array, of objects: the values of each, with its line. Pure."""
+"""Parse JSON lines, or one JSON array of objects, into rows with their line numbers. This module does no I/O."""
 
 import json
 import re
@@ -13,7 +13,7 @@ _LONE_BRACE: Final = re.compile(r"\{[ \t]*[\r\n]")
 
 
 def json_records(text: str, layout: Layout, naming: Naming) -> Iterator[tuple[int, Cells | ValueError]]:
-    """Line and cells of every object, or what is wrong with that line."""
+    """Yield the line number of each object with its cells, or with a ValueError that says what is wrong."""
     for line, value in json_values(text):
         yield line, value if isinstance(value, ValueError) else to_cells(value, layout, naming)
 
@@ -67,7 +67,7 @@ def line_values(text: str) -> Iterator[tuple[int, object]]:
 
 
 def array_values(text: str) -> Iterator[tuple[int, object]]:
-    """The values of an array with their lines; ends at the first fault, after which nothing is certain."""
+    """Yield each value of an array with its line number. Stop after the first error, since parsing cannot resume."""
     decoder = json.JSONDecoder(object_pairs_hook=once_each)
     place, line, counted = behind_blanks(text, text.index("[") + 1), 1, 0
     mark = ","  # what follows the last value

@@ -44,7 +44,7 @@ class FileFlags(TypedDict):
 
 
 def read_source(context: CommandContext, file: str, layout: Layout, flags: FileFlags) -> Source:
-    """Read a file of which nothing is sent, so that older readings do not matter. Raises CommandFailed (usage)."""
+    """Read a file that is only compared, so it does not matter how older versions parsed it. Raises CommandFailed."""
     assert layout.is_foreign, "a file that is sent needs read_versions"
     return read_versions(context, file, layout, flags).present
 
@@ -96,7 +96,11 @@ def from_parquet(context: CommandContext, source: Source, layout: Layout) -> Sou
 
 
 def refuse_partition(file: str, source: Source, layout: Layout) -> None:
-    """Spark, DuckDB and pandas can move a column from the rows to the name of a folder, such as `currency=JPY`."""
+    """Refuse a file of a partitioned dataset if one of its columns is only in the path.
+
+    Spark, DuckDB and pandas can move a column from the rows to a folder name, such as `currency=JPY`. The file would
+    otherwise be read silently without that column.
+    """
     naming = source.naming
     for folder in Path(os.path.abspath(file)).parent.parts if file != "-" else ():
         heading, equals, _ = folder.partition("=")

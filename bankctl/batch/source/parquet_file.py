@@ -57,7 +57,7 @@ ReadColumn = Callable[[str, pa.Array], list[Any]]  # returns the values for JSON
 
 @attrs.frozen
 class Lines:
-    """The rows of a file, and what their amounts count."""
+    """A file converted to JSON lines. `units` says whether its amounts are in "major" or "minor" units."""
 
     content: bytes
     units: str
@@ -88,7 +88,7 @@ def to_lines(
         if names >= HISTORY or names >= ACCOUNTS:
             return _exported(file, units, of_accounts=of_accounts)
         indexes = [field for field in file.schema_arrow if _PANDAS_INDEX.fullmatch(naming.key(field.name))]
-        lines = _joined(_rows(file, read, [field.name for field in indexes]))
+        lines = _to_json_lines(_rows(file, read, [field.name for field in indexes]))
         if units is None and _has_only_whole_numbers(file, [name for name in names if naming.key(name) in amounts]):
             raise Unreadable("does not say what its amounts count, because all are whole numbers", UNITS)
     except OverflowError:
@@ -143,13 +143,13 @@ def _exported(file: pq.ParquetFile, units: str | None, *, of_accounts: bool) -> 
         raise _not_as_exported()
     rows = _rows(file, _exported_values, set(filter(_PANDAS_INDEX.fullmatch, names)))
     if not of_accounts:
-        return Lines(_joined(map(_payment, rows)), "minor")
+        return Lines(_to_json_lines(map(_payment, rows)), "minor")
     customers = (row for row in rows if not str(row["account"]).startswith(SYSTEM_PREFIX))
-    return Lines(_joined(map(_account, customers)), "minor", NO_VELOCITY)
+    return Lines(_to_json_lines(map(_account, customers)), "minor", NO_VELOCITY)
 
 
 def _exported_values(name: str, column: pa.Array) -> list[Any]:
-    """Undo what pandas does to an export. It makes floats of integers beside a null, and lists of maps."""
+    """Undo what pandas does to an export. It turns integer columns with nulls into floats, and maps into lists."""
     cells = _values(column)
     if name == "labels" and (pa.types.is_list(column.type) or pa.types.is_large_list(column.type)):
         return [_map(pairs) if pairs else None for pairs in cells]
@@ -166,7 +166,7 @@ def _not_as_exported() -> Unreadable:
 
 
 def _payment(row: ParquetRow) -> ParquetRow:
-    """Any refusal will do for a row that took no effect, since it is not sent."""
+    """Convert a row of an exported history. A refused row is never sent, so any refusal status will do for it."""
     status = TransferStatus.COMMITTED_OK if row["ok"] is True else TransferStatus.COMMITTED_LIMIT_EXCEEDED
     own = {name: row[name] for name in _OF_PAYMENT if row.get(name) is not None}
     if row.get("force"):
@@ -179,8 +179,8 @@ def _account(row: ParquetRow) -> ParquetRow:
     return row | {bound: "none" for bound in ("floor", "ceiling") if bound in row and row[bound] is None}
 
 
-def _joined(rows: Iterable[ParquetRow]) -> bytes:
-    """A row without any value becomes an empty line, so that each line has the number of its row."""
+def _to_json_lines(rows: Iterable[ParquetRow]) -> bytes:
+    """Encode rows as JSON lines. An empty row becomes an empty line, so that line numbers equal row numbers."""
     lines, encode = BytesIO(), json.JSONEncoder(separators=(",", ":"), default=_text).encode
     for row in rows:
         is_empty = all(value is None for value in row.values())

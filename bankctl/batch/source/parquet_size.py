@@ -4,8 +4,8 @@ The header of a page has its size before compression. But a page can still expan
 stores a text once for all its rows, delta encoding stores a common prefix once, and run-length encoding stores one
 value for many rows.
 
-pyarrow unpacks a page to the size in its header, whatever the footer of the file states. But it shows only the footer.
-A page header is a struct in the compact protocol of Thrift.
+pyarrow decompresses a page to the size in the page's header, whatever the file's footer states. Its API exposes only
+the footer, so this module parses the page headers itself. They are structs in Thrift's compact protocol.
 """
 
 from collections.abc import Sequence
@@ -88,7 +88,7 @@ def unpacked_bytes(content: bytes, chunk: Any) -> int:
     if chunk.has_dictionary_page and 0 < chunk.dictionary_page_offset < start:
         start = chunk.dictionary_page_offset
     reader, size = _Reader(content[start : start + chunk.total_compressed_size]), 0
-    # This ends with the bytes, or at a damaged header. pyarrow reports that one, if it needs its page.
+    # The loop ends at the end of the chunk, or at a corrupt header, which pyarrow reports if it reads that page.
     with suppress(ValueError, LookupError, RecursionError):
         while True:
             header = reader.struct()
@@ -115,7 +115,7 @@ class _Reader:
             field = field + step if step else self._signed()
             if kind == _I32:
                 integers[field] = self._signed()
-            elif kind not in (_TRUE, _FALSE):  # In a struct, the kind of these is their value.
+            elif kind not in (_TRUE, _FALSE):  # A boolean field has no payload: its type code is its value.
                 self._skip(kind)
 
     def skip_bytes(self, count: int) -> None:
@@ -150,7 +150,7 @@ class _Reader:
         return self._content[self._at - 1]
 
     def _unsigned(self) -> int:
-        """Read seven bits from each byte, the lowest first. The top bit says that another byte follows."""
+        """Read a varint: seven bits from each byte, the lowest first. The top bit says that another byte follows."""
         number = 0
         for shift in range(0, 64, 7):
             byte = self._byte()
@@ -160,6 +160,6 @@ class _Reader:
         raise ValueError("a number is too long")
 
     def _signed(self) -> int:
-        """0, 1, 2 and 3 stand for 0, -1, 1 and -2."""
+        """Read a zigzag varint, in which 0, 1, 2 and 3 stand for 0, -1, 1 and -2."""
         half, is_negative = divmod(self._unsigned(), 2)
         return -half - 1 if is_negative else half

@@ -48,15 +48,16 @@ class Source:
     mark: str = ""  # the decimal mark
     units: str | None = None  # "major" or "minor". Otherwise CSV has major units, and JSON has minor units.
     shown_signs: Mapping[int, str] = attrs.Factory(dict)  # the currency that a workbook shows in a line's amount
-    # What is wrong with a cell of a workbook that is only compared, by line. That does not matter in a notice.
+    # The cell errors of a workbook that is only compared, by line. They are deferred, because the line may turn out to
+    # be a notice, and not a payment.
     cell_faults: Mapping[int, str] = attrs.Factory(dict)
     format_faults: Sequence[Fault] = ()  # of cells that `content` has as plain numbers; `local_formats` decides
-    # The user gave `units`. A workbook or a Parquet file gets some anyway when it is converted.
+    # Whether the user gave --units. Converting a workbook or a Parquet file sets `units` even without that flag.
     has_stated_units: bool = attrs.Factory(lambda own: own.units is not None, takes_self=True)
     date_order: str | None = None
     skips_zero_rows: bool = False
     labels: str = ""  # of --label, packed (`core.labels`)
-    # Of --expect-total. They answer each suspicion of a misreading, so the caller must compare them before it sends.
+    # The values of --expect-total. They turn off heuristic checks, so the caller must verify them before it sends.
     expected_totals: Sequence[str] = ()
 
     @property
@@ -77,7 +78,7 @@ class Source:
         except NotText as error:
             hint = "save it as UTF-8, or name its encoding, as in --encoding cp1252"
             unreadable = BatchInvalid([Fault(error.line, f"column {error.column}: {error} ({hint})")])
-        try:  # What those bytes mean does not matter in a title, or in a column that is ignored.
+        try:  # Undecodable bytes are harmless in a title, or in a column that is ignored.
             rows = read_rows(self._guessed_table())
         except BatchInvalid:
             raise unreadable from None
@@ -147,7 +148,7 @@ class Table:
         records = self._with_iso_dates(layout) if has_such_dates else self._as_written(layout)
         if not source.units and not source.naming.supplied:
             return records
-        return ((line, self._completed(cells, layout)) for line, cells in records)
+        return ((line, self._apply_flags(cells, layout)) for line, cells in records)
 
     def _as_written(self, layout: Layout) -> Iterator[tuple[int, Cells | ValueError]]:
         if self.source.is_csv:
@@ -176,7 +177,7 @@ class Table:
             else:
                 yield line, row
 
-    def _completed(self, cells: Cells | ValueError, layout: Layout) -> Cells | ValueError:
+    def _apply_flags(self, cells: Cells | ValueError, layout: Layout) -> Cells | ValueError:
         if isinstance(cells, ValueError):
             return cells
         row = dict(zip(layout.columns, cells, strict=True))
@@ -195,8 +196,8 @@ class Table:
     def require_units(self, layout: Layout) -> None:
         """Raise BatchInvalid if a file that bankctl wrote may have been converted from its other format.
 
-        Its JSON has 12.50 as the text "1250", and its CSV has 1250.00 with the decimals. Other tools make the number
-        1250 of both. One amount that still has its form decides for the whole file.
+        bankctl writes 12.50 as "1250" in JSON, and 1250.00 as 1250.00 in CSV. Another tool may save either as the
+        number 1250, which loses the unit. The file is accepted if at least one amount is still in its original form.
         """
         if self.source.units:
             return

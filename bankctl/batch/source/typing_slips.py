@@ -45,7 +45,7 @@ def find_cut_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: boo
     has_decimals, counts_from_000, has_zero_cents = is_next_money, False, False
     for row in rows():
         counts_from_000 |= row.following == "001"
-        if not row.may_be_one(_ANY_THOUSANDS):  # Two cut amounts must not excuse each other.
+        if not row.may_be_one(_ANY_THOUSANDS):  # A row that may be split itself is no evidence.
             has_decimals |= _DECIMAL.fullmatch(number_in(row.following)) is not None
             has_zero_cents |= number_in(row.amount).endswith(".00")
 

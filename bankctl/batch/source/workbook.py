@@ -51,7 +51,7 @@ _LINE_BREAK: Final = re.compile(r"[\r\n]+")
 _ZEROS: Final = re.compile(r"0+")  # the number format that shows 101 as 000101
 # The parts of a number format: a currency with its locale, text in quotes, what shows no text, and other characters.
 _FORMAT_PART: Final = re.compile(r'\[\$([^]-]*)[^]]*]|"([^"]*)"|\[[^]]*]|[_*].|([^\s\\0#?.,()+-])')
-_HALF_CHARACTER: Final = re.compile(r"[\ud800-\udfff]")  # An escape can stand for one.
+_SURROGATE: Final = re.compile(r"[\ud800-\udfff]")  # An _xHHHH_ escape can produce a lone surrogate.
 # What a damaged file raises. `zipfile` has RuntimeError for a part with a password, or with a feature that it lacks.
 _DAMAGED: Final = (ValueError, LookupError, OverflowError, EOFError, RuntimeError, BadZipFile, zlib.error, ExpatError)
 
@@ -114,14 +114,14 @@ def _choose_sheet(sheets: Sequence[Sheet], name: str | None, has_columns: Callab
 
 
 def _csv_bytes_max(source: Source) -> int:
-    """A workbook stores a text once, however many cells have it, and no empty cell. So its CSV may be far larger."""
+    """Return the size limit of the CSV. It can far exceed the workbook, which shares strings and omits empty cells."""
     return min(SMALL_CSV_BYTES + GROWTH_MAX * len(source.content), FILE_BYTES_MAX)
 
 
 def _header_of(sheet: Sheet, layout: Layout, source: Source) -> Header:
     """Find the header among the first rows of a sheet. Raises BatchInvalid."""
     rows = ((row.number, _headings(row, source.naming)) for row in islice(sheet.rows(), TITLE_ROWS_MAX))
-    text = _joined(rows, 0, _csv_bytes_max(source)).decode()
+    text = _encode_csv(rows, 0, _csv_bytes_max(source)).decode()
     try:
         return find_header(text, layout, source.naming)
     except ValueError as error:
@@ -129,7 +129,10 @@ def _header_of(sheet: Sheet, layout: Layout, source: Source) -> Header:
 
 
 def _headings(row: Row, naming: Naming) -> Texts:
-    """A heading keeps its escapes if a flag names it so, as a command for bankctl 0.3.0 had to."""
+    """Return the texts of a header or title row.
+
+    A heading keeps escapes such as _x000D_ if --column or --ignore spells it that way, as bankctl 0.3.0 required.
+    """
     texts: Texts = {}
     for column, cell in row.cells.items():
         old_key = None if cell.escaped is None else to_key(_plain(cell.escaped))
@@ -164,14 +167,15 @@ class _Converter:
         self._header_line, self._width = header.line, len(header.keys)
         known = {column: key for column, key in enumerate(header.keys, 1) if key in layout.columns}
         self._read = {column: key for column, key in known.items() if key not in source.naming.ignored}
-        # Also the ignored columns, with which the file may have been sent before. An amount with an escape was refused.
+        # This includes ignored columns, because the file may have been sent with them before. It excludes amounts,
+        # because 0.3.0 refused an amount with an escape.
         self._may_be_escaped = {column for column, key in known.items() if key not in layout.amounts}
         self._totals = Totals(sheet, self._read)
 
     def convert(self) -> bytes:
         """Convert the sheet to CSV. Raises BatchInvalid, unless all faults are in `rows_in_0_3_0`."""
         rows = ((row.number, self._convert_row(row)) for row in self._sheet.rows())
-        content = _joined(rows, self._width, self._bytes_max)
+        content = _encode_csv(rows, self._width, self._bytes_max)
         self._check_merged_cells()
         if self._faults:
             faults = [*self._faults, *(fault for row in self.rows_in_0_3_0.values() for fault in row.faults)]
@@ -205,12 +209,12 @@ class _Converter:
         texts, old_faults = self._texts(attrs.evolve(row, cells={**row.cells, **escaped}))
         if old_faults:
             return False
-        csv = _joined([(1, texts)], self._width, self._bytes_max)
-        self._count(len(csv))
+        csv = _encode_csv([(1, texts)], self._width, self._bytes_max)
+        self._count_toward_limit(len(csv))
         self.rows_in_0_3_0[row.number] = RowIn030(csv, faults, is_total)
         return True
 
-    def _count(self, size: int) -> None:
+    def _count_toward_limit(self, size: int) -> None:
         self._handled_bytes += size
         if self._handled_bytes > self._bytes_max:
             raise too_large(self._bytes_max)
@@ -228,7 +232,7 @@ class _Converter:
                 try:
                     texts[column] = self._text(name, cell, row.number)
                 except ValueError as error:
-                    self._count(len(str(cell.value)))
+                    self._count_toward_limit(len(str(cell.value)))
                     fault = Fault(row.number, f"{name}: cell {row.name_of(column)} {error}")
                     if number := self._text_in_0_4_0(name, cell, row.number):
                         texts[column] = number
@@ -258,7 +262,7 @@ class _Converter:
             raise ValueError(f"has the error {value}")
         if isinstance(value, str) and _LINE_BREAK.search(value := value.strip("\r\n")):
             raise ValueError("has a line break")
-        if isinstance(value, str) and not value.isascii() and _HALF_CHARACTER.search(value):
+        if isinstance(value, str) and not value.isascii() and _SURROGATE.search(value):
             raise ValueError("has a damaged character (type the value again)")
         if name in self._layout.amounts:
             if not isinstance(value, str) and (sign := _sign_of(cell.number_format)):
@@ -286,7 +290,7 @@ class _Converter:
         return text
 
     def _check_merged_cells(self) -> None:
-        """Only the first row of a merged cell has its value, although the sheet shows it beside all its rows."""
+        """Report cells that are merged across rows. The value seems to apply to all rows, but only the first has it."""
         for area in map(Area.named, self._sheet.merged):
             names = [name for column, name in self._read.items() if column in area.columns]
             if names and len(area.rows) > 1 and area.rows[0] > self._header_line:
@@ -322,11 +326,11 @@ def _digits(value: object, number_format: str) -> str:
 
 
 def _plain(value: object) -> str:
-    """Return a heading, or a cell that is not used."""
+    """Return a value as one line of limited length, for a heading or a cell that is not interpreted."""
     return _LINE_BREAK.sub(" ", str(value)[:PLAIN_CHARS_MAX])
 
 
-def _joined(rows: Iterable[tuple[int, Mapping[int, str]]], width: int, bytes_max: int) -> bytes:
+def _encode_csv(rows: Iterable[tuple[int, Mapping[int, str]]], width: int, bytes_max: int) -> bytes:
     """Return CSV in which each row stands in the line with its number, and has at least `width` cells."""
     lines, line = BytesIO(), 1
     for number, texts in rows:

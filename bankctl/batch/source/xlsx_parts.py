@@ -115,10 +115,10 @@ class _Parser:
             raise ValueError(f"an XML namespace has more than {NAMESPACE_CHARS_MAX} characters")
 
     def _refuse_doctype(self, *_: object) -> NoReturn:
-        """The format forbids it. Its entities could expand to any size."""
+        """Refuse a DOCTYPE. The .xlsx format forbids it, and its entities could expand to any size."""
         raise ValueError("its XML has a document type declaration")
 
 
 def local_name(name: str) -> str:
-    """The parser writes a name as "namespace name prefix", as "namespace name", or as "name"."""
+    """Strip the namespace from a name, which expat reports as "namespace name prefix", "namespace name" or "name"."""
     return name.split(" ")[1] if " " in name else name
