@@ -93,5 +93,8 @@ def reverse_transaction(
 
 
 def _sample(amount: int, target: str = "target", currency: str = "") -> list[Leg]:
-    """Return legs that are valid if the arguments are. There are several, since that lowers the limit of the id."""
+    """Return placeholder legs, with which `add` validates a call before its real legs are known.
+
+    There are several, because a transaction with several legs allows only a shorter id.
+    """
     return legs.spend([source for source in ("a", "b", "c") if source != target], target, amount, currency=currency)

@@ -45,7 +45,7 @@ async def repeat(
 
 
 def is_permanent(error: Exception) -> bool:
-    """Whether only a restart can help. A client stays with its first cluster, and a restore makes a new one."""
+    """Whether only a restart can help. A client is pinned to its first cluster id, and a restore changes that id."""
     if isinstance(error, BankError):
         return error.reason in ("WRONG_CLUSTER", "CLIENT_CLOSED")
     return isinstance(error, Misconfigured)

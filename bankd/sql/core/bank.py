@@ -1,4 +1,7 @@
-"""Await the public methods of either client. So a wrapper, a subclass or a mock of the client sees the calls."""
+"""Give the async and the blocking client one async interface.
+
+It calls only their public methods, so that a wrapper, a subclass or a mock of the client sees every call.
+"""
 
 from collections.abc import Sequence
 from inspect import isawaitable
@@ -79,7 +82,7 @@ class Bank:
         return cast("Sequence[Currency]", await _result(self.client.list_currencies(read=LINEARIZABLE)))
 
     async def wait_expiry(self, hold: Hold) -> None:
-        """Leave the entry pending, so that its next try waits."""
+        """Raise HOLD_DUE instead of waiting. The entry stays pending, and is retried later."""
         message = f"the hold {hold.id} is due, and the bank has not recorded its expiry yet"
         raise BankError(Refusal(Code.FAILED_PRECONDITION, "HOLD_DUE", message))
 

@@ -37,7 +37,7 @@ async def findings(sender: Sender[S]) -> Findings:
 async def lost_ranges(sender: Sender[S]) -> list[tuple[int, int]]:
     """Return the first and last log index of each range whose recorded payments the bank lacks, the newest first.
 
-    Each restore begins a new *generation* of the log, at a multiple of INDEX_STEP. The bank has the beginning of each
+    Each restore begins a new *generation* of the log, at a multiple of INDEX_STEP. A restore drops only the tail of a
     generation, so one read for each shows whether anything is lost. The older generations matter, too: a slow process
     may record a payment of the old bank after the restored bank has made newer ones.
     """
@@ -92,7 +92,8 @@ async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], b
 
 async def scan_all(sender: Sender[S], prefixes: Sequence[str], *, from_start: bool) -> None:
     if from_start or not await _are_checkpoints_valid(sender, prefixes[1:]):
-        await sender.entries.forget_checks()  # Later on, this would drop what the first prefixes have found.
+        # Reset before the first scan. A reset in between would delete the findings for the earlier prefixes.
+        await sender.entries.forget_checks()
     for prefix in prefixes:
         while not await scan_bank(sender, prefix, should_yield=lambda: False):
             pass
@@ -103,7 +104,8 @@ async def only_in_bank(sender: Sender[S], prefixes: Sequence[str], *, from_start
     entries = sender.entries
     if not is_dry:
         await scan_all(sender, prefixes, from_start=from_start)
-    # Another check from the start may drop these rows at any moment. So a real run goes on as a dry one does.
+    # A concurrent `check(from_start=True)` may delete the "unknown" rows at any moment. So even a real run does not
+    # rely on them alone, and also reads the bank from the checkpoint, as a dry run does.
     tx_ids = await entries.ids_in(State.UNKNOWN)
     from_start = from_start or not await _are_checkpoints_valid(sender, prefixes)
     for prefix in prefixes:
@@ -133,7 +135,7 @@ def _checkpoint_name(sender: Sender[S], prefix: str) -> str:
 
 
 async def _valid_checkpoint(sender: Sender[S], name: str) -> dict[str, Any] | None:
-    """Return the checkpoint, unless the bank has lost its payment. Then all that was read is in doubt."""
+    """Return the checkpoint, if any. If a restored bank lacks its payment, reset all scans and return None."""
     if await _is_valid(sender, checkpoint := await sender.entries.database.read_checkpoint(name)):
         return checkpoint
     await sender.entries.forget_checks()

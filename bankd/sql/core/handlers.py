@@ -38,11 +38,14 @@ class Handlers(Generic[S]):
     _unnamed: set[str] = attrs.field(factory=set)  # names of handlers that did not fit into the labels
 
     def known(self, name: str) -> str:
-        """Return which outcomes of this name have a handler, as a pending entry stores that."""
+        """Return the outcomes that have a handler under this name, as JSON for a pending entry's `outcome`."""
         return to_json(sorted(self.by_name[name])) if name else ""
 
     def lacking(self, entry: Entry) -> list[str]:
-        """Return the decorators that a pending entry waits for. Release 0.6.0 stored only the name."""
+        """Return the handlers that a pending entry needs and this process lacks, such as "on_done('ship')".
+
+        Release 0.6.0 did not store which outcomes had handlers. For its entries, any handler with the name is enough.
+        """
         present = self.by_name.get(entry.handler, {})
         needed = json.loads(entry.outcome) if entry.outcome else [] if present or not entry.handler else [State.DONE]
         return [f"on_{state}({entry.handler!r})" for state in needed if state not in present]
@@ -74,7 +77,7 @@ class Handlers(Generic[S]):
         return f"{stem}:on_{handling.state}"
 
     def warn_of_unrelated_id(self, session: S, tx_id: str) -> None:
-        """Warn, once for each name, if a handler adds an id that may be another one in its next run."""
+        """Warn, once for each handler, if it adds an id that does not contain the handled id, and so may be random."""
         if (handling := self.running.get(session)) is None:
             return
         entry = handling.entry

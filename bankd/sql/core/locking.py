@@ -37,7 +37,7 @@ class KeyLock(Generic[S]):
     _keys: frozenset[str]
     _arrived_ns: int = attrs.field(factory=lambda: time.time_ns())  # also identifies the caller's claim
     _backoffs: Counter[int] = attrs.field(factory=Counter)  # for each claim of another caller
-    _has_lost: bool = False
+    _has_lost_lock: bool = False
     _has_claimed: bool = False
 
     @asynccontextmanager
@@ -82,9 +82,9 @@ class KeyLock(Generic[S]):
         if len(ahead) == 1:
             await self._sender.finish_within(session, ahead[0])
             ahead = await self._sender.entries.last_pending(session, self._keys)
-        if self._has_lost:  # A claim makes others sleep, and the second try usually succeeds without one.
+        if self._has_lost_lock:  # A claim makes others sleep, and the second try usually succeeds without one.
             await self._claim(session)
-        self._has_lost = True
+        self._has_lost_lock = True
         return ahead
 
     async def _finish_without_lock(self, ahead: list[str]) -> None:
@@ -97,7 +97,7 @@ class KeyLock(Generic[S]):
         self._has_claimed = True
 
     async def _withdraw_claim(self) -> None:
-        """Spare the next callers their wait for a claim that has outlasted a failed block."""
+        """Remove this caller's claim after a failure, so that later callers do not back off for nothing."""
         entries = self._sender.entries
         if self._has_claimed:
             with suppress(*entries.database.errors):
@@ -107,7 +107,7 @@ class KeyLock(Generic[S]):
 
 @contextmanager
 def _as_unavailable() -> Iterator[None]:
-    """Say that `begin` had no effect. The entry that is pending belongs to another caller."""
+    """Turn Pending into Unavailable. The pending entry is another caller's, and this caller's block has not run."""
     try:
         yield
     except Pending as error:

@@ -1,8 +1,9 @@
-"""Keep senders from an entry while a repair has it in question.
+"""Stop senders from sending an entry until a repair has decided what to do with it.
 
-A *mark* is a row of `bankd_checkpoints`, so it needs no migration. Older releases ignore it. A mark stops senders only
-while its entry is pending, but stays until the repair is ok. What the handler of a marked entry adds gets a mark in the
-same transaction, so no sender ever sees it without one.
+A *mark* is a row of `bankd_checkpoints`, so it needs no migration. Older releases ignore it. An entry with any mark but
+APPROVED is *in question*. A mark stops senders only while its entry is pending, but stays until the repair is ok. If
+the handler of a marked entry adds entries, they are marked in the same transaction, so no sender ever sees them
+unmarked.
 """
 
 from collections.abc import Collection
@@ -16,7 +17,7 @@ class Mark(StrEnum):
     DECIDED = "decided"  # The bank has decided the id, and its handler must wait for the earlier ones.
     LOST = "lost"  # The same, and the database had lost the entry with its keys. A retry may have added it since.
     ADDED = "added"  # A handler has added the entry again, or for the first time.
-    ASKED = "asked"  # The bank lacks the entry, and the operator has got that question.
+    ASKED = "asked"  # The bank lacks the entry, and the repair has asked the operator whether to pay it.
     APPROVED = "approved"  # The operator wants it paid. Any sender may do that.
 
 
@@ -53,7 +54,11 @@ async def put(database: Database[S], session: S, tx_ids: Collection[str], mark: 
 
 
 async def pass_on(database: Database[S], session: S, handled: str, added: Collection[str], *, is_paid: bool) -> None:
-    """Mark what the handler of a marked entry has added. An approved payment is new, and so are its follow-ups."""
+    """Mark the entries that the handler of a marked entry has added.
+
+    If that entry was approved and then paid, the payment is new. Its follow-ups cannot have been paid before the
+    restore, so they are approved, too. All other follow-ups get the mark ADDED.
+    """
     if added and (mark := await read(database, session, handled)):
         await put(database, session, added, Mark.APPROVED if mark == Mark.APPROVED and is_paid else Mark.ADDED)
 

@@ -6,9 +6,10 @@ An entry waits for two kinds of entries:
 - The pending entries that it *names*: the payment of a refund, or the reservation of a settlement. Without that wait,
   a refund would be refused as "not found", and the customer would be charged afterwards.
 
-A named entry may be younger than the refund, as the capture that a handler adds is. If they share a key, each waits for
-the other. The name wins, and the named entry overtakes the key's queue. In a cycle of names alone, the last name is
-ignored. The bank then refuses that entry, and the others follow.
+A named entry can be newer than the entry that names it. For example, a handler may add a capture after its refund was
+added. If the two share a key, they would deadlock: the refund waits for the capture, which is queued behind the refund.
+In that case the named entry jumps the queue. If entries name each other in a cycle, the reference that closes the cycle
+is ignored. The bank then refuses the entry with that reference, and the others can be sent.
 
 A refund without a handler does not wait for a named entry whose handler has just failed. The bank has decided that
 entry, and an order that cannot be delivered is the very one to refund. A refund with a handler still waits, because
@@ -53,7 +54,11 @@ async def _first_ahead(
 async def _follow_names(
     entries: Entries[S], session: S, tx_id: str, waiting: set[str], failed: Set[str]
 ) -> Situation | None:
-    """Return the end of a chain of names, and add the chain to `waiting`. Return None if it leads into `waiting`."""
+    """Follow the references from an entry to the pending entries that it names, and return the last of the chain.
+
+    The chain is added to `waiting`. If it reaches an entry that is already in `waiting`, there is a cycle: return None,
+    and add nothing.
+    """
     chain: set[str] = set()
     while True:
         chain.add(tx_id)

@@ -1,4 +1,4 @@
-"""Keep the state of an outbox: its handlers, and the keys of its open blocks. outbox.py has the calls that wait."""
+"""Keep the state of an outbox: its handlers, and the keys of its open blocks. outbox.py has the calls that do I/O."""
 
 import threading
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -29,7 +29,7 @@ class OutboxBase(Generic[S]):
         self._name = identifier("name", name)
         self._entries = Entries(database)
         self._handlers = Handlers[S]()
-        self._begun: dict[S, frozenset[str]] = {}  # the keys of each session that is in a block of `begin`
+        self._block_keys: dict[S, frozenset[str]] = {}  # the keys of each session that is in a block of `begin`
 
     def on_done(self, name: str) -> Callable[[H], H]:
         """Return a decorator that registers the handler for paid entries with `then=name`.
@@ -109,7 +109,11 @@ class OutboxBase(Generic[S]):
         return checked
 
     async def _note_follow_up(self, session: S, tx_id: str) -> None:
-        """Note an id that a handler adds. Refuse one that a tenant could neither send nor cancel."""
+        """Remember an id that a handler adds. Outside of a handler, do nothing.
+
+        Raises ValueError if the id lacks the tenant's id prefix. The bank would deny both sending and cancelling the
+        entry, so it would stay pending forever.
+        """
         if (handling := self._handlers.running.get(session)) is None:
             return
         if prefix := await tombstones.lacking_id_prefix(self._sender().bank, handling.entry, tx_id):
@@ -120,15 +124,15 @@ class OutboxBase(Generic[S]):
     @asynccontextmanager
     async def _begin(self, keys: frozenset[str]) -> AsyncIterator[S]:
         async with KeyLock(self._sender(), keys).held() as session:
-            self._begun[session] = keys
+            self._block_keys[session] = keys
             try:
                 with self._database.guard_block(session):
                     yield session
             finally:
-                del self._begun[session]
+                del self._block_keys[session]
 
     async def _repeats_adopted(self, session: S, content: Content, adopted_digest: str) -> bool:
-        """Return whether an `add` repeats a payment that `adopt` has recorded without the first arguments."""
+        """Return whether an `add` repeats a payment that `adopt` has recorded without its original arguments."""
         digest = requests.digest_if_adopted(content.request)
         is_call_of_handler = not digest and session in self._handlers.running  # It added the same in its first run.
         if digest == adopted_digest or is_call_of_handler:
@@ -137,16 +141,17 @@ class OutboxBase(Generic[S]):
 
     async def _lock_for_add(self, session: S, key: TextLike | Sequence[TextLike] | None) -> frozenset[str]:
         """Return the keys of a new entry, once the session has them to itself."""
-        begun = self._begun.get(session, frozenset())
+        begun = self._block_keys.get(session, frozenset())
         keys = key_set([] if key is None else key if isinstance(key, list | tuple) else [key])
         block = self._database.open_session()
         # In another session, the entry would lack the keys of the block, or wait forever for their locks.
-        if block is not session and block in self._begun and (not keys or keys & self._begun[block]):
+        if block is not session and block in self._block_keys and (not keys or keys & self._block_keys[block]):
             raise ValueError("inside begin, pass add the session of begin, or give the entry a key of its own")
         handled = self._handlers.running.get(session)
         if key is None:
-            # The follow-up of a payment keeps the keys, or a second buyer could come between a hold and its capture.
-            # That of a refusal does not: a handler that tries again and again would hold up every `begin`.
+            # An entry that `on_done` adds inherits the keys. Otherwise a second buyer could come between a hold and its
+            # capture. An entry that `on_refused` adds does not, because a handler that keeps retrying would block every
+            # `begin` on those keys.
             return handled.entry.key_set if handled is not None and handled.state == State.DONE else begun
         if begun and not keys <= begun:
             raise ValueError(f"begin has not locked the key {min(keys - begun)!r}: pass all keys to begin")

@@ -13,12 +13,13 @@ from sqlalchemy.sql import visitors
 
 from bankd.sql.core.routing import Routing, never_had_a_row
 
-# A router may pick among its replicas at random. That looks like a choice by words with a chance of at most 4 ** -16.
+# How often `_is_routed_by_sql_text` repeats each call to the router. A router that picks a replica at random is
+# mistaken for one that routes by SQL text with a probability of at most 4 ** -16.
 ROUTER_SAMPLES: Final = 16
 
 
 def bind_of_a_write(session: Session, get_bind: Callable[..., Any], /, *mapper: Any, **options: Any) -> Any:
-    """Ask `get_bind` as a flush does. SQLAlchemy's own recipe for replicas tells a write by `_flushing`."""
+    """Return the bind for a write. This sets `_flushing`, by which SQLAlchemy's replica recipe recognizes writes."""
     was_flushing, session._flushing = session._flushing, True
     try:
         return get_bind(*mapper, **options)
@@ -32,7 +33,7 @@ def read_own_writes(session: Session, routing: Routing) -> None:
 
 
 class _Router:
-    """Stands before the `get_bind` of the program."""
+    """Wraps the application's `get_bind`, and redirects reads from a replica to the primary, the outbox's database."""
 
     def __init__(self, session: Session, routing: Routing) -> None:
         self._session, self._routing = session, routing
@@ -41,57 +42,67 @@ class _Router:
         self._used: set[sa.TableClause] = set()
 
     @cached_property
-    def _own(self) -> Any:
+    def _primary(self) -> Any:
         return bind_of_a_write(self._session, self._get_usual_bind)
 
     def get_bind(self, mapper: Any = None, clause: Any = None, **options: Any) -> Any:
         if mapper is None and clause is None and not options:
-            return self._own
+            return self._primary
         usual = self._get_usual_bind(mapper=mapper, clause=clause, **options)
-        if usual is self._own or options.get("bind") is not None or getattr(clause, "is_dml", False):
+        if usual is self._primary or options.get("bind") is not None or getattr(clause, "is_dml", False):
             return usual
         if (replicas := self._routing.replicas) is not None:
             if any(usual.engine.pool is replica.pool for replica in replicas):  # `execution_options` keeps the pool.
-                return self._own
+                return self._primary
             # Another engine with a replica's URL may be that replica, or may reach another schema by `connect_args`.
             if all(usual.engine.url != replica.url for replica in replicas):
                 return usual
         if not self._session._flushing:
             self._routing.warn_once()
-        return self._own if self._seems_replica(usual, mapper, clause, options) else usual
+        return self._primary if self._seems_replica(usual, mapper, clause, options) else usual
 
     def _seems_replica(self, usual: Any, mapper: Any, clause: Any, options: dict[str, Any]) -> bool:
         tables = _tables_of(mapper, clause)
-        if not (self._is_written_to_own(mapper, clause, tables, options) and all(map(self._has_table, tables))):
+        if not (self._writes_go_to_primary(mapper, clause, tables, options) and all(map(self._has_table, tables))):
             return False
         if clause is None:  # A bulk INSERT or UPDATE asks for its model alone.
             return True
-        if usual.dialect.name != self._own.dialect.name:
+        if usual.dialect.name != self._primary.dialect.name:
             return False
         if not tables:
-            return not self._is_chosen_by_words(usual, clause, options)
+            return not self._is_routed_by_sql_text(usual, clause, options)
         is_unused = all(map(self._is_unused, [*tables, *_tables_of(None, clause)]))
         return not (is_unused and _only_reads_its_tables(clause))
 
-    def _is_written_to_own(
+    def _writes_go_to_primary(
         self, mapper: Any, clause: Any, tables: Sequence[sa.TableClause], options: dict[str, Any]
     ) -> bool:
         try:
             write = self._as_write(clause, tables)
-            return bind_of_a_write(self._session, self._get_usual_bind, mapper, clause=write, **options) is self._own
-        except Exception:  # This is how a program forbids writes to a model.
+            return (
+                bind_of_a_write(self._session, self._get_usual_bind, mapper, clause=write, **options) is self._primary
+            )
+        except Exception:  # A router may raise an error to forbid writes to a model.
             return False
 
     def _as_write(self, clause: Any, tables: Sequence[sa.TableClause]) -> Any:
-        """Return a statement that `get_bind` takes for a write, with all that it may choose a database by."""
+        """Return a statement that `get_bind` routes as a write, with the read's first table and execution options."""
         plain_read = sa.text("SELECT 1") if isinstance(clause, sa.TextClause) else sa.select(1)
-        if not tables and bind_of_a_write(self._session, self._get_usual_bind, None, clause=plain_read) is self._own:
-            return clause  # The flush alone keeps a text off the replica, and its words may name a second database.
+        if (
+            not tables
+            and bind_of_a_write(self._session, self._get_usual_bind, None, clause=plain_read) is self._primary
+        ):
+            # This router picks the primary whenever `_flushing` is set, so no UPDATE is needed. Keep the original
+            # statement, because the router may choose a second database from its SQL text.
+            return clause
         table = tables[0] if tables else sa.Table("any", sa.MetaData())
         return table.update().execution_options(**_options_of(clause))
 
-    def _is_chosen_by_words(self, usual: Any, clause: Any, options: dict[str, Any]) -> bool:
-        """Return whether the router always sends this text to `usual`, and never a read that names no table."""
+    def _is_routed_by_sql_text(self, usual: Any, clause: Any, options: dict[str, Any]) -> bool:
+        """Return whether the router always sends this statement to `usual`, but never a plain `SELECT 1`.
+
+        It must then be looking at the SQL text, which suggests that `usual` is a second database, and not a replica.
+        """
 
         def goes_there(read: Any) -> Iterator[bool]:
             binds = (self._get_usual_bind(mapper=None, clause=read, **options) for _ in range(ROUTER_SAMPLES))
@@ -101,7 +112,7 @@ class _Router:
         try:
             if any(any(goes_there(read.execution_options(**_options_of(clause)))) for read in kinds):
                 return False
-        except Exception:  # A router need not know statements that its program never makes.
+        except Exception:  # The router may fail on probe statements that its application never runs.
             return False
         return all(goes_there(clause))
 
@@ -124,7 +135,10 @@ class _Router:
 
 
 def _only_reads_its_tables(clause: Any) -> bool:
-    """Return False for a statement that locks or writes, which a standby refuses, or whose text may name any table."""
+    """Return whether this is a plain SELECT whose tables are all known.
+
+    It must not lock or write, which a standby refuses. It must not contain raw SQL, which could read any table.
+    """
     if not isinstance(clause, sa.Select | sa.CompoundSelect):
         return False
     if any(isinstance(part, sa.UpdateBase | sa.TextClause) for part in visitors.iterate(clause)):
@@ -149,5 +163,5 @@ def _tables_of(mapper: Any, clause: Any) -> Sequence[sa.TableClause]:
     return [part for part in parts if isinstance(part, sa.TableClause)]
 
 
-# The probe says whether a session still has the name (sessions.py).
+# sessions.py runs this probe to check that SQLAlchemy still has the private attribute.
 PROBES: Final = {"`Session._flushing`": lambda: Session()._flushing is False}

@@ -11,7 +11,8 @@ _INSUFFICIENT_PRIVILEGE: Final = "42501"  # the SQLSTATE
 _UNDEFINED_TABLE: Final = "42P01"  # PostgreSQL's search path skips a schema without USAGE, so its tables seem missing.
 _SCHEMA_ADVICE: Final = "create the tables, or if they exist, run GRANT USAGE ON SCHEMA <schema> TO <role>"
 
-# The server may speak any language. Row-level security has the same SQLSTATE, but quotes the name, and no GRANT helps.
+# Error messages may be localized, so this matches only the name of one of our relations. It skips quoted names: those
+# come from row-level security, which has the same SQLSTATE, and which no GRANT fixes.
 _OWN_RELATION: Final = re.compile(r"(?<![^ ])(?<!« )bankd_[a-z_]+")
 _ANY_RELATION: Final = re.compile(r"permission denied for (table|view|sequence) (\w+)$", re.MULTILINE)
 

@@ -6,9 +6,9 @@ database has rows that the outbox's database lacks, so its reads must keep their
 With `replicas=`, the program says which is which. Without it, a read goes to the outbox's database if a write of its
 model would go there, and its tables exist there. Three kinds of reads keep their route all the same:
 
-- those of a table that has never had a row in the outbox's database, since a replica could have no row of it either;
-- those of a database of another make;
-- a text whose words have chosen its database.
+- reads of a table that has never had a row in the outbox's database, since a replica could have no row of it either;
+- reads from a database with another SQL dialect;
+- raw SQL whose database the router chose from the text of the statement.
 
 core/replicas.py applies this rule to SQLAlchemy, and django/replicas.py to Django.
 """
@@ -18,17 +18,19 @@ from typing import Any, Final
 
 from bankd.sql.core.background import log
 
-# An empty table is no proof, because a replica may still have the deleted rows. TRUNCATE and VACUUM FULL give a table a
-# new file. A plain VACUUM can cut the file to 0 bytes, but leaves a free space map. Statistics can be lost in a crash.
+# Finds a table that has never had a row. Being empty now is not enough, because a lagging replica may still have the
+# deleted rows. The insert counter is not enough either, because a crash resets statistics. So the query also looks at
+# the table's files. TRUNCATE and VACUUM FULL give a table a new file, whose `relfilenode` differs from the `oid`. A
+# plain VACUUM can shrink the file to 0 bytes, but leaves a free space map behind.
 _UNUSED_IN_POSTGRESQL: Final = """
     SELECT 1 FROM pg_class WHERE oid = to_regclass(:name) AND relkind = 'r' AND NOT relhassubclass
     AND relfilenode = oid AND pg_relation_size(oid) = 0 AND pg_relation_size(oid, 'fsm') = 0
     AND pg_stat_get_tuples_inserted(oid) = 0"""
 # SQLite remembers a first row only in `sqlite_sequence`, which exists once any table has AUTOINCREMENT.
-_COUNTS_ITS_ROWS: Final = """
+_HAS_AUTOINCREMENT: Final = """
     SELECT 1 FROM sqlite_master WHERE type = 'table' AND name = trim(:name, '"') AND instr(upper(sql), ' AUTOINCREMENT')
     AND EXISTS (SELECT 1 FROM sqlite_master WHERE name = 'sqlite_sequence')"""
-_HAS_COUNTED: Final = """SELECT 1 FROM sqlite_sequence WHERE name = trim(:name, '"')"""
+_HAS_SEQUENCE_ROW: Final = """SELECT 1 FROM sqlite_sequence WHERE name = trim(:name, '"')"""
 
 
 class Routing:
@@ -63,10 +65,10 @@ def checked_replicas(replicas: object, kinds: tuple[type, ...], plural: str) -> 
 def never_had_a_row(dialect: str, quoted_name: str, finds_row: Callable[[str], bool]) -> bool:
     """Return whether a table provably never had a row. `finds_row` runs a query, with `quoted_name` as `:name`.
 
-    Only False may be remembered, because the block itself can add the first row.
+    Only False may be cached, because the block itself can add the first row.
     """
     if dialect == "postgresql":
         return finds_row(_UNUSED_IN_POSTGRESQL)
-    is_uncounted = finds_row(_COUNTS_ITS_ROWS) and not finds_row(_HAS_COUNTED)
+    is_uncounted = finds_row(_HAS_AUTOINCREMENT) and not finds_row(_HAS_SEQUENCE_ROW)
     any_row = f"SELECT :name FROM {quoted_name} LIMIT 1"  # A driver refuses a parameter that the query does not use.
     return is_uncounted and not finds_row(any_row)

@@ -21,7 +21,7 @@ from bankd.sql.core.background import log
 
 
 class Scopes:
-    """The scoped sessions that an outbox knows: the one that it was given, if any, and those that `add` has got."""
+    """The known scoped sessions: the one passed to the outbox, if any, and those passed to `add`."""
 
     def __init__(self, given: Any) -> None:
         self._given = [] if given is None else [given]
@@ -31,7 +31,7 @@ class Scopes:
             given.registry.createfunc = _SessionOfScope(given.registry.createfunc)
 
     def note(self, scoped: Any) -> None:
-        """Remember a scoped session that `add` has got."""
+        """Remember a scoped session that was passed to `add`."""
         if scoped not in self._known:
             self._known = WeakSet([*self._known, scoped])  # Another thread may be iterating over the old set.
             log.warning(
@@ -61,7 +61,8 @@ class Scopes:
             yield
         if own.in_transaction():
             guard.check()
-        elif guard.has_changes():  # The block's entries may be committed. An error would make the customer order again.
+        # Only warn: the block may have committed its entries, and an error would make the customer order again.
+        elif guard.has_changes():
             log.warning("a block of begin has ended its transaction, but the request's session has uncommitted changes")
 
     @contextmanager
@@ -95,7 +96,8 @@ class _Guard:
             self._flushed.append(session.get_transaction())
 
     def before_statement(self, state: ORMExecuteState) -> None:
-        # A query that was built before the block belongs to the request's session, and its `update` flushes nothing.
+        # A query that was built before the block runs in the request's session. Its bulk `update` or `delete` writes
+        # without a flush, so `after_flush` would miss it.
         if state.is_insert or state.is_update or state.is_delete:
             state.session.connection(bind_arguments=dict(state.bind_arguments))  # Begins the transaction, if need be.
             self._flushed.append(state.session.get_transaction())
@@ -150,7 +152,7 @@ class _SessionOfScope:
 
 @contextmanager
 def _standing_for(session: object, scopes: Iterable[Any]) -> Iterator[list[Any]]:
-    """Make scoped sessions stand for this session. Yield the caller's own sessions, which it gets back afterwards."""
+    """Make the scoped sessions resolve to `session`. Yield the sessions that it displaces, and restore them on exit."""
     displaced = []
     with ExitStack() as stack:
         for registry in [scoped.registry for scoped in scopes]:

@@ -25,15 +25,15 @@ _ERROR_BYTES_MAX: Final = LABELS_BYTES_MAX - len(f"{TOMBSTONE_LABEL}true{ERROR_L
 
 
 async def submit(bank: Bank, situation: Situation, error: BankError | None = None) -> None:
-    """Make the tombstone of a refused call, or without `error` of a cancelled entry. An id that is used stays as it is.
+    """Submit a tombstone that carries `error`, or a cancellation by default. It has no effect if the id is used.
 
-    Raises NotAllowed if the caller may check none of the accounts near the entry.
+    Raises NotAllowed if the caller is a tenant, and may check none of the `_candidate_accounts`.
     """
     memo, labels = "cancelled", {TOMBSTONE_LABEL: "true"}
     if error is not None:
         memo = " ".join(str(error).split()).encode()[:MEMO_BYTES_MAX].decode(errors="ignore")
         labels[ERROR_LABEL] = _label_for(error)
-    accounts = await _accounts_near(bank, situation)
+    accounts = await _candidate_accounts(bank, situation)
     for account in accounts:
         check = legs.check(account, balance_min=BALANCE_MAX)
         try:
@@ -51,7 +51,7 @@ async def lacking_id_prefix(bank: Bank, handled: Entry, tx_id: str) -> str:
     """
     if tx_id.startswith(handled.tx_id[:ID_PREFIX_BYTES_MAX]):  # The bank has accepted the handled id.
         return ""
-    for account in await _accounts_near(bank, Situation(handled, (), handled)):
+    for account in await _candidate_accounts(bank, Situation(handled, (), handled)):
         try:
             await bank.dry_run([TransactionRequest([legs.check(account, balance_min=BALANCE_MAX)], tx_id)])
             break
@@ -94,8 +94,12 @@ def _label_for(error: BankError) -> str:
         metadata.pop()
 
 
-async def _accounts_near(bank: Bank, situation: Situation) -> list[str]:
-    """Return accounts of which a tenant probably may check one. They need not exist."""
+async def _candidate_accounts(bank: Bank, situation: Situation) -> list[str]:
+    """Return the accounts to try in the `check` leg of a tombstone. They need not exist.
+
+    A tenant may check only its own accounts, and the outbox does not know which those are. So the candidates come from
+    the entry's legs, or else from its call, the transaction that it names, and the last payment.
+    """
     entry = situation.entry  # If it was adopted, it may have no request.
     named: list[str]
     if entry.request and requests.has_legs(entry):

@@ -3,8 +3,9 @@
 A payment names its `on_done` handler in a label. After a restore of the database, `adopt` or a changed `add` can record
 the payment without that handler. The order is then paid but not delivered, so `check` must go on listing it.
 
-The entry and the bank say whether that is so. But a check cannot ask about every entry, so each suspect has a row in
-`bankd_checkpoints`. Older releases ignore these rows, and a check from the start writes the missing ones.
+Comparing an entry with its payment shows whether the handler was skipped, but `check` cannot look up every entry in the
+bank. So an entry whose handler differs from the label is flagged as a *suspect*, by a row in `bankd_checkpoints`. Older
+releases ignore these rows, and `check(from_start=True)` writes the missing ones.
 """
 
 import attrs
@@ -24,7 +25,7 @@ async def unhandled_ids(sender: Sender[S], *, is_dry: bool = False) -> list[str]
     tx_ids = []
     for entry in await sender.entries.suspects():
         if (payment := await sender.surviving_payment(entry)) is None:
-            continue  # It is listed for `resend`, and afterwards here again.
+            continue  # The bank has lost the payment. It stays a suspect, and is checked again after `resend`.
         if await _is_unhandled(sender.bank, entry, payment):
             tx_ids.append(entry.tx_id)
         elif not is_dry:

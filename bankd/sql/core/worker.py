@@ -1,4 +1,4 @@
-"""Finish the entries that their own processes have left, and check the outbox regularly."""
+"""Finish pending entries that the process which added them has not sent, and check the outbox regularly."""
 
 import threading
 import time
@@ -23,10 +23,11 @@ PAUSE_S_MAX: Final = 300.0  # A failing entry is retried after 1, 2, 4 and so on
 CHECK_INTERVAL_S: Final = 60.0
 FETCH_NS: Final = 60 * 10**9  # for a caller to fetch a refusal that another sender has recorded
 ROUNDS_MAX: Final = 10  # of one `flush`; handlers or other processes may add entries forever
-WATCH_S: Final = 30.0  # Work that is seen at two looks in a row is logged as stuck.
+WATCH_S: Final = 30.0  # The watchdog's interval. A task that is still running after a whole interval is logged.
 
-# Begins each transaction of `run`, and ends with it. An entry whose row is locked then fails, and the next is tried.
-# SQLite has one lock for all rows, and the driver limits the wait for it.
+# Each transaction of `run` begins with this statement, which sets timeouts for that transaction only. An entry whose
+# row is locked then fails quickly, and the worker tries the next. SQLite has one lock for all rows, and the driver
+# limits the wait for it.
 LIMITS: Final = {
     "postgresql": """SELECT set_config('lock_timeout', '1s', true), set_config(
         'statement_timeout', coalesce(nullif(current_setting('statement_timeout'), '0'), '60s'), true)""",
@@ -39,7 +40,7 @@ async def flush_with_follow_ups(sender: Sender[S], keys: frozenset[str] | None) 
 
     What an `on_refused` handler adds is left for the next call. It is often another attempt, which would fail now, too.
     """
-    left, stuck = await _left(sender, keys), set[str]()
+    left, stuck = await _remaining_ids(sender, keys), set[str]()
     for _ in range(ROUNDS_MAX):
         if stuck.issuperset(left) or any(sender.follow_ups.get(tx_id) == State.REFUSED for tx_id in left):
             break
@@ -48,11 +49,11 @@ async def flush_with_follow_ups(sender: Sender[S], keys: frozenset[str] | None) 
                 await sender.finish(tx_id)
         else:
             stuck.update(await flush(sender, is_due=lambda entry: entry.tx_id not in stuck))
-        left = await _left(sender, keys)
+        left = await _remaining_ids(sender, keys)
     return not left
 
 
-async def _left(sender: Sender[S], keys: frozenset[str] | None) -> list[str]:
+async def _remaining_ids(sender: Sender[S], keys: frozenset[str] | None) -> list[str]:
     """Return some of the pending entries that a `flush` must finish. The list is empty only if there are none."""
     if keys is None:
         return [entry.tx_id for entry in await sender.entries.pending_after(0)]
@@ -141,7 +142,7 @@ class Worker(Generic[S]):
 
     @contextmanager
     def watched(self) -> Iterator[None]:
-        """Log work that hangs where no limit of the database helps, as in a handler or on a dead connection."""
+        """Run a watchdog thread. It logs hangs that no database timeout ends, as in a handler or a dead connection."""
 
         def watch() -> None:
             previous = self._work

@@ -48,7 +48,7 @@ class _Transaction:
 
 
 class _Router(threading.local):
-    """Has an opinion only in a thread that is in a transaction of an outbox."""
+    """Routes reads while this thread is in a transaction of an outbox. Otherwise it defers to the next router."""
 
     def __init__(self) -> None:
         self.open: dict[str, _Transaction] = {}  # by alias
@@ -56,7 +56,7 @@ class _Router(threading.local):
     def db_for_read(self, model: Any, **hints: Any) -> str | None:
         if not (opened := self.open):
             return None
-        self.open = {}  # Only the application's routers answer our own questions.
+        self.open = {}  # Disable this router while `_route` calls the routers, or it would recurse.
         try:
             return _route(opened, model, hints)
         finally:
@@ -76,8 +76,8 @@ def _route(opened: dict[str, _Transaction], model: Any, hints: dict[str, Any]) -
     for alias, transaction in opened.items():
         if transaction.routing.replicas is None:
             transaction.routing.warn_once()
-            is_other_make = usual in connections and connections[usual].vendor != connections[alias].vendor
-            may_be_replica = not is_other_make and _db_for_write(model, hints) == alias
+            is_other_dialect = usual in connections and connections[usual].vendor != connections[alias].vendor
+            may_be_replica = not is_other_dialect and _db_for_write(model, hints) == alias
             if may_be_replica and transaction.uses_table(model._meta.db_table):
                 return alias
     return usual
@@ -93,8 +93,9 @@ def routing_for(replicas: object) -> Routing:
 
 @contextmanager
 def reading_own_writes(alias: str, routing: Routing) -> Iterator[None]:
-    """Surround a transaction of the outbox."""
-    is_needed = router.routers or routing.replicas  # Without a router, an object is read again from where it came.
+    """Route this thread's reads from replicas to the database `alias`, for one transaction of the outbox."""
+    # Even without a router, Django refreshes an object from the database that it came from, which may be a replica.
+    is_needed = router.routers or routing.replicas
     if is_needed and _ROUTER not in router.routers[:1]:  # A test that overrides the setting replaces the list.
         router.routers = [_ROUTER, *(other for other in router.routers if other is not _ROUTER)]
     outer, _ROUTER.open = _ROUTER.open, {**_ROUTER.open, alias: _Transaction(alias, routing)}
@@ -123,5 +124,5 @@ def check_routers() -> None:
 def _db_for_write(model: Any, hints: dict[str, Any]) -> str | None:
     try:
         return str(router.db_for_write(model, **hints))
-    except Exception:  # This is how a program forbids writes to a model.
+    except Exception:  # A router may raise an error to forbid writes to a model.
         return None
