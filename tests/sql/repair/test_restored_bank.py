@@ -516,6 +516,24 @@ def test_question_names_what_the_holds_reserved_after_the_resent_payments(app, l
     assert (app.outbox.repair().ok, balances_of(bank)) == (True, balances_of(ledger))
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("lost", ["nothing", "the part", "the hold and the part"])
+def test_capture_of_the_rest_that_is_left_out_names_what_the_hold_had_left(app, ledger, restore, lost):
+    is_hold_lost = lost == "the hold and the part"
+    if is_hold_lost:
+        app.pay("h", HOLD)
+    else:
+        ledger.submit(HOLD, tx_id="h")
+    app.pay("part", [legs.capture("h", 30, final=False, **PAIR)])
+    app.promise("rest", [legs.capture("h", **PAIR)])
+    if lost == "nothing":
+        ledger.clock.advance(2 * DAY)
+    else:
+        restore(2, () if is_hold_lost else HOLD)
+    for is_dry in not is_hold_lost, False, False:  # A dry run names no amount of a lost hold.
+        assert "(80 from ann to bob, with 50 left)" in str(app.outbox.repair(dry_run=is_dry))
+
+
 def test_amounts_that_an_expired_hold_has_changed_return_with_a_new_hold(app, ledger, restore):
     ledger.submit(HOLD, tx_id="h")
     app.pay("rest", [legs.transfer("ann", "cy", 50, up_to=True)])

@@ -28,10 +28,10 @@ async def repair(run: Run, senders: Sequence[Sender[Any]]) -> Repair:
     recorders = [Recorder(run, sender) for sender in senders]
     for recorder in recorders:
         await recorder.find()
-    is_bank_whole = await replay(run, senders)
+    expiries = await replay(run, senders)
     for sender, recorder in zip(senders, recorders, strict=True):
-        if is_bank_whole and await recorder.record_all():
-            asked[sender] = await finish(run, sender, approved[sender])
+        if expiries is not None and await recorder.record_all():
+            asked[sender] = await finish(run, sender, approved[sender], expiries)
         else:
             recorder.note_waiting()
         await point_out(run, sender)

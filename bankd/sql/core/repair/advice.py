@@ -33,7 +33,7 @@ async def question_about(
         others = [hold for hold in await _expired_of_sources(bank, entry, result) if hold not in named]
     left = {hold.id: await expiries.held_before(entry, hold) for hold in named + others if entry.state == State.LOST}
     holds = named + [hold for hold in others if left[hold.id]]
-    return Question(entry.tx_id, f"{question}; {say_expired(holds, left)}", question.answer) if holds else question
+    return Question(entry.tx_id, f"{question}; {_name_holds(holds, left)}", question.answer) if holds else question
 
 
 def _question(entry: Entry, result: Transaction, *, is_recorded: bool, lacks_hold: bool) -> Question:
@@ -74,7 +74,12 @@ def by_hand(entry: Entry) -> str:
     return f"make it yourself {how}, and call dismiss({entry.tx_id!r})"
 
 
-def say_expired(holds: Sequence[Hold], left: Mapping[str, int] | None = None) -> str:
+async def say_expired(expiries: Expiries, holds: Sequence[Hold]) -> str:
+    """Name the expired holds of a pending capture. A capture of the rest would have charged only what was left."""
+    return _name_holds(holds, {hold.id: await expiries.left_for_pending(hold) for hold in holds})
+
+
+def _name_holds(holds: Sequence[Hold], left: Mapping[str, int]) -> str:
     """Name expired holds with their amounts, in minor units. `left` has what each still reserved, by its id."""
     phrases = []
     for hold in holds[:IDS_SHOWN_MAX]:

@@ -77,7 +77,7 @@ class Expiries:
 
     async def read(self, senders: Sequence[Sender[Any]]) -> None:
         lost_ids = {entry.tx_id for entry in self._lost}
-        for sender in senders if lost_ids else ():
+        for sender in senders:
             for tx_id, row in (await sender.entries.database.rows_named(_CHANGE_PREFIX)).items():
                 for hold, change in json.loads(row)["holds"].items():
                     if tx_id in lost_ids:  # It counts once it is resent again.
@@ -152,15 +152,25 @@ class Expiries:
         The bank's figures lack the captures, releases and extensions that were resent without the hold.
         """
         if (life := self._lives.get(hold.id)) is not None:
-            taken, due_ns = life.taken, life.due_ns
+            due_ns = life.due_ns
         else:
             changes = self._changes.get(hold.id, {})
-            taken = {tx_id: change["taken"] for tx_id, change in changes.items()}
             due_ns = max([hold.expires_ns or 0, *(change["due_ns"] for change in changes.values())])
-        if hold.id in self._ended or due_ns <= self._paid_ns(entry, hold.id):
+        return await self._left(hold) if self._paid_ns(entry, hold.id) < due_ns else 0
+
+    async def left_for_pending(self, hold: Hold) -> int:
+        """Return what a pending entry could capture of a hold if the hold had not expired."""
+        released = sum(row.released or 0 for row in hold.rows if row.memo == REPEATED_EXPIRY_MEMO)
+        return released or await self._left(hold)
+
+    async def _left(self, hold: Hold) -> int:
+        """Return what the payments that were resent so far have left of an expired hold."""
+        if hold.id in self._ended:
             return 0
         if self.was_bypassed(hold.id) and await self._bank.get_transaction(lost_end_id(hold.id)) is not None:
             return 0
+        stored = {tx_id: change["taken"] for tx_id, change in self._changes.get(hold.id, {}).items()}
+        taken = self._lives[hold.id].taken if hold.id in self._lives else stored
         return max(_left_of(hold, taken), 0)
 
     async def read_again(self, entries: Sequence[Entry]) -> None:

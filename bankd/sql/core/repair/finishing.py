@@ -13,7 +13,7 @@ from bankd.sql.core import marks, requests, unhandled, worker
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
 from bankd.sql.core.repair.advice import say_expired
-from bankd.sql.core.repair.expiries import expired_holds_captured_by, planned_expiries_captured_by
+from bankd.sql.core.repair.expiries import Expiries, expired_holds_captured_by, planned_expiries_captured_by
 from bankd.sql.core.repair.run import Question, Run
 from bankd.sql.core.results import LEFT_CAPTURE_ADVICE, Pending
 from bankd.sql.core.sender import Sender
@@ -24,7 +24,7 @@ async def approved_ids(run: Run, sender: Sender[Any]) -> set[str]:
     return set(await _marked(run, sender, Mark.ASKED)) if run.sends_new else set()
 
 
-async def finish(run: Run, sender: Sender[Any], approved: set[str]) -> list[str]:
+async def finish(run: Run, sender: Sender[Any], approved: set[str], expiries: Expiries) -> list[str]:
     """Return the ids of the new entries that it has asked about."""
     questions = await _questions_of_ended(run, sender)
     orphans = {entry.tx_id: gone for entry in await _pending(run, sender) if (gone := await _gone(sender, entry))}
@@ -40,7 +40,7 @@ async def finish(run: Run, sender: Sender[Any], approved: set[str]) -> list[str]
             cause = f"it names {orphans[tx_id]}, which you have dismissed"
             questions.append(Question(tx_id, cause, f"call dismiss({tx_id!r}), and make it yourself with your new id"))
         elif mark is None or (run.is_dry and mark == Mark.DECIDED):
-            run.note("leave", tx_id, await _describe_left(sender, entry, planned))
+            run.note("leave", tx_id, await _describe_left(sender, expiries, entry, planned))
         elif run.is_dry and (mark == Mark.APPROVED or tx_id in approved):
             run.note("send", tx_id)
         elif mark == Mark.APPROVED:
@@ -64,10 +64,10 @@ def _planned_expiries(run: Run) -> dict[str, list[str]]:
     return planned
 
 
-async def _describe_left(sender: Sender[Any], entry: Entry, planned: dict[str, list[str]]) -> str:
+async def _describe_left(sender: Sender[Any], expiries: Expiries, entry: Entry, planned: dict[str, list[str]]) -> str:
     """Say what will happen to an entry that stays pending."""
     if holds := await expired_holds_captured_by(sender.bank, entry):
-        cause = say_expired(holds)
+        cause = await say_expired(expiries, holds)
     elif hold_ids := planned_expiries_captured_by(entry, planned):
         cause = f"the hold {hold_ids[0]} has expired"
     else:

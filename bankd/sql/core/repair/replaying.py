@@ -32,12 +32,16 @@ REPEATS_EACH_MAX: Final = 10
 REPEATS_MIN: Final = 20_000
 
 
-async def replay(run: Run, senders: Sequence[Sender[Any]]) -> bool:
-    """Send the lost payments, or only note them in a dry run. Return whether none is left."""
+async def replay(run: Run, senders: Sequence[Sender[Any]]) -> Expiries | None:
+    """Send the lost payments, or only note them in a dry run.
+
+    Return what they have done with their holds, or None if a question has left one of them unsent.
+    """
     if not run.is_dry:
         await resending.mark_lost(senders)
     lost = await resending.all_lost(senders)
-    replayer = _Replayer(run, senders, lost)
+    expiries = Expiries(run, senders[0].bank, lost)
+    replayer = _Replayer(run, senders, lost, expiries)
     try:
         await replayer.send_all()
     except Question as question:
@@ -45,10 +49,10 @@ async def replay(run: Run, senders: Sequence[Sender[Any]]) -> bool:
         for tx_id in replayer.left:
             if tx_id != question.tx_id:
                 run.note("wait", tx_id)
-        return False
+        return None
     for sender in () if run.is_dry else senders:
         await resending.refuse_again(sender)
-    return True
+    return expiries
 
 
 class _SearchTooLong(Exception):
@@ -71,12 +75,12 @@ class _Plan:
 
 
 class _Replayer:
-    def __init__(self, run: Run, senders: Sequence[Sender[Any]], lost: resending.Senders) -> None:
+    def __init__(self, run: Run, senders: Sequence[Sender[Any]], lost: resending.Senders, expiries: Expiries) -> None:
         self.left = {entry.tx_id: entry for entry in lost}  # as they are stored
         self._run, self._senders, self._lost, self._bank = run, senders, lost, senders[0].bank
         self._plan = _Plan(self._bank, REPEATS_MIN + REPEATS_EACH_MAX * len(lost))
         self._dry_run = self._plan.dry_run if run.is_dry else self._bank.dry_run
-        self._expiries = Expiries(run, self._bank, lost)
+        self._expiries = expiries
         self._pending: dict[str, Entry] = {}  # those that a lost payment may need, as they are stored
         self._groups = deque[list[Entry]]()
         self._next_id = next(iter(self.left), "")  # of the first step of this round
@@ -194,7 +198,8 @@ class _Replayer:
             if await self._expiries.adapted(entry) == entry and (
                 holds := await expired_holds_captured_by(self._bank, entry)
             ):
-                cause = f"it refunds the pending {entry.tx_id}, which cannot capture again: {say_expired(holds)}"
+                expired = await say_expired(self._expiries, holds)
+                cause = f"it refunds the pending {entry.tx_id}, which cannot capture again: {expired}"
                 answer = (
                     f"call dismiss({refund.tx_id!r}), and make any other legs yourself; {entry.tx_id} will be refused, "
                     "so after the repair, once it is charged in full with a new id, "
@@ -209,7 +214,8 @@ class _Replayer:
             if not is_near or await self._bank.get_transaction(entry.tx_id) is not None:
                 continue
             if holds := await expired_holds_captured_by(self._bank, entry):
-                return f"; the lost bank may have paid the pending {entry.tx_id} before it, but {say_expired(holds)}"
+                expired = await say_expired(self._expiries, holds)
+                return f"; the lost bank may have paid the pending {entry.tx_id} before it, but {expired}"
         return ""
 
     async def _send(self, order: list[Entry]) -> None:
