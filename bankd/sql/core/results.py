@@ -17,7 +17,7 @@ TAKE_BACK_ADVICE: Final = (
     "(first check in the payee's history whether it was already taken back in another way, such as by a transfer)"
 )
 LEFT_CAPTURE_ADVICE: Final = (
-    "start your processes, and wait for its refusal; then, only if your program makes no next attempt, "
+    "only if your program makes no next attempt, "
     "add a capture of what is owed to the outbox, with beyond_hold, a new id, and the same then, data and key"
 )
 _TO_CHECK: Final = {

@@ -16,7 +16,7 @@ from bankd.sql.core.repair import replaying
 from bankd.sql.sqlalchemy import Outbox
 from bankd.testing import open_faulty_bank, open_memory_bank
 from tests.sql.apps import METADATA, balances_of, engine_for, move, once, open_accounts, pay_unrecorded, reason_of
-from tests.sql.repair.support import follow, history, lines, repaired, tenant_of_cluster
+from tests.sql.repair.support import follow, history, lines, lost_by_database, repaired, tenant_of_cluster
 from tests.sql.steps import killed_at, overtaken
 
 pytestmark = once
@@ -532,6 +532,26 @@ def test_capture_of_the_rest_that_is_left_out_names_what_the_hold_had_left(app, 
         restore(2, () if is_hold_lost else HOLD)
     for is_dry in not is_hold_lost, False, False:  # A dry run names no amount of a lost hold.
         assert "(80 from ann to bob, with 50 left)" in str(app.outbox.repair(dry_run=is_dry))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("capture", [[legs.capture("h", 50, **PAIR)], calls.settle("h", 50)])
+@pytest.mark.parametrize("hold", ["open", "released", "expired"])
+def test_new_capture_of_a_handler_is_counted_if_its_hold_has_expired(app, ledger, capture, hold):
+    app.on("done", "book", lambda session, tx, data: app.add(session, capture, tx_id="h:bill"))
+    app.outbox.on_lost("book")(lambda tx: None)
+    with lost_by_database(app):
+        app.pay("h", HOLD, then="book")
+    if is_expired := hold == "expired":
+        ledger.clock.advance(2 * DAY)
+    elif hold == "released":
+        ledger.release("h")
+    [question] = app.outbox.repair().questions
+    assert (EXPIRED in question.detail) == is_expired
+    for is_dry in True, False:
+        result = app.outbox.repair(send_new=True, dry_run=is_dry)
+        assert (lines(result), str(result).endswith("1 pending capture left out")) == (["send h:bill"], is_expired)
+    assert balances_of(ledger)["bob"] == (50 if hold == "open" else 0)
 
 
 def test_amounts_that_an_expired_hold_has_changed_return_with_a_new_hold(app, ledger, restore):

@@ -8,7 +8,7 @@ Such an entry can lack its keys, so a new order could overtake it. That is why t
 
 from typing import Any
 
-from bankd.errors import BankError
+from bankd.errors import BankError, HoldNotOpen
 from bankd.sql.core import marks, requests, unhandled, worker
 from bankd.sql.core.entries import Entry, State
 from bankd.sql.core.marks import Mark
@@ -30,26 +30,29 @@ async def finish(run: Run, sender: Sender[Any], approved: set[str], expiries: Ex
     orphans = {entry.tx_id: gone for entry in await _pending(run, sender) if (gone := await _gone(sender, entry))}
     await run.mark(sender, approved - orphans.keys(), Mark.APPROVED)
     await run.mark(sender, list(orphans), Mark.ASKED)
-    failures = {} if run.is_dry else await _send_approved(run, sender)
+    failures = {} if run.is_dry else await _send_approved(run, sender, expiries)
     pending = await _pending(run, sender)
     marked, new = await marks.read_all(sender.entries.database), []
     planned = _planned_expiries(run)
     for entry in pending:
         tx_id, mark = entry.tx_id, marked.get(entry.tx_id)
+        expired = await _expired_holds(sender, expiries, entry, planned)
         if tx_id in orphans:
             cause = f"it names {orphans[tx_id]}, which you have dismissed"
             questions.append(Question(tx_id, cause, f"call dismiss({tx_id!r}), and make it yourself with your new id"))
         elif mark is None or (run.is_dry and mark == Mark.DECIDED):
-            run.note("leave", tx_id, await _describe_left(sender, expiries, entry, planned))
+            usual = "it is pending, and the background process will send it"
+            run.note("leave", tx_id, _left_out(expired, is_sent=False) if expired else usual)
         elif run.is_dry and (mark == Mark.APPROVED or tx_id in approved):
-            run.note("send", tx_id)
+            run.note("send", tx_id, _left_out(expired, is_sent=True) if expired else "")
         elif mark == Mark.APPROVED:
             cause = f"it is still pending: {failures.get(tx_id, 'the handlers keep adding entries')}"
             questions.append(Question(tx_id, cause, "fix the cause, and call repair again"))
         else:
             new.append(tx_id)
             answer = f"if it was paid in another way, call dismiss({tx_id!r}); to pay it, call repair(send_new=True)"
-            questions.append(Question(tx_id, "a handler has added it, and the bank lacks it", answer))
+            warning = f"; it will be refused, because {expired}, and that run says how to charge it" if expired else ""
+            questions.append(Question(tx_id, "a handler has added it, and the bank lacks it", answer + warning))
     for question in questions:
         run.ask(question)
     return new
@@ -64,15 +67,25 @@ def _planned_expiries(run: Run) -> dict[str, list[str]]:
     return planned
 
 
-async def _describe_left(sender: Sender[Any], expiries: Expiries, entry: Entry, planned: dict[str, list[str]]) -> str:
-    """Say what will happen to an entry that stays pending."""
+async def _expired_holds(sender: Sender[Any], expiries: Expiries, entry: Entry, planned: dict[str, list[str]]) -> str:
+    """Name the expired holds for which the bank refuses an entry's capture, or return ""."""
     if holds := await expired_holds_captured_by(sender.bank, entry):
-        cause = await say_expired(expiries, holds)
-    elif hold_ids := planned_expiries_captured_by(entry, planned):
-        cause = f"the hold {hold_ids[0]} has expired"
-    else:
-        return "it is pending, and the background process will send it"
-    return f"this pending capture is left out, because {cause}; {LEFT_CAPTURE_ADVICE}"
+        return await say_expired(expiries, holds)
+    hold_ids = planned_expiries_captured_by(entry, planned)
+    return f"the hold {hold_ids[0]} has expired" if hold_ids else ""
+
+
+def _left_out(expired: str, *, is_sent: bool) -> str:
+    first = "finish the repair" if is_sent else "start your processes, and wait for its refusal"
+    return f"this pending capture is left out, because {expired}; {first}; then, {LEFT_CAPTURE_ADVICE}"
+
+
+async def _describe_refusal(sender: Sender[Any], expiries: Expiries, tx_id: str, error: BankError) -> str:
+    """Say how an approved entry has failed. If its hold has expired, the money may still be owed."""
+    ending = f"it has ended with {error.reason}"
+    entry = await sender.entries.find(tx_id) if isinstance(error, HoldNotOpen) else None
+    expired = "" if entry is None else await _expired_holds(sender, expiries, entry, planned={})
+    return f"{ending}; {_left_out(expired, is_sent=True)}" if expired else ending
 
 
 async def _questions_of_ended(run: Run, sender: Sender[Any]) -> list[Question]:
@@ -89,7 +102,7 @@ async def _questions_of_ended(run: Run, sender: Sender[Any]) -> list[Question]:
     return questions
 
 
-async def _send_approved(run: Run, sender: Sender[Any]) -> dict[str, Pending]:
+async def _send_approved(run: Run, sender: Sender[Any], expiries: Expiries) -> dict[str, Pending]:
     """Send the approved entries and their follow-ups. Return why each of them stays pending."""
     failures: dict[str, Pending] = {}
     for _ in range(worker.ROUNDS_MAX):
@@ -104,7 +117,10 @@ async def _send_approved(run: Run, sender: Sender[Any]) -> dict[str, Pending]:
                 worker.log_pending(error)
                 failures[tx_id] = error
             else:
-                run.note("send", tx_id, f"it has ended with {outcome.reason}" if isinstance(outcome, BankError) else "")
+                if isinstance(outcome, BankError):
+                    run.note("send", tx_id, await _describe_refusal(sender, expiries, tx_id, outcome))
+                else:
+                    run.note("send", tx_id)
             run.report("sending", done, len(approved))
     return failures
 
