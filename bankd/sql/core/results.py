@@ -18,7 +18,8 @@ TAKE_BACK_ADVICE: Final = (
 )
 LEFT_CAPTURE_ADVICE: Final = (
     "only if your program makes no next attempt, "
-    "add a capture of what is owed to the outbox, with beyond_hold, a new id, and the same then, data and key"
+    "add a capture of what is owed to the outbox, with beyond_hold, a new id, and the same then, data and key; "
+    "keep the entry's other legs, reference and labels, and repeat its refused refunds for the new id"
 )
 _TO_CHECK: Final = {
     LEFT_CAPTURE_ADVICE: "{count} pending capture{s} left out",

@@ -554,6 +554,23 @@ def test_new_capture_of_a_handler_is_counted_if_its_hold_has_expired(app, ledger
     assert balances_of(ledger)["bob"] == (50 if hold == "open" else 0)
 
 
+@pytest.mark.slow
+def test_advice_for_a_capture_that_is_left_out_also_pays_its_fee_and_its_refund(app, ledger, restore):
+    ledger.submit(HOLD, tx_id="h")
+    fee = legs.transfer("bob", "cy", 10)
+    app.promise("bill", [legs.capture("h", 50, **PAIR), fee])
+    app.promise("refund", [legs.transfer("bob", "ann", 20, reverses="bill#1")])
+    bank = restore(2, HOLD)
+    advice = str(app.outbox.repair())
+    app.outbox.flush()
+    assert balances_of(bank) == {"ann": 100, "bob": 0, "cy": 0}
+    assert "keep the entry's other legs, reference and labels" in advice
+    app.pay("again", [legs.capture("h", 50, beyond_hold=True, **PAIR), fee])
+    assert "repeat its refused refunds for the new id" in advice
+    app.pay("refund again", [legs.transfer("bob", "ann", 20, reverses="again#1")])
+    assert balances_of(bank) == {"ann": 70, "bob": 20, "cy": 10}
+
+
 def test_amounts_that_an_expired_hold_has_changed_return_with_a_new_hold(app, ledger, restore):
     ledger.submit(HOLD, tx_id="h")
     app.pay("rest", [legs.transfer("ann", "cy", 50, up_to=True)])
