@@ -25,7 +25,11 @@ class Command(BankCommand):
         parser.add_argument("--prefix", action="append", default=[], help="each of your prefixes, if you are a tenant")
         parser.add_argument("--dry-run", action="store_true", help="show the plan, and change nothing")
         parser.add_argument("--send-new", action="store_true", help="pay the new entries that it has asked about")
-        parser.add_argument("--from-start", action="store_true", help="read all payments, not only the new ones")
+        parser.add_argument(
+            "--from-start",
+            action="store_true",
+            help="read all payments, not only the new ones, and list again those that may have to be taken back",
+        )
 
     def handle(self, *args: Any, others: list[str], prefix: list[str], verbosity: int, **options: Any) -> None:
         outbox, outboxes = from_setting("BANKD_OUTBOX", Outbox), other_outboxes(others)
