@@ -32,7 +32,7 @@ LOGGERS: Final = {
     "bankd.http": "pages server",
     "bankd.node": "acceptor access audit calls clock_watch copies dashboard encryption gossip_sender gossiper "
     "history_repair joining links logging_setup node pages progress readiness serve "
-    "stalls supply_watch watched_files write_gate",
+    "preferred_leaders stalls supply_watch watched_files write_gate",
     "bankd.tracing": "gateway",
 }
 AUDIT_LOGGERS: Final = ("bankd.node.audit", "bankd.gateway.audit")  # they write whatever `log.level` is
