@@ -73,7 +73,13 @@ def test_advised_grants_lead_from_no_rights_to_one_payment(app, ledger):
         assert (grant in granted, "dismiss" in message) == (False, False)
         granted.add(grant)
         app.query(f"{grant} TO bench")
-    assert {grant.split()[-1] for grant in granted} == set(RIGHTS)
+    # The apps share their tables. If Django has made them, the id is an identity column, whose sequence needs no right.
+    has_identity = app.query(
+        "SELECT 1 FROM pg_attribute WHERE attrelid = 'bankd_outbox'::regclass AND attidentity <> ''"
+    )
+    assert {grant.split()[-1] for grant in granted} == set(RIGHTS) - (
+        {"bankd_outbox_id_seq"} if has_identity else set()
+    )
     assert (app.notes(), app.balances()["bob"]) == (["a"], 10)
 
 
