@@ -182,8 +182,10 @@ class CallerConnections:
             self._refused = {token: until for token, until in self._refused.items() if until > now}
             for token in list(self._accepted)[:-REMEMBERED_MAX]:
                 del self._accepted[token]
-            for token in self._unused_tokens(now):
-                await self._close(self._callers.pop(token).client)
+            # Remove them all before the first wait, or a new call could begin on a connection that is about to close.
+            unused = [self._callers.pop(token) for token in self._unused_tokens(now)]
+            for caller in unused:
+                await self._close(caller.client)
 
     def _unused_tokens(self, now: float) -> list[str]:
         """Return the tokens whose connections should be closed.

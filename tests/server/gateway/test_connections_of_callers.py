@@ -123,6 +123,35 @@ def test_unused_connection_is_closed_and_made_again_when_it_is_needed(node, monk
     assert node.tokens[:2] == [b"good"] * 2
 
 
+def test_call_that_begins_while_unused_connections_are_being_closed_is_answered(node, monkeypatch):
+    monkeypatch.setattr(connections, "CHECK_INTERVAL_S", 0.0)
+    monkeypatch.setattr(connections, "IDLE_S_MAX", 0.0)
+    close = connections.AioDriver.close
+
+    async def scenario():
+        send, answers = trio.open_memory_channel(1)
+        closed = []
+
+        async def close_and_call(client):
+            await close(client)
+            closed.append(client)
+            if len(closed) == 1:
+                monkeypatch.setattr(connections, "IDLE_S_MAX", 60.0)
+                made.begin(Method.GET_BALANCE, BALANCE, DEADLINE_S, send.send_nowait, "second")
+                made.flush()
+
+        async with CallerConnections(ClientOptions(node.address)) as made, trio.open_nursery() as tasks:
+            for token in ("first", "second"):
+                await made.ask(Method.GET_BALANCE, BALANCE, DEADLINE_S, token)
+            monkeypatch.setattr(connections.AioDriver, "close", close_and_call)
+            tasks.start_soon(made.close_unused)
+            answer = await answers.receive()
+            tasks.cancel_scope.cancel()
+        return answer
+
+    assert isinstance(trio.run(scenario), bytes)
+
+
 def test_call_with_a_new_token_is_told_that_the_gateway_shuts_down(node):
     answers = []
 
