@@ -62,7 +62,11 @@ class AutoResetEvent:
         """
         if self._set:
             self._set = False
-            await trio.lowlevel.checkpoint()
+            try:
+                await trio.lowlevel.checkpoint()
+            except trio.Cancelled:
+                self._set = True
+                raise
             return
         assert self._sleeper is None, "one waiter only"
         self._sleeper = trio.lowlevel.current_task()

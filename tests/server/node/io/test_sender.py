@@ -156,3 +156,13 @@ async def test_event_set_before_the_wait_is_not_lost_and_two_wake_the_task_once(
     with trio.move_on_after(0) as scope:
         await wake.wait()
     assert scope.cancelled_caught
+
+
+async def test_event_stays_set_if_the_wait_is_cancelled(autojump_clock):
+    wake = AutoResetEvent()
+    wake.set()
+    with trio.move_on_after(0) as first:
+        await wake.wait()
+    with trio.move_on_after(1) as second:
+        await wake.wait()
+    assert (first.cancelled_caught, second.cancelled_caught) == (True, False)
