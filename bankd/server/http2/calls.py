@@ -334,7 +334,9 @@ class Call(Stream):
             if message is None:
                 return
             self._handle(message)
-        if self.client_ended:
+        if self.client_ended and self._received:
+            self.fail(Status(Code.INTERNAL, "the stream ended in the middle of a message"))
+        elif self.client_ended:
             self.end()
 
     def _handle(self, message: bytes) -> None:

@@ -258,6 +258,12 @@ def test_method_that_takes_many_answers_each_until_the_client_ends(client):
     assert status_of(client) == (Code.OK, "")
 
 
+def test_stream_that_ends_within_a_message_fails(client):
+    client.send(client.headers(1, MANY), encode_frame(DATA, END_STREAM, 1, message(b"a") + message(b"bc")[:-1]))
+    assert client.answers[1].data == message(b"a")
+    assert status_of(client)[0] is Code.INTERNAL
+
+
 def test_unknown_method_and_other_content_are_refused(client):
     client.send(client.call(1, "/test.Service/Other", b""), client.call(3, ECHO, b"", content_type="text/html"))
     assert status_of(client)[0] is Code.UNIMPLEMENTED
