@@ -100,7 +100,9 @@ def replacing(files: Mapping[Path, tuple[bytes, int | None]]) -> Iterator[None]:
 def _prepare(stack: ExitStack, target: Path, content: bytes, mode: int | None) -> Callable[[], None]:
     """Do all that may fail before `target` changes, and return the step that changes it."""
     draft = stack.enter_context(temporary_path(target))
-    write_new(draft, content, 0o666 if mode is None else mode)
+    # An existing text file may be private, so its draft is private too until it inherits the file's mode.
+    text_mode = 0o600 if target.exists() else 0o666
+    write_new(draft, content, text_mode if mode is None else mode)
     inherit_access(draft, target, is_secret=mode is not None)
     if mode is None and must_edit_in_place(target, draft):
         return partial(_overwrite, stack.enter_context(target.open("r+b")), content)

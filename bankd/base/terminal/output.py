@@ -269,6 +269,6 @@ def require_writable(file: Path) -> None:
         with open(file, "ab"):
             pass
         if is_new:
-            file.unlink()
+            file.resolve().unlink()  # If `file` is a symbolic link, `open` has created its target.
     except OSError as error:
         raise unwritable(file, error) from None

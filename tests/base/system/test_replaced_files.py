@@ -9,7 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from bankd.base.system import temporary
 from bankd.base.system.temporary import replace_files
+from bankd.base.terminal.output import require_writable
 from bankd.cli.main import main
 from bankd.cli.provision import tokens
 from bankd.errors import FileUnusable
@@ -124,3 +126,17 @@ def test_secret_is_not_given_to_a_user_who_has_put_a_file_into_a_public_folder()
         os.chown(FILE, 4711, 4712)
     replace_files({FILE: (b"secret", 0o600)})
     assert (FILE.stat().st_uid, stat.S_IMODE(FILE.stat().st_mode)) == (os.geteuid(), 0o600)
+
+
+def test_others_can_never_read_the_new_text_of_a_private_file(monkeypatch):
+    FILE.touch(0o600)
+    modes = []
+    monkeypatch.setattr(temporary, "sync_file", lambda file: modes.append(stat.S_IMODE(os.fstat(file).st_mode)))
+    replace_files({FILE: (b"token", None)})
+    assert modes == [0o600]
+
+
+def test_check_of_an_output_file_keeps_a_link_whose_target_does_not_exist_yet():
+    LINK.symlink_to(FILE)
+    require_writable(LINK)
+    assert (LINK.is_symlink(), FILE.exists()) == (True, False)
