@@ -64,16 +64,23 @@ def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
 def in_threads(function: Callable[[S], T], items: Sequence[S]) -> list[T]:
     """Call a blocking function for all items concurrently, and return the results in order.
 
-    The threads are daemons, so Ctrl-C does not wait for them.
+    The threads are daemons, so Ctrl-C does not wait for them. If calls fail, the first error is raised once all
+    threads have ended.
     """
     results: dict[int, T] = {}
+    errors: list[Exception] = []
 
     def call(number: int) -> None:
-        results[number] = function(items[number])
+        try:
+            results[number] = function(items[number])
+        except Exception as error:
+            errors.append(error)
 
     threads = [threading.Thread(target=call, args=(number,), daemon=True) for number in range(len(items))]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join()
+    if errors:
+        raise errors[0]
     return [results[number] for number in range(len(items))]
