@@ -69,7 +69,7 @@ class RefundOperations(Client, Protocol):
         amount = None if amount is None else money("amount", amount)
         original = await id_to_refund(self, original, Refund(amount), tx_id, left_s)
         try:
-            first = await run(self, calls.get_transfer_status(original, LINEARIZABLE), timeout_s)
+            first = await run(self, calls.get_transfer_status(original, LINEARIZABLE), left_s())
         except NotATransfer as error:
             if amount is not None:
                 raise await _with_advice(self, error, amount, left_s()) from None
