@@ -80,9 +80,7 @@ def reconcile(
     fees = fees_of_flags(fee_column, fee_reference, flags)
     index = choose_index(context, account, at_index)
     lookups = Lookups(context)
-    currency = lookups.currencies_of([account])[account]
-    if skip_other_currencies and not currency.code:
-        raise usage(f"the currency of {account} needs a code before others can be skipped", "see bankctl currency add")
+    currency = account_currency(lookups, account, skip_other_currencies=skip_other_currencies)
     source = open_file(context, file, flags, fees)
     progress = context.printer.progress()
 
@@ -134,6 +132,14 @@ def choose_index(context: CommandContext, account: str, at_index: int | None) ->
     if at_index is not None and at_index > found.index:
         raise refusal("NOT_APPLIED", f"the log has not reached index {at_index}", f"it ends at {found.index}")
     return at_index or found.index
+
+
+def account_currency(lookups: Lookups, account: str, *, skip_other_currencies: bool) -> Currency:
+    """Return the account's currency. Raises CommandFailed (usage) if --skip-other-currencies cannot identify it."""
+    currency = lookups.currencies_of([account])[account]
+    if skip_other_currencies and not currency.code:
+        raise usage(f"the currency of {account} needs a code before others can be skipped", "see bankctl currency add")
+    return currency
 
 
 def fees_of_flags(headings: Sequence[str], reference: str | None, flags: FileFlags) -> Fees:
