@@ -56,8 +56,7 @@ UNIT: Final = Command(
     details="""\
 The service may write only to its data directory. A node counts as started when
 it has applied its log, or after 10 seconds without a leader. systemd restarts
-it if /livez fails for about a
-minute.""",
+it if /livez fails for about a minute.""",
 )
 
 
