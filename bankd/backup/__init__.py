@@ -4,8 +4,8 @@
     archive.check(max_age=timedelta(minutes=2)).ok
     archive.restore("drill")
 
-`bankctl backup` and `bankd restore` call this package, and print. The format of an archive is in storage/archive, and
-shipper writes it.
+`bankctl backup` and `bankd restore` are thin wrappers around this package. bankd/storage/archive defines the format of
+an archive, and bankd/shipper uploads to it.
 """
 
 from bankd.backup.archive import Archive

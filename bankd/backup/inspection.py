@@ -1,6 +1,8 @@
 """Describe the timelines of an archive, and give the verdict of a check.
 
-These are the results of `Archive.list` and `Archive.check`. storage/archive/objects.py defines timelines and bases.
+These are the results of `Archive.list` and `Archive.check`. A *timeline* is one gapless history of the bank, and can be
+restored only if it has a *base*, which is a snapshot. In a *fork*, two copies of the bank have written diverging
+timelines. The *shipper* is the process that uploads them.
 """
 
 from collections.abc import Sequence
@@ -11,18 +13,21 @@ from bankd.base.text.units import rough_duration
 from bankd.storage.archive.check import Findings
 from bankd.storage.archive.timelines import KEEP, Timeline, forks, newest_of
 
-CLOCK_AHEAD_S_MAX: Final = 60.0
+CLOCK_AHEAD_S_MAX: Final = 60.0  # how far the shipper's clock may be ahead of ours before the age counts as unknown
 
 
 def contents_of(timelines: Sequence[Timeline], damages: Sequence[str]) -> Contents:
     warnings = [*damages, *(damage for timeline in timelines for damage in timeline.damages)]
     if forked := forks(timelines):
         warnings.append(f"the archive has several histories, so a restore needs --timeline ({KEEP})")
-    if not any(one.has_had_base for one in timelines):
+    if not any(candidate.has_had_base for candidate in timelines):
         warnings.append("the archive has no base yet, so nothing can be restored")
-    shown = [one for one in timelines if one.has_had_base or one.last_object or one in forked]
+    # Hide timelines with neither a base nor a log, such as pruned ones, unless they are part of a fork.
+    shown = [
+        candidate for candidate in timelines if candidate.has_had_base or candidate.last_object or candidate in forked
+    ]
     newest = newest_of(timelines)
-    return Contents(tuple(_info(one, _state(one, newest, forked)) for one in shown), tuple(warnings))
+    return Contents(tuple(_info(candidate, _state(candidate, newest, forked)) for candidate in shown), tuple(warnings))
 
 
 def _state(timeline: Timeline, newest: Timeline | None, forked: Sequence[Timeline]) -> str:
@@ -30,13 +35,15 @@ def _state(timeline: Timeline, newest: Timeline | None, forked: Sequence[Timelin
         return "no base"
     if timeline in forked:
         return "fork"
-    if timeline.is_replaced:
+    if timeline.is_replaced:  # An operator has chosen another timeline.
         return "replaced"
     return "current" if timeline is newest else "superseded"
 
 
 def _info(timeline: Timeline, state: str) -> TimelineInfo:
-    start, end, site = timeline.start, timeline.end, timeline.site
+    start = timeline.start
+    end = timeline.end
+    site = timeline.site
     return TimelineInfo(
         number=timeline.number,
         state=state,
@@ -54,6 +61,7 @@ def _info(timeline: Timeline, state: str) -> TimelineInfo:
 
 
 def verdict_of(findings: Findings, now_ns: int, max_age_s: float | None) -> Checked:
+    """Turn the findings of a check into its result, and add a fault if the backup is older than `max_age_s`."""
     faults = tuple(findings.faults)
     warnings = tuple(findings.warnings)
     newest = newest_of(findings.timelines)

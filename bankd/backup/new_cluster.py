@@ -58,7 +58,7 @@ class NewNode:
 
     identity: Identity
     header: SnapshotHeader
-    backup_cluster_id: ClusterId
+    backup_cluster_id: ClusterId  # the id of the old cluster, which wrote the backup
     accounts: int
     transfers: int
     totals: AccountTotals
@@ -73,6 +73,7 @@ def restore_file(
     """Restore the backup in a file. Raises as `restore` does, and FileUnusable."""
 
     def write_notes(base_index: LogIndex) -> None:
+        """Record in the new directory which state was restored and when, for the continuous backup."""
         restored = objects.Point(base_index, backup.header.digest, backup.header.time_ns, seen_ns=began_ns)
         replace_file(OsDisk(), Path(config.node.data_dir, RESTORE_TIME), objects.encode(restored))
         before_usable(base_index)
@@ -98,8 +99,8 @@ def restore(
     """Verify the whole backup, then make the data directory that `config` names. Blocks.
 
     `watch` gets the size of each history file that was checked. `before_usable` gets the index at which the new log
-    begins, and may write a shipper's notes into the directory: no node starts there unless it has returned. After an
-    interruption, call this function again.
+    begins, and may add files to the directory: no node can start there until `before_usable` has returned. `new_u64`
+    returns random numbers. After an interruption, call this function again.
 
     Raises:
       ConfigInvalid: this node is not among the first members of the new cluster; nothing was made.
@@ -114,7 +115,7 @@ def restore(
     state = read_state(backup)
     frozen = state.ledger.freeze()
     with closing(BackupHistory(backup)) as history:
-        other_rows = history.check(frozen, watch)
+        other_rows = history.check(frozen, watch)  # counts the rows that are no payments, such as holds
     accounts = state.ledger.account_count
     transfers = state.ledger.transfer_count - other_rows.total()
     identity = _identity(config, backup.ref.content_id, new_u64() or 1)  # 0 stands for "not known"
@@ -155,8 +156,9 @@ def create_with_state(
 
     Its log begins after the snapshot, and holds no vote.
 
-    `history` has the files that the header lists. `ids_from` are directories that may have the id index of these files.
-    Without an index, the first start takes some 20 s for 10 million transfers.
+    `history` opens the history files that the header lists, which hold the oldest transfers. `ids_from` are directories
+    that may have the id index of these files, which finds a transfer by its id. Without an index, the first start takes
+    some 20 s for 10 million transfers.
 
     Raises as `create_data_dir`, and SnapshotDamaged.
     """
@@ -166,19 +168,21 @@ def create_with_state(
         store = SnapshotStore.open(disk, snapshot_dir, header.cluster_id)
         for file in header.files:
             store.history.copy(file, history.reader(file))
+        # Copying the index is optional, because the first start rebuilds what is missing.
         for segment in _segments_in(ids_from) if header.files else ():
             with suppress(FileUnusable, SnapshotDamaged), closing(open_read_only(segment)) as source:
                 store.history.copy_segment(segment.name, BackupFile(segment, source))
         writer = store.begin(attrs.evolve(header, index=base_index))
-        rows = iter(chunks)
-        for chunk in chain([with_index(next(rows), base_index)], rows):
+        # The first chunk also contains the log index, which must match the new header.
+        remaining_chunks = iter(chunks)
+        for chunk in chain([with_index(next(remaining_chunks), base_index)], remaining_chunks):
             writer.add(chunk)
         snapshot = writer.seal()
         disk.mkdir(wal_dir)
         Wal.create(disk, wal_dir, identity, options)
-        wal, found = Wal.open(disk, wal_dir, identity, options)
+        wal, recovered = Wal.open(disk, wal_dir, identity, options)
         with closing(wal):
-            begin_log_after(snapshot, wal, found)
+            begin_log_after(snapshot, wal, recovered)
         PeerStarts(disk, path).note(peers or {})
         before_usable(base_index)
 

@@ -1,4 +1,9 @@
-"""What the methods of an `Archive` return. Times are nanoseconds since 1970 UTC, which `until` accepts exactly."""
+"""What the methods of an `Archive` return. Times are nanoseconds since 1970 UTC, which `until` accepts exactly.
+
+A *timeline* is one gapless history of the bank in the archive. It consists of *bases*, which are snapshots, and *log
+objects*, which hold the log entries after them. The *shipper* is the process that uploads both. A *moment* is a point
+in the history that can be restored, and a *digest* is the ledger's running hash at such a point.
+"""
 
 import attrs
 

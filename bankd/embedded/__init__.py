@@ -265,11 +265,13 @@ def _node_for(
     create: bool,
     options: Mapping[str, Any],
 ) -> "ManagedNode":
+    """Return the node of a folder or of ":memory:", not opened yet. Raises ValueError for a TLS or token option."""
     if given := [name for name in ("ca", "certificate", "key", "token") if options.get(name)]:
         raise ValueError(
             f"{given[0]} is for a server, and this bank runs in this process (leave it out, or give a URL)"
         )
-    cluster, timeout_s = options.get("cluster"), options.get("timeout_s", TIMEOUT_S)
+    cluster = options.get("cluster")
+    timeout_s = options.get("timeout_s", TIMEOUT_S)
     if shared:
         return make_shared_node(
             where, listen=listen, settings=settings, cluster=cluster, timeout_s=timeout_s, create=create
@@ -290,6 +292,10 @@ def _check_backup(where: FilePath, backup: FilePath | None, interval_s: float | 
 def _backup_for(
     node: "ManagedNode", where: FilePath, backup: FilePath | None, interval_s: float | None
 ) -> "FolderBackup | None":
+    """Return the folder's continuous backup, or None if the caller has asked for none.
+
+    Without a backup, the node is set up to warn if it writes to a folder that is normally backed up.
+    """
     if backup is None:
         if os.fspath(where) != MEMORY:
             from bankd.embedded.backup_locks import UnshippedWrites

@@ -2,7 +2,8 @@
 
 This happens when `cp` or `rsync` overwrites the bank's files with an older copy. The bank's identity and its
 directories stay the same, so the checks in hosting.py pass. The host (the process that runs the node) closes, and the
-next host starts on the older files. Its handshake, the `Hello`, reveals the rollback in one of two ways:
+next host starts on the older files. Each start of a node draws a random nonce, and the host's handshake, the `Hello`,
+lists the last NONCES_MAX of them. The Hello reveals the rollback in one of two ways:
 
 - If the copy was made before the bank last started, the Hello does not list the nonce of that start.
 - If the copy was made later, its log ends before the last write that was acknowledged to this process.
@@ -21,9 +22,10 @@ class Acknowledged:
     """Tracks the bank's latest start and latest acknowledged write, as seen by this process. Thread-safe."""
 
     def __init__(self) -> None:
-        self.is_lost = False  # It is never reset, because new writes would soon hide the gap.
+        # Whether a rollback was detected. This is never reset, because new writes would soon hide the gap.
+        self.is_lost = False
         self._newest_hello: Hello | None = None
-        self._index = LogIndex(0)
+        self._index = LogIndex(0)  # the log index of the newest acknowledged write; 0 before the first
 
     def note_write(self, index: LogIndex) -> None:
         with forks.guard:
@@ -39,6 +41,7 @@ class Acknowledged:
                 if hello.start.nonce in known.nonces:
                     return
                 has_forgotten_start = not is_later_start(hello, known.start)
+                # `index_at_start` is where the host's log ended when it started, or 0 if the host does not say.
                 has_forgotten_write = 0 < hello.index_at_start < self._index
                 if has_forgotten_start or has_forgotten_write:
                     self.is_lost = True

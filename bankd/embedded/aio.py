@@ -65,7 +65,8 @@ class EmbeddedBank(BankClient):
 
     async def _close_backup_and_node(self) -> None:
         if self._backup is not None:
-            # asyncio can cancel a job for a worker thread before it begins. The shipper would then keep its lock.
+            # asyncio can cancel a job for a worker thread before it begins. The backup would then keep its file lock,
+            # so the closing gets a thread of its own.
             closing = Thread(target=self._close_after, args=(self._backup,), name="backup-close")
             closing.start()
             await anyio.to_thread.run_sync(closing.join)
@@ -73,6 +74,7 @@ class EmbeddedBank(BankClient):
             await anyio.to_thread.run_sync(run.wait_ended)
 
     def _close_after(self, backup: "FolderBackup") -> None:
+        """Close the backup and then the node. The backup needs the node to read the last writes."""
         try:
             backup.close()
         finally:

@@ -76,15 +76,15 @@ class PairListener(trio.abc.Listener[Transport]):
 
     def connect(self) -> socket:
         """Return the client's end of a new connection. Any thread that holds `forks.guard` may call this."""
-        ours, theirs = socket_pair()
-        for end in (ours, theirs):
+        node_end, client_end = socket_pair()
+        for end in (node_end, client_end):
             end.setblocking(False)
             end.setsockopt(SOL_SOCKET, SO_SNDBUF, BUFFER_BYTES)
-        self._waiting.append(forks.close_in_children(ours))
+        self._waiting.append(forks.close_in_children(node_end))
         if self._token is not None:
             with suppress(trio.RunFinishedError):
                 self._token.run_sync_soon(self._arrived.set)
-        return theirs
+        return client_end
 
     async def accept(self) -> Transport:
         self._token = trio.lowlevel.current_trio_token()
@@ -155,7 +155,11 @@ class FolderDisk(OsDisk):
 def guest_environment(
     disk: Disk, pairs: PairListener, *, listens: bool, is_shared: bool, clock_ns: Callable[[], int]
 ) -> Environment:
-    """Return the environment for one run of trio. With `listens`, the node also has its port."""
+    """Return the environment of an embedded node, for one call of `trio.run`.
+
+    `pairs` accepts the clients in this process. With `listens`, the node also opens its TCP port. With `is_shared`,
+    other processes may connect through a socket in the folder.
+    """
     system = system_environment()
     return attrs.evolve(
         system,
@@ -194,6 +198,7 @@ async def _read_bank_of_one_node(open_disk: Callable[[], Opened], _shutdown: tri
     """
     opened = open_disk()
     identity = opened.identity
+    # `refill` is set if the node has lost data and waits for a leader to resend it, so it must have peers.
     if opened.addresses.keys() != {identity.node_id} or opened.refill is not None:
         opened.close()
         raise CannotEmbed(
@@ -204,6 +209,8 @@ async def _read_bank_of_one_node(open_disk: Callable[[], Opened], _shutdown: tri
 
 
 async def _read_resources(disk: Disk, path: str, memory_limit_bytes: int | None) -> tuple[int, Memory | None]:
+    """Return the free bytes of the disk and the state of the memory. Both are read in a worker thread."""
+
     def read() -> tuple[int, Memory | None]:
         return disk.free_bytes(Path(path)), read_memory(memory_limit_bytes)
 

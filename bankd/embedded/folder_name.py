@@ -17,20 +17,21 @@ from bankd.errors import without_tokens
 
 MEMORY: Final = ":memory:"
 
-_ADDRESS: Final = re.compile(r"[^/]+:[0-9]+|[0-9]+(\.[0-9]+){3}")
+_ADDRESS: Final = re.compile(r"[^/]+:[0-9]+|[0-9]+(\.[0-9]+){3}")  # HOST:PORT, or an IPv4 address
 _BLANK: Final = r"[\s\u200b\ufeff]"  # with the zero-width space and the byte order mark
 
 # Patterns that are searched for in the whole name, each with the text for its error message.
-_SLIPS_IN_NAME: Final = {
+_MISTAKES_IN_NAME: Final = {
     rf"(?i)^{SCHEME}\W?(//|\\\\)": f"is not the {SCHEME}:// of a URL",
     r"(^|//)[^/]+:[0-9]{4,5}(?=[/?]|$)": f"is an address without {SCHEME}:// before it",
     r"^[A-Z_]+=": "is the start of an assignment",
     r"(?i)^\w*:?:memory:\w*|[?&]mode=memory\b": f"means memory to other databases, but here only {MEMORY!r} alone does",
 }
 # The same for each path component that would have to be created.
-_SLIPS_IN_PART: Final = {
+_MISTAKES_IN_COMPONENT: Final = {
     r"""^["'`<\u2018\u201c]|"$""": "has quotes or brackets around it",
     rf"^{_BLANK}|{_BLANK}$": "has a space or an invisible character at one end",
+    # $BANK, ${BANK}, $(cmd), %BANK%, %(bank)s, {{ bank }}, {bank}, or a leading ~
     r"\$[{(A-Za-z_]|%[A-Za-z_]\w+%|%\(\w+\)s|\{\{|^\{\w*\}$|^~": "was not expanded",
     r"^(None|null|undefined)$": "stands for a missing value",
     r"^[^:].*:$": "is the scheme of a URL",
@@ -42,7 +43,7 @@ def folder_of(name: str) -> Path:
     folder = Path(os.path.expanduser(name)).absolute()
     if not name or not os.path.isdir(folder):
         _refuse_other_bank(name)
-        _refuse_slip(name, folder)
+        _refuse_likely_mistake(name, folder)
     return folder
 
 
@@ -56,18 +57,18 @@ def _refuse_other_bank(name: str) -> None:
         raise ValueError(f"{name!r} looks like a slip (write {MEMORY!r}, or {'./' + name!r} for a folder of this name)")
 
 
-def _refuse_slip(name: str, folder: Path) -> None:
+def _refuse_likely_mistake(name: str, folder: Path) -> None:
     new_parts = [path.name for path in (*reversed(folder.parents), folder) if not os.path.exists(path)]
     for part in new_parts:
-        for pattern, fault in _SLIPS_IN_PART.items():
+        for pattern, fault in _MISTAKES_IN_COMPONENT.items():
             if re.search(pattern, part):
-                raise _slip(part, fault)
-    for pattern, fault in _SLIPS_IN_NAME.items():
+                raise _mistake_error(part, fault)
+    for pattern, fault in _MISTAKES_IN_NAME.items():
         if found := re.search(pattern, name):
-            raise _slip(found[0], fault)
+            raise _mistake_error(found[0], fault)
 
 
-def _slip(text: str, fault: str) -> ValueError:
+def _mistake_error(text: str, fault: str) -> ValueError:
     """Build the error. It quotes only the offending part, because the rest of a URL may contain a secret."""
     return ValueError(
         f"the name of the bank looks like a slip, so no new bank was made: {without_tokens(text)!r} {fault} "

@@ -1,5 +1,8 @@
 """The Unix socket in a shared folder: listen on it as the host, and connect to it as a client.
 
+When several processes open one folder with `shared=True`, the *host* is the process that holds the folder's lock and
+runs the node. The others call the node through this socket.
+
 Only the holder of the folder's lock creates or deletes the socket. So a socket that the holder finds was left by a
 crash, and a client that is refused knows that no process takes calls there.
 """
@@ -87,9 +90,12 @@ class FolderListener(trio.abc.Listener[Transport]):
     """
 
     def __init__(self, folder: Path, ready: trio.Event, on_wake: Callable[[], None] = lambda: None) -> None:
-        self._folder, self._ready, self._on_wake = folder, ready, on_wake
+        self._folder = folder
+        self._ready = ready
+        self._on_wake = on_wake
         self._socket: socket.socket | None = None
         self._file: os.stat_result | None = None  # the file that `_socket` is bound to
+        # The folder at the time of `listen`, to detect that it was replaced.
         self._directory: os.stat_result | None = None
 
     def listen(self) -> None:
@@ -124,7 +130,7 @@ class FolderListener(trio.abc.Listener[Transport]):
         """Delete the socket, unless the path leads to another one by now. Calling this again does nothing."""
         if self._socket is not None:
             with suppress(OSError):
-                if _is_at(self._folder / SOCKET, self._file):
+                if _is_same_file(self._folder / SOCKET, self._file):
                     (self._folder / SOCKET).unlink()
             self._socket.close()
             self._socket = None
@@ -157,8 +163,8 @@ class FolderListener(trio.abc.Listener[Transport]):
     def _replace_if_deleted(self) -> None:
         """Create the socket again if it was deleted. Otherwise the host would keep the lock, but be unreachable."""
         with suppress(OSError):
-            is_ours = _is_at(self._folder, self._directory) and (self._folder / META).exists()
-            if is_ours and not (self._folder / SOCKET).exists():
+            is_same_bank = _is_same_file(self._folder, self._directory) and (self._folder / META).exists()
+            if is_same_bank and not (self._folder / SOCKET).exists():
                 self._bind()
 
 
@@ -175,13 +181,16 @@ def also_listening(environment: Environment, listener: FolderListener, beside: s
     return attrs.evolve(environment, listen=listen, is_shared=True)
 
 
-def _is_at(path: Path, file: os.stat_result | None) -> bool:
+def _is_same_file(path: Path, file: os.stat_result | None) -> bool:
     return file is not None and os.path.samestat(path.stat(), file)
 
 
 @contextmanager
 def _address_in(folder: Path, name: str = SOCKET) -> Iterator[str]:
-    """Yield a path of a socket in the folder that is short enough for `bind` and `connect`."""
+    """Yield a path of a socket in the folder that is short enough for `bind` and `connect`.
+
+    If the real path is too long, reach the folder through a descriptor in /proc, or else through a temporary symlink.
+    """
     if len(os.fsencode(folder / name)) <= ADDRESS_BYTES_MAX:
         yield str(folder / name)
     elif os.path.isdir(DESCRIPTORS):

@@ -26,7 +26,8 @@ T = TypeVar("T")
 guard: Final = threading.RLock()
 
 around_forks(before=guard.acquire, in_parent=guard.release, in_child=guard.release)
-# A fork takes this lock first, so it does not hold `guard` while it waits for a node's import of numpy.
+# `importing` is held while a thread imports numpy. Hooks before a fork run in reverse order, so a fork takes that lock
+# first, and does not hold `guard` while it waits for the import.
 around_forks(before=importing.acquire, in_parent=importing.release, in_child=importing.release)
 
 
@@ -46,7 +47,7 @@ def run_uninterrupted(step: Callable[[], T]) -> T:
         return step()
     results: list[T] = []
     errors: list[BaseException] = []
-    running = threading.Lock()
+    running = threading.Lock()  # used as an event: the new thread releases it when `step` is done
     running.acquire()
 
     def run() -> None:

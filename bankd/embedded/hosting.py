@@ -31,7 +31,7 @@ from bankd.storage.files.identity import Identity
 from bankd.storage.files.lock import OsLock
 from bankd.storage.install_data_dir import read_identity
 
-ROOT: Final = 0
+ROOT: Final = 0  # the user id of root
 
 
 class NotOwner(DataDirUnusable):
@@ -47,15 +47,15 @@ class KnownBank:
 
     def __init__(self, folder: Path) -> None:
         self.identity = _identity_in(folder)
-        self.acknowledged = Acknowledged()
+        self.acknowledged = Acknowledged()  # detects older files that were copied into the same folder
         self._folder = folder
         self._opened = ExitStack()
         weakref.finalize(self, self._opened.close)  # A program may drop its client without `close`.
         try:
-            descriptor = open_directory(folder / WAL)
-            self._log = os.stat(folder / WAL if descriptor is None else descriptor)
+            descriptor = open_directory(folder / WAL)  # None on Windows, which cannot open a directory
+            self._log_dir_stat = os.stat(folder / WAL if descriptor is None else descriptor)
             if descriptor is not None:
-                self._opened.callback(_close_unless_reused, descriptor, self._log)
+                self._opened.callback(_close_unless_reused, descriptor, self._log_dir_stat)
         except OSError as error:
             raise DataDirUnusable(f"{folder / WAL} cannot be opened: {explain(error)}") from error
 
@@ -65,7 +65,7 @@ class KnownBank:
             raise bank_is_older(self._folder)
         if _identity_in(self._folder).directory_id == self.identity.directory_id:
             with suppress(OSError):
-                if os.path.samestat((self._folder / WAL).stat(), self._log):
+                if os.path.samestat((self._folder / WAL).stat(), self._log_dir_stat):
                     return
         raise bank_is_gone(self._folder)
 
@@ -80,7 +80,7 @@ class HostDisk(FolderDisk):
     def __init__(self, known: KnownBank | None, *, may_create: bool) -> None:
         super().__init__(may_create=may_create)
         self._known = known
-        self.has_locked = False
+        self.has_locked = False  # whether this process has won the folder's lock
 
     def lock(self, directory: Path) -> OsLock:
         """Take the lock if this process may host.
@@ -92,11 +92,11 @@ class HostDisk(FolderDisk):
         self._require_bank(directory)  # Waiting for the owner or for a server would hide this error.
         require_owner(directory)
         if is_claimed(directory):
-            raise without_socket(directory, SERVER)
+            raise locked_error(directory, SERVER)
         try:
             lock = super().lock(directory)
         except DataDirLocked:
-            raise without_socket(directory, LOCK) from None
+            raise locked_error(directory, LOCK) from None
         self.has_locked = True
         return lock
 
@@ -150,7 +150,8 @@ def _owner_of_new_files(folder: Path) -> int | None:
 
 def is_claimed(folder: Path) -> bool:
     """Return whether a server hosts the folder, or waits to do so."""
-    # A child that was forked in between would keep the shared lock, and no server could claim the folder.
+    # The test takes a shared lock for a moment. A child that was forked in that moment would keep the shared lock, and
+    # no server could claim the folder.
     with forks.guard, suppress(OSError), open(folder / SERVER, "rb") as file:
         try:
             lock_file(file.fileno(), shared=True)
@@ -173,21 +174,21 @@ def pid_in(path: Path) -> str:
     return "unknown"
 
 
-def keep_running(folder: Path) -> str:
+def slow_start_advice(folder: Path) -> str:
     """Return the advice for a bank that may be slow to start."""
     if not HAS_UNIX_SOCKETS:  # There is no server for a shared folder then.
         return "if the bank takes long to start, keep one client open"
     return f"if the bank takes long to start, keep it running with `bankd serve {shell_word(folder)} --shared`"
 
 
-def without_socket(folder: Path, lock_name: str) -> DataDirLocked:
+def locked_error(folder: Path, lock_name: str) -> DataDirLocked:
     """Return the error for a folder whose lock is held by a process that does not listen."""
     in_use = f"the data directory {folder} is in use by the process with pid {pid_in(folder / lock_name)}"
     if (why := why_no_socket(folder)) is not None:
         return DataDirLocked(f"{in_use}, which cannot share it: {why}")
     return DataDirLocked(
         f"{in_use}, which is still starting the bank or does not share it "
-        f"(open it with shared=True in every process; {keep_running(folder)})"
+        f"(open it with shared=True in every process; {slow_start_advice(folder)})"
     )
 
 

@@ -1,5 +1,9 @@
 """Implement `import_history`, which replays another ledger's history into a new bank with the original timestamps.
 
+Each write advances the bank's time by a nanosecond. So many writes with the timestamp 23:59:59.999999 could overrun
+midnight, and be booked on the wrong day. The time zone is unknown, so every quarter of an hour counts as a possible
+midnight: `_with_headroom` leaves room before it, and `_refuse_overrun` fails the import if writes still cross it.
+
 The node runs on a manual clock that the importing program sets, so ordinary calls are recorded at their original times,
 with all rules and in the ordinary formats. Nothing is synced until the end, and only then does the folder become a bank
 (storage/imported_data_dir.py).
@@ -42,7 +46,7 @@ YEAR_MIN: Final = 1972  # The bank assumes that an earlier timestamp is in the w
 QUARTER_HOUR_NS: Final = 900 * 10**9  # In every time zone, midnight falls on a quarter of an hour in UTC.
 MICROSECOND_NS: Final = 1000
 HEADROOM_NS: Final = 10**6  # room for a million writes, each of which advances the time by a nanosecond
-SPILL_NS_MAX: Final = 10**9  # an upper bound on how far the writes of one timestamp can advance the time
+OVERRUN_NS_MAX: Final = 10**9  # an upper bound on how far the writes of one timestamp can advance the time
 END_LABELS: Final = {"import": "end"}
 
 _CANNOT_EXPIRE: Final = Refusal(
@@ -59,8 +63,8 @@ class ImportClock:
     _node: EmbeddedNode
 
     def __init__(self, start: date | str) -> None:
-        self._set_ns = _past_ns("start", start)
-        self._now_ns = _with_headroom(self._set_ns)  # what the node reads
+        self._set_ns = _past_ns("start", start)  # the time that the program has asked for
+        self._now_ns = _with_headroom(self._set_ns)  # the time that the node reads, which may be slightly earlier
         self._expiry_ns_min: int | None = None  # No hold is due before this. With None, no hold ever is.
 
     @property
@@ -93,13 +97,14 @@ class ImportClock:
 
     def _move_to(self, time_ns: int) -> None:
         end_ns = _end_of_quarter_hour(self._now_ns)
-        if end_ns <= min(time_ns, self._now_ns + SPILL_NS_MAX):
-            self._node.run_in_node(partial(self._refuse_spill, end_ns))
+        # Ask the node only if the clock leaves this quarter of an hour, and writes may have reached its end.
+        if end_ns <= min(time_ns, self._now_ns + OVERRUN_NS_MAX):
+            self._node.run_in_node(partial(self._refuse_overrun, end_ns))
         if self._expiry_ns_min is not None and self._expiry_ns_min <= time_ns:
             self._node.run_in_node(partial(self._expire_until, time_ns))
         self._now_ns = time_ns
 
-    async def _refuse_spill(self, end_ns: int, node: Node) -> None:
+    async def _refuse_overrun(self, end_ns: int, node: Node) -> None:
         """Raise ValueError if a write has slipped past `end_ns`. The end of the import raises it again, and fails."""
         if node.replica.ledger.last_time_ns >= end_ns:
             raise ValueError(
@@ -166,7 +171,10 @@ def importing(
 
 
 def _record_end(bank: ImportingBank, began: datetime) -> None:
-    """Move to the real time, and mark the end of the import with a check that always passes, if any account exists."""
+    """Move the clock to the real time, and record the end of the import in the history, if any account exists.
+
+    The record is a labelled transaction whose only leg is a balance check that always passes.
+    """
     memo = f"The history from {began:%Y-%m-%d} to {bank.clock.now:%Y-%m-%d} was imported"
     bank.clock._move_to(time_of_day_ns())
     if accounts := bank.list_accounts(limit=1).accounts:
@@ -174,9 +182,11 @@ def _record_end(bank: ImportingBank, began: datetime) -> None:
 
 
 def _past_ns(name: str, time: object) -> int:
+    """Convert the argument `name` to nanoseconds since 1970. It must lie between YEAR_MIN and the real time."""
     if not isinstance(time := start_of_day(time), datetime):
         raise TypeError(f"{name} must be a date or a datetime, such as datetime(2023, 1, 1, tzinfo=UTC), not {time!r}")
-    time_ns, real_ns = moment(name, time), time_of_day_ns()
+    time_ns = moment(name, time)
+    real_ns = time_of_day_ns()
     if time.year < YEAR_MIN:
         raise ValueError(f"{name} must be in {YEAR_MIN} or later, not {time} (an older entry can have a value_date)")
     if time_ns > real_ns:
@@ -222,7 +232,7 @@ class _ImportDriver(SyncDriver):
         return await super().run_batches(list(checked) if isinstance(batches, Sequence) else checked, timeout_s, pace)
 
     def _checked(self, batch: Batch[T], now_ns: int) -> Batch[T]:
-        # The caller's generator has moved the clock. All its rows would get the last row's time.
+        # The rows may come from a generator. If that generator set the clock, all rows would get the last row's time.
         if self._clock._read_ns() != now_ns:
             raise ValueError("the rows of one call share one time (set the clock between calls, and not within one)")
         if isinstance(batch, TransactionBatch):

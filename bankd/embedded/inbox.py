@@ -6,8 +6,8 @@ when the disk hangs.
 
 A pass of the event loop costs about half as much as a transfer, and one call often follows another. So after a call,
 the node's thread *lingers*: it sleeps on the queue for a moment, instead of returning to the event loop. It does so
-only while the loop has nothing to do. It cannot see its sockets meanwhile, so a client tells it when it uses one. That
-is why a node with a port, a shared folder or an async client has no inbox.
+only while the loop has nothing to do. A lingering thread does not poll the node's sockets, so a client must call
+`note_socket_use` when it sends on one. That is why a node with a port, a shared folder or an async client has no inbox.
 
 Invariant: while a call is in the queue, the wakeup is set, or `_serve` will look at the queue again.
 """
@@ -75,7 +75,10 @@ class _Wakeup:
 
 
 class Inbox:
-    """The `LocalInbox` of one `Run`. A node that ends may leave calls unanswered: their connections close."""
+    """The queue from blocking clients to one node thread. It implements the client's `LocalInbox` protocol.
+
+    A node that ends may leave calls unanswered. Their callers notice because their connections close.
+    """
 
     def __init__(self, clock_ns: Callable[[], int]) -> None:
         self._clock_ns = clock_ns
@@ -83,15 +86,18 @@ class Inbox:
         self._queue: SimpleQueue[DirectCall | None] = SimpleQueue()  # None only wakes the node's thread.
         self._node: Node | None = None
         self._wakeup: _Wakeup | None = None
-        self._is_serving = False
-        self._loop_is_needed = False
-        self._busy_passes_left = 0
-        self._may_peek = has_gil() and not is_on()  # A traced call needs its spans.
+        self._is_serving = False  # whether the node's thread is in `_serve`, and so watches the queue
+        self._loop_is_needed = False  # whether a caller has asked the node's thread to stop lingering
+        self._busy_passes_left = 0  # counts down from BUSY_PASSES; lingering resumes at 0
+        # Only the GIL makes it safe to read the ledger from another thread. With tracing on (`is_on`), every call must
+        # go through the node to get its spans.
+        self._may_peek = has_gil() and not is_on()
         self._last_caller = (0, 0.0)  # the id of the last calling thread, and until when it counts as busy
 
     # The threads of callers. A signal handler may call these methods, because `SimpleQueue.put` is reentrant.
 
     def post(self, call: ClientCall[Any], deadline_s: float) -> Callable[[float], object] | None:
+        """Queue a call, and return a function that waits for its response. Return None if the call needs a socket."""
         if needs_connection(call):
             return None
         if call.method is not _GET_BALANCE:
@@ -132,9 +138,10 @@ class Inbox:
         node = self._node
         if node is None or not self._may_peek or self._process != getpid():  # A forked child has an old copy.
             return None
-        if node.links or not node.replica.is_current_leader:
+        if node.links or not node.replica.is_current_leader:  # `links` are connections to other nodes.
             return None
-        # A reader that never blocks would starve the node and the other callers of the GIL.
+        # A reader that never blocks would starve the node and the other callers of the GIL. So take the ordinary path
+        # while calls are in flight, or another thread has called recently.
         thread, busy_until_s = self._last_caller
         if node.calls_under_way or (thread != get_ident() and real_monotonic() < busy_until_s):
             return None
@@ -160,7 +167,8 @@ class Inbox:
     def _serve(self) -> None:
         """Submit the calls in the queue, and those that follow soon."""
         self._is_serving = True
-        until_s, wait_s = real_monotonic() + SERVE_S_MAX, 0.0
+        until_s = real_monotonic() + SERVE_S_MAX
+        wait_s = 0.0
         while self._submit_next(wait_s) and (wait_s := self._linger_s(until_s)) > 0:
             pass
         self._is_serving = False
@@ -185,5 +193,6 @@ class Inbox:
             return 0.0
         loop = trio.lowlevel.current_statistics()
         if self._loop_is_needed or loop.tasks_runnable or loop.run_sync_soon_queue_size:
-            self._loop_is_needed, self._busy_passes_left = False, BUSY_PASSES
+            self._loop_is_needed = False
+            self._busy_passes_left = BUSY_PASSES
         return 0.0 if self._busy_passes_left else min(LINGER_S, loop.seconds_to_next_deadline)

@@ -32,6 +32,7 @@ class MemoryFile:
         return len(self._content)
 
     def truncate(self, size: int) -> None:
+        """Cut the file to `size`, or extend it with zeros."""
         self._content[size:] = bytes(max(size - len(self._content), 0))
 
     def read_ahead(self, size: int, offset: int) -> None: ...

@@ -1,4 +1,9 @@
-"""Configure the node of an embedded bank, open and close it, and connect the clients of its process to it."""
+"""Configure the node of an embedded bank, open and close it, and connect the clients of its process to it.
+
+`ManagedNode` is the interface through which the clients in sync.py and aio.py control their node. `EmbeddedNode`
+implements it for a bank that only this process uses, and shared.py for a shared folder. Each opening starts a new `Run`
+(run.py), which is the node's background thread.
+"""
 
 import os
 from collections.abc import Awaitable, Callable, Mapping
@@ -29,16 +34,16 @@ SETTABLE: Final = ("storage.", "limits.", "listen.advertise", "listen.allow_remo
 
 
 class ManagedNode(Protocol):
-    """A `LocalNode` that its client opens and closes. It can be opened again after it was closed.
+    """A node that its own client opens and closes. It can be opened again after it was closed.
 
     Any thread may call its methods. An event loop calls `start` and `stop` itself, and waits in a worker thread. So a
-    wait that it abandons cannot open the node after it was closed.
+    cancelled wait that keeps running in its thread cannot open the node after it was closed.
     """
 
     address: str
     clock_ns: Callable[[], int]
     wants_inbox: bool = False  # A blocking client sets this before it opens the node.
-    inbox: Inbox | None = None
+    inbox: Inbox | None = None  # an in-process queue for calls that is faster than a socket, if the node has one
     on_write: Callable[[], None] | None = None  # called when a client in this process receives the response to a write
 
     def open(self) -> None:
@@ -65,10 +70,10 @@ class ManagedNode(Protocol):
         """Do the part of `close` that does not wait. Return the run to wait for, if there is one."""
 
     def check(self) -> None:
-        """See `LocalNode`."""
+        """Raise Unavailable, with the cause, if the node takes no calls from this process."""
 
     def connect(self) -> socket:
-        """See `LocalNode`."""
+        """Return a non-blocking socket that is connected to the node. Raises as `check`, or OSError. Never waits."""
 
     def note_answer(self, method: Method, body: bytes) -> None:
         if self.on_write is not None and method in WRITES:
@@ -102,7 +107,8 @@ class EmbeddedNode(ManagedNode):
         self.address = config.listen.advertise  # Without `listen` it is only a name.
         self.clock_ns = clock_ns
         self._new_run = partial(Run, config, folder, listens=bool(listen), clock_ns=clock_ns)
-        self._new_disk, self._listens = disk, bool(listen)
+        self._new_disk = disk
+        self._listens = bool(listen)
         self._run: Run | None = None
 
     def start(self) -> None:
@@ -143,6 +149,7 @@ class EmbeddedNode(ManagedNode):
             raise self._run.failure
 
     def _serving(self) -> Run:
+        """Return the current run. Raises Unavailable if it has ended, or belongs to the parent of this process."""
         run = self._run
         if run is None or run.is_stopped:
             raise Unavailable(CLOSED)

@@ -1,5 +1,9 @@
 """Start, run and stop the background thread of an embedded node.
 
+An embedded node runs inside the program that called `open_bank`. A `Run` is one lifetime of that node's thread: node.py
+and shared.py create a new one whenever they start the node. The owner calls `start`, `wait_ready`, `stop` and
+`wait_ended`, and clients in this process connect through `Run.listener`.
+
 The thread runs `serve` on an event loop of its own, as `bankd serve` does in its main thread. Only the environment
 differs (environment.py). An error that would end a node's process ends the thread. From then on, a client that connects
 is told the cause.
@@ -9,6 +13,8 @@ waits for a node that has ended.
 
 KeyboardInterrupt can arrive anywhere in the caller's thread. So a `Run` does nothing until `start`, which its owner
 calls after storing it. `stop` and `wait_ended` work even if `start` or an earlier `stop` was interrupted.
+
+State that several threads share is changed under `forks.guard`, a process-wide lock that also holds off a fork.
 """
 
 import atexit
@@ -75,7 +81,11 @@ class _Flag:
 class Run:
     """One run of a node: its thread, and how the thread ended.
 
-    `disk` is that of the folder. With a `HostDisk`, the node shares the folder until a server claims it.
+    `folder` is None for a bank in memory, which ignores `disk`. With `listens`, the node also opens a TCP port. `inbox`
+    is an optional in-process queue for calls, which is faster than a socket.
+
+    If `disk` is a `HostDisk`, the node is the *host* of a shared folder: it also serves other processes, through a Unix
+    socket in the folder. A host stops by itself when `bankd serve --shared` asks to take the folder over.
     """
 
     def __init__(
@@ -90,20 +100,24 @@ class Run:
     ) -> None:
         self._ready = trio.Event()
         self.listener = PairListener(self._ready)
-        self._config, self._folder, self._listens, self._clock_ns = config, folder, listens, clock_ns
+        self._config = config
+        self._folder = folder
+        self._listens = listens
+        self._clock_ns = clock_ns
         self._disk = disk
         self._inbox = inbox
-        self._process = os.getpid()
+        self._owner_pid = os.getpid()
         self._stop_asked = trio.Event()
-        self._token: trio.lowlevel.TrioToken | None = None
-        self._node: Node | None = None  # while it serves
-        self._has_begun = False  # The thread has started, and `stop` was not called before that.
-        self.is_stopped = False
-        self._settled = _Flag()  # It is set when the node is ready, or has ended.
+        self._trio_token: trio.lowlevel.TrioToken | None = None  # lets other threads call into the node's event loop
+        self._node: Node | None = None  # None until the node is ready, and after it has ended
+        self._has_thread = False  # whether the thread got going before any call of `stop`
+        self.is_stopped = False  # whether `stop` was called; the thread may still be running
+        self._ready_or_ended = _Flag()
         self._ended = _Flag()
+        # The error that ended the thread; None while it runs, and after a clean stop.
         self.failure: BaseException | None = None
-        self.ended_at = 0.0  # in seconds of `real_monotonic`
-        self._refusal: Refusal | None = None
+        self.ended_at = 0.0  # in seconds of `real_monotonic`; 0.0 until the run has ended
+        self._refusal: Refusal | None = None  # the error that clients get once the run has ended
 
     def start(self) -> None:
         """Start the thread. Raises CannotEmbed if this process must not have one."""
@@ -119,12 +133,12 @@ class Run:
     @property
     def is_ours(self) -> bool:
         """Whether this process created the run. It is False in a forked child."""
-        return self._process == os.getpid()
+        return self._owner_pid == os.getpid()
 
     @property
     def refusal(self) -> Refusal | None:
         """Why the node takes no connections from this process, or None if it does."""
-        return self._refusal if self.is_ours else _forked(self._folder, self._process)
+        return self._refusal if self.is_ours else _refusal_in_child(self._folder, self._owner_pid)
 
     def hosts(self, folder: Path) -> bool:
         """Whether the node takes calls as the host of this shared folder."""
@@ -140,8 +154,8 @@ class Run:
           Unavailable: it belongs to the parent of this process.
         """
         if not self.is_ours:
-            raise Unavailable(_forked(self._folder, self._process))
-        self._settled.wait()
+            raise Unavailable(_refusal_in_child(self._folder, self._owner_pid))
+        self._ready_or_ended.wait()
         if self.failure is not None and not self.is_ready:
             raise self.failure
 
@@ -151,7 +165,7 @@ class Run:
             if (node := self._node) is not None:
                 if self._inbox is not None:
                     self._inbox.stop_lingering()
-                trio.from_thread.run(function, node, trio_token=self._token)
+                trio.from_thread.run(function, node, trio_token=self._trio_token)
         except (trio.Cancelled, trio.RunFinishedError):
             self.wait_ended()
 
@@ -162,26 +176,30 @@ class Run:
                 self._inbox.close()
                 self._inbox.stop_lingering()
             self.is_stopped = True
-            if not self._has_begun:
-                self._end(None)
-            elif self._token is not None and self.is_ours:
+            if not self._has_thread:
+                self._mark_ended(None)
+            elif self._trio_token is not None and self.is_ours:
                 with suppress(trio.RunFinishedError):
-                    self._token.run_sync_soon(self._stop_asked.set)
+                    self._trio_token.run_sync_soon(self._stop_asked.set)
 
     def wait_ended(self) -> None:
-        # A signal handler may close the bank in the middle of `stop`. The interrupted `close` then does the waiting.
+        # A signal handler may close the bank in the middle of `stop`, while this thread holds `forks.guard`. Waiting
+        # would then deadlock, because the node needs that lock to end. The interrupted `close` does the waiting
+        # instead.
         if self.is_ours and not forks.holds_guard():
             self._ended.wait()
 
-    def _end(self, failure: BaseException | None) -> None:
+    def _mark_ended(self, failure: BaseException | None) -> None:
+        """Record how the run has ended, close the connections that were never accepted, and wake all waiters."""
         with forks.guard:
-            self.failure, self.ended_at = failure, real_monotonic()
-            self._refusal = CLOSED if failure is None else _failed(failure)
+            self.failure = failure
+            self.ended_at = real_monotonic()
+            self._refusal = CLOSED if failure is None else _refusal_after_failure(failure)
             self._node = None
             self.listener.close_waiting()
             _runs.discard(self)
         self._ended.set()
-        self._settled.set()
+        self._ready_or_ended.set()
 
     # The node's thread
 
@@ -189,7 +207,7 @@ class Run:
         with forks.guard:
             if self.is_stopped:
                 return
-            self._has_begun = True
+            self._has_thread = True
             _runs.add(self)
         failure: BaseException | None = None
         try:
@@ -201,13 +219,13 @@ class Run:
         try:
             if failure is not None and self.is_ready:  # Otherwise `wait_ready` raises it.
                 bug = None if isinstance(failure, NodeError) else failure
-                log.error("bank_closed why=%r", _failed(failure).message, exc_info=bug)
+                log.error("bank_closed why=%r", _refusal_after_failure(failure).message, exc_info=bug)
         finally:
-            self._end(failure)
+            self._mark_ended(failure)
 
     async def _serve(self) -> None:
         with forks.guard:
-            self._token = trio.lowlevel.current_trio_token()
+            self._trio_token = trio.lowlevel.current_trio_token()
             if self.is_stopped:
                 return
         disk = MemoryDisk() if self._folder is None else self._disk
@@ -223,7 +241,8 @@ class Run:
             await self._serve_in(environment)
 
     async def _serve_in(self, environment: Environment) -> None:
-        health, shutdown = Health(self._config), trio.Event()
+        health = Health(self._config)
+        shutdown = trio.Event()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._shut_down_when_asked, health, shutdown)
             if self._inbox is not None:
@@ -238,6 +257,7 @@ class Run:
             nursery.cancel_scope.cancel()
 
     def _hand_over_if_claimed(self, folder: Path) -> None:
+        """Stop the node if `bankd serve --shared` is waiting to take over the folder."""
         if is_claimed(folder):
             self._stop_asked.set()
 
@@ -251,7 +271,7 @@ class Run:
         with trio.move_on_after(self._config.limits.drain_timeout_s):
             if health.node is not None and self._folder is not None and self.is_ready:
                 await _shorten_next_start(health.node, self._config.limits.drain_timeout_s)
-            while health.node is not None and _takes_snapshot(health.node):  # noqa: ASYNC110
+            while health.node is not None and _has_snapshot_work(health.node):  # noqa: ASYNC110
                 await trio.sleep(POLL_S)
         shutdown.set()
 
@@ -261,30 +281,34 @@ class Run:
         await settle(node, self._clock_ns)
         self._node = node
         self._ready.set()
-        self._settled.set()
+        self._ready_or_ended.set()
 
 
 async def settle(node: Node, clock_ns: Callable[[], int]) -> None:
     """Make a single node the leader, and wait until it has done overdue work, such as expiring holds."""
     node.replica.raft.campaign_if_alone()
     node.loop.wake()
+    # First wait only until the node can answer a read.
     await _wait_until(node, lambda: True)
-    # This takes at least one more turn, in which the leader of a new cluster raises its version.
+    # The second wait takes at least one more iteration of the node's loop. In that iteration, the leader of a new
+    # cluster raises the cluster version, which enables the newest features.
     await _wait_until(node, lambda: _is_up_to_date(node, clock_ns()))
 
 
 async def _wait_until(node: Node, is_reached: Callable[[], bool]) -> None:
-    """Wait until the node has answered a read and the condition holds, or until waiting cannot help."""
+    """Wait until the node has answered a read and the condition holds. Give up if it is stuck or shutting down."""
     while not (node.replica.is_stuck or node.draining or (await can_read(node) and is_reached())):  # noqa: ASYNC110
         await trio.sleep(POLL_S)
 
 
 def _is_up_to_date(node: Node, time_ns: int) -> bool:
-    """Whether the cluster version is in effect, and no hold is due.
+    """Whether the latest change of the cluster version is committed, and no hold is waiting to be expired.
 
-    Due holds are ignored if the node cannot expire them: it is short of disk space or memory, or has been replaced.
+    Due holds are ignored if the node cannot expire them: it is short of disk space or memory, or refuses writes because
+    another copy of the bank has replaced it.
     """
-    raft, expiry_ns = node.replica.raft, node.replica.ledger.next_expiry_ns
+    raft = node.replica.raft
+    expiry_ns = node.replica.ledger.next_expiry_ns
     can_expire = not node.resources.short_of and node.write_gate.replaced is None
     is_due = expiry_ns is not None and expiry_ns <= time_ns and can_expire
     return raft.committed_version == raft.configuration.version and not is_due
@@ -299,7 +323,8 @@ async def _shorten_next_start(node: Node, timeout_s: float) -> None:
         await call.wait_answered()
 
 
-def _takes_snapshot(node: Node) -> bool:
+def _has_snapshot_work(node: Node) -> bool:
+    """Whether a snapshot is being written or is due, or rows that one has moved to disk are still in memory."""
     snapshots = node.replica.snapshots
     return snapshots.in_progress_index is not None or snapshots.is_due or snapshots.can_forget
 
@@ -311,14 +336,14 @@ def _cause_of(error: BaseException) -> BaseException:
     return only_error(error, NodeError) or error
 
 
-def _failed(cause: BaseException) -> Refusal:
+def _refusal_after_failure(cause: BaseException) -> Refusal:
     if isinstance(cause, NodeError):
         return Refusal(Code.UNAVAILABLE, cause.reason, f"the bank has closed: {cause}")
     message = f"the bank has closed: {innermost(cause)!r} (this is a bug in bank-cluster; please report it)"
     return Refusal(Code.UNAVAILABLE, NodeError.reason, message)
 
 
-def _forked(folder: Path | None, parent: int) -> Refusal:
+def _refusal_in_child(folder: Path | None, parent: int) -> Refusal:
     message = (
         f"the bank runs in the process with pid {parent}, and a forked child cannot use it (to share a bank between "
         f"processes, open {'it' if folder else 'a folder'} with shared=True, or serve it with `bankd serve`)"

@@ -1,7 +1,9 @@
 """Host a shared folder in a process of its own: `bankd serve FOLDER --shared`.
 
-The server claims the folder (hosting.py), and connects to the present host, which then notices the claim and closes.
-The other processes wait until the server listens. When the server ends, one of them takes over again.
+The *host* of a shared folder is the process that holds its lock and runs the node for all other processes. To become
+the host, the server *claims* the folder by locking the file SERVER (hosting.py). It then connects to the present host,
+which wakes up, notices the claim, and closes. The other processes wait until the server listens. When the server ends,
+one of them takes over again.
 """
 
 import logging
@@ -61,9 +63,10 @@ async def serve_shared(
     serve: Callable[..., Awaitable[None]], config: Config, environment: Environment, shutdown: trio.Event
 ) -> None:
     """Run `serve`, which takes the arguments of `node.serve.serve`, as the host of the folder."""
-    folder, ready = Path(config.node.data_dir), trio.Event()
+    folder = Path(config.node.data_dir)
+    ready = trio.Event()
 
-    async def open_socket(node: Node) -> None:
+    async def accept_clients_when_ready(node: Node) -> None:
         await settle(node, environment.wall_ns)
         ready.set()
 
@@ -74,12 +77,15 @@ async def serve_shared(
             read_disk=partial(_read_single_node, environment.read_disk),
         )
         async with trio.open_nursery() as nursery:
-            await serve(config, shared, shutdown, on_started=lambda node: nursery.start_soon(open_socket, node))
+            await serve(
+                config, shared, shutdown, on_started=lambda node: nursery.start_soon(accept_clients_when_ready, node)
+            )
             nursery.cancel_scope.cancel()
 
 
 @contextmanager
 def _claiming(folder: Path) -> Iterator[None]:
+    """Hold the lock on the file SERVER during the block. Raises DataDirLocked if another server has it."""
     try:
         descriptor = os.open(folder / SERVER, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
@@ -109,7 +115,8 @@ class _HandoverDisk(OsDisk):
         self._drain_timeout_s = drain_timeout_s
 
     def lock(self, directory: Path) -> OsLock:
-        began, has_asked = time.monotonic(), False
+        began = time.monotonic()
+        has_asked = False
         while True:
             with suppress(DataDirLocked):
                 return super().lock(directory)
@@ -122,13 +129,14 @@ class _HandoverDisk(OsDisk):
                 )
             with suppress(OSError):
                 if not has_asked and (connection := dial(directory)) is not None:
-                    connection.close()
+                    connection.close()  # Connecting is enough: the host checks for a claim at each new connection.
                     has_asked = True
                     log.info("handover_requested pid=%s", pid)
             time.sleep(POLL_S)
 
 
 async def _read_single_node(read_disk: ReadDisk, open_disk: Callable[[], Opened], stop: trio.Event) -> Opened | None:
+    """Open the data directory with `read_disk`, and refuse it if its node has peers."""
     opened = await read_disk(open_disk, stop)
     if opened is not None and opened.addresses.keys() != {opened.identity.node_id}:
         opened.close()

@@ -34,9 +34,9 @@ from bankd.embedded.hosting import (
     NotOwner,
     bank_is_gone,
     bank_is_older,
-    keep_running,
     pid_in,
     require_owner,
+    slow_start_advice,
 )
 from bankd.embedded.node import ManagedNode, configure, identity_if_any
 from bankd.embedded.run import CLOSED, Run, dial_host
@@ -72,15 +72,15 @@ class _NotOpen(Enum):
     OPENING = auto()  # from `start` until `wait_ready` has found a host
 
 
-# The next three classes are the possible states of `SharedNode._host`. In each, `silence` is the error to report if a
-# call gets no response.
+# The next three classes are the possible states of `SharedNode._host`. In each, `timeout_refusal` is the error to
+# report if a call gets no response.
 
 
 @attrs.frozen
 class _NoHost:
     """This process has neither reached a host nor begun to host."""
 
-    silence: Refusal
+    timeout_refusal: Refusal
 
 
 @attrs.frozen
@@ -88,23 +88,23 @@ class _OtherHost:
     """Another process was listening when this process last dialled."""
 
     name: str
-    silence: Refusal
+    timeout_refusal: Refusal
 
 
 @attrs.frozen
 class _OwnAttempt:
     """This process has tried to host. The run may be starting, serving or over. In a forked child it is the parent's.
 
-    `silence` is carried over from the previous state. It applies until the run gets the lock or fails.
+    `timeout_refusal` is carried over from the previous state. It applies until the run gets the lock or fails.
     """
 
-    run: Run
+    run: Run  # the node's thread in this process
     disk: HostDisk
-    silence: Refusal
+    timeout_refusal: Refusal
 
 
 class SharedNode(ManagedNode):
-    """The node of a shared folder, in whichever process it runs. It is the `SharedFolder` of its clients.
+    """The node of a shared folder, in whichever process it runs. It implements the client's `SharedFolder` protocol.
 
     A forked child may use it, too. `timeout_s` is how long `open` waits for another process. With `create`, a
     missing or empty folder becomes a new bank, unless this node has seen a bank there before.
@@ -187,7 +187,7 @@ class SharedNode(ManagedNode):
         try:
             connection = dial_host(self._folder)
         except BlockingIOError:
-            raise DataDirLocked(_other_host(self._folder).silence.message) from None
+            raise DataDirLocked(_other_host(self._folder).timeout_refusal.message) from None
         except OSError as error:
             raise _cannot_connect(self._folder, error) from error
         if connection is None:
@@ -213,6 +213,7 @@ class SharedNode(ManagedNode):
 
     @property
     def host(self) -> str:
+        """The host that this process last connected to, described for an error message."""
         host = self._host
         return host.name if isinstance(host, _OtherHost) else f"the host of {self._folder}"
 
@@ -226,7 +227,7 @@ class SharedNode(ManagedNode):
 
     def _connect(self) -> socket:
         with forks.guard:
-            bank = self._open_bank()
+            bank = self._known_bank()
             self.on_connect()
             if (run := self._live_run()) is not None:
                 return run.listener.connect()
@@ -238,16 +239,17 @@ class SharedNode(ManagedNode):
             return self._take_over(bank).listener.connect()
 
     def check_host(self, hello: Hello) -> None:
+        """Raise HandshakeRefused unless the host runs the bank that was opened, with all acknowledged writes."""
         bank = self._bank
         if not isinstance(bank, KnownBank):
             raise HandshakeRefused(CLOSED)
         # The folder may have been replaced between the check in `connect` and the connection.
         if hello.directory_id != bank.identity.directory_id:
-            raise HandshakeRefused(_final(bank_is_gone(self._folder)))
+            raise HandshakeRefused(_not_retryable(bank_is_gone(self._folder)))
         bank.acknowledged.note_host(hello)
         if bank.acknowledged.is_lost:
             self._stop_hosting()  # Otherwise this process would keep the older bank running, and the folder locked.
-            raise HandshakeRefused(_final(bank_is_older(self._folder)))
+            raise HandshakeRefused(_not_retryable(bank_is_older(self._folder)))
 
     def note_answer(self, method: Method, body: bytes) -> None:
         bank = self._bank
@@ -256,24 +258,25 @@ class SharedNode(ManagedNode):
         super().note_answer(method, body)
 
     def explain_silence(self) -> Refusal:
+        """Return the retryable error that tells a caller why its call has had no response so far."""
         host = self._host
         if not isinstance(host, _OwnAttempt) or not host.run.is_ours:
-            return host.silence
+            return host.timeout_refusal
         run = host.run
         if run.refusal is None and host.disk.has_locked:
-            state = "is busy" if run.is_ready else f"is still starting ({keep_running(self._folder)})"
-            return _waiting(NO_HOST, f"this process hosts the bank in {self._folder}, which {state}")
+            state = "is busy" if run.is_ready else f"is still starting ({slow_start_advice(self._folder)})"
+            return _retryable(NO_HOST, f"this process hosts the bank in {self._folder}, which {state}")
         if isinstance(run.failure, NodeError):
-            return _waiting(run.failure.reason, str(run.failure))
-        return host.silence
+            return _retryable(run.failure.reason, str(run.failure))
+        return host.timeout_refusal
 
     # Callers of the following methods hold `forks.guard`.
 
-    def _open_bank(self) -> KnownBank:
+    def _known_bank(self) -> KnownBank:
         """Return the bank that this node has opened. Raises Unavailable if there is none."""
         self.check()
         if not isinstance(self._bank, KnownBank):
-            raise Unavailable(_waiting(NO_HOST, f"the bank in {self._folder} is still being opened"))
+            raise Unavailable(_retryable(NO_HOST, f"the bank in {self._folder} is still being opened"))
         return self._bank
 
     def _live_run(self) -> Run | None:
@@ -292,9 +295,9 @@ class SharedNode(ManagedNode):
             connection = dial_host(self._folder)
         except BlockingIOError:  # The host is alive and holds the lock, so a takeover would fail.
             self._host = _other_host(self._folder)
-            raise Unavailable(self._host.silence) from None
+            raise Unavailable(self._host.timeout_refusal) from None
         except OSError as error:
-            raise Unavailable(_final(_cannot_connect(self._folder, error))) from error
+            raise Unavailable(_not_retryable(_cannot_connect(self._folder, error))) from error
         if connection is not None:
             self._host = _other_host(self._folder)
         return connection
@@ -319,8 +322,8 @@ class SharedNode(ManagedNode):
         try:
             return self._start_hosting(bank.identity, known=bank)
         except (RuntimeError, CannotEmbed) as error:  # No thread can be started, or uWSGI would hang.
-            self._host = _NoHost(_waiting(NO_HOST, f"this process cannot take over {self._folder}: {error}"))
-            raise Unavailable(self._host.silence) from error
+            self._host = _NoHost(_retryable(NO_HOST, f"this process cannot take over {self._folder}: {error}"))
+            raise Unavailable(self._host.timeout_refusal) from error
 
     def _start_hosting(self, identity: Identity | None, known: KnownBank | None) -> Run:
         """Start a node, which competes for the lock. If `known` is given, the node opens only that bank."""
@@ -337,29 +340,30 @@ class SharedNode(ManagedNode):
 
 
 def _require_in_place(bank: KnownBank) -> None:
+    """Raise Unavailable if the folder was deleted, moved or replaced since the bank was opened."""
     try:
         bank.require_in_place()
     except NodeError as error:
-        raise Unavailable(_final(error)) from error
+        raise Unavailable(_not_retryable(error)) from error
 
 
 def _no_host_yet(folder: Path) -> _NoHost:
-    return _NoHost(_waiting(NO_HOST, f"no process has answered for the bank in {folder}"))
+    return _NoHost(_retryable(NO_HOST, f"no process has answered for the bank in {folder}"))
 
 
 def _other_host(folder: Path) -> _OtherHost:
     name = f"the process with pid {pid_in(folder / LOCK)}, which hosts {folder}"
-    advice = f"if that process is stopped, continue it or end it; {keep_running(folder)}"
-    return _OtherHost(name, _waiting(NO_HOST, f"{name}, does not answer ({advice})"))
+    advice = f"if that process is stopped, continue it or end it; {slow_start_advice(folder)}"
+    return _OtherHost(name, _retryable(NO_HOST, f"{name}, does not answer ({advice})"))
 
 
 def _cannot_connect(folder: Path, error: OSError) -> DataDirUnusable:
     return DataDirUnusable(f"cannot connect to {folder / SOCKET}: {explain(error)}")
 
 
-def _waiting(reason: str, message: str) -> Refusal:
+def _retryable(reason: str, message: str) -> Refusal:
     return Refusal(Code.UNAVAILABLE, reason, message, retryable=True)
 
 
-def _final(error: NodeError) -> Refusal:
+def _not_retryable(error: NodeError) -> Refusal:
     return Refusal(Code.UNAVAILABLE, error.reason, str(error))

@@ -17,7 +17,7 @@ class SyncEmbeddedBank(SyncBankClient):
     def __init__(self, node: "ManagedNode", backup: "FolderBackup | None" = None, **options: Any) -> None:
         super().__init__(node.address, local_node=node, **options)
         self._node = node
-        node.wants_inbox = True
+        node.wants_inbox = True  # Blocking calls can use an in-process queue instead of a socket (inbox.py).
         self._backup = backup
         self.backup = SyncBackup(self._options, backup)
         if backup is not None:

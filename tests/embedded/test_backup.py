@@ -262,10 +262,10 @@ def test_one_claim_has_the_lock_at_a_time_unless_there_is_no_lock_file(tmp_path)
     for lock, path in zip(locks, ["lock", "lock", "missing/lock"], strict=True):
         lock.queue(tmp_path / path)
     assert [lock.take() for lock in locks * 2] == [True, False, True] * 2
-    first.pass_on()
+    first.release()
     assert second.take()
-    second.pass_on()
-    third.pass_on()
+    second.release()
+    third.release()
 
 
 def test_write_warns_once_if_the_folder_has_an_archive_and_no_shipper(folder, monkeypatch):
@@ -281,7 +281,7 @@ def test_write_warns_once_if_the_folder_has_an_archive_and_no_shipper(folder, mo
     lock.queue(lock_path)
     lock.take()
     assert warnings_after_a_write_at(1) == 0
-    lock.pass_on()
+    lock.release()
     assert [warnings_after_a_write_at(time_s) for time_s in (1.5, 2, 9)] == [0, 1, 1]
 
 

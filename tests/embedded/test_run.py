@@ -34,7 +34,7 @@ def test_closing_waits_for_each_stage_of_a_snapshot():
     for index, is_due, can_forget in itertools.product([None, 7], [False, True], [False, True]):
         snapshots = SimpleNamespace(in_progress_index=index, is_due=is_due, can_forget=can_forget)
         node = SimpleNamespace(replica=SimpleNamespace(snapshots=snapshots))
-        assert run._takes_snapshot(node) == any([index, is_due, can_forget])
+        assert run._has_snapshot_work(node) == any([index, is_due, can_forget])
 
 
 def test_program_that_ends_closes_its_banks(folder, monkeypatch):

@@ -94,7 +94,7 @@ def begins_a_timeline(shipping):
 
 
 def has_lock(shipping):
-    shipping.queue_for_lock()
+    shipping.compete_for_lock()
 
 
 def stops(shipping):
@@ -161,7 +161,7 @@ def prepared(shipping):
 
 
 def announced(shipping):
-    shipping.wait_announced(1)
+    shipping.wait_timeline_registered(1)
 
 
 def finished(shipping):
