@@ -1,7 +1,10 @@
 """Build the account table of a history file: the rows in which each account took part, and its balance after each.
 
-numpy builds it in a thread, and lets the event loop run meanwhile. format.py defines the layout, and reads it without
-numpy.
+A history file holds old transfers, one in each *row*. Its account table has an *entry* for the source and one for the
+target of each row. Entries are sorted by account and then by row, and are stored in *pages*.
+
+numpy builds the table in a thread, and lets the event loop run meanwhile. format.py defines the layout, and reads it
+without numpy.
 
 Limits: rows and account numbers have 32 bits.
 """
@@ -66,17 +69,23 @@ class AccountColumns:
 
         `balances` holds the balances before the first row, and is updated in place to those after the last row.
         """
-        accounts, entry_rows, sums = self._entries(first_row)
+        accounts, entry_rows, running_sums = self._entries(first_row)
         if not len(accounts):  # no transfer of the file names an account that exists
             return AccountTable(iter(()), self._format)
+        # The entries of one account form a group, but the running sum goes through all groups. So the balance after an
+        # entry is the account's starting balance, plus the running sum, minus the running sum before its group.
         is_first = np.concatenate(([True], accounts[1:] != accounts[:-1]))[: len(accounts)]
-        firsts = np.flatnonzero(is_first)
-        before = np.where(firsts > 0, sums[firsts - 1], 0)
-        held = np.repeat(balances[accounts[firsts]] - before, np.diff(np.append(firsts, len(accounts))))
-        held += sums
-        lasts = np.append(firsts[1:], len(accounts)) - 1
-        balances[accounts[firsts]] = held[lasts]
-        return AccountTable(_cut(accounts, entry_rows, held), 2 if held.min() < 0 else self._format)
+        group_starts = np.flatnonzero(is_first)
+        sums_before_group = np.where(group_starts > 0, running_sums[group_starts - 1], 0)
+        balances_after = np.repeat(
+            balances[accounts[group_starts]] - sums_before_group, np.diff(np.append(group_starts, len(accounts)))
+        )
+        balances_after += running_sums
+        group_lasts = np.append(group_starts[1:], len(accounts)) - 1
+        balances[accounts[group_starts]] = balances_after[group_lasts]
+        return AccountTable(
+            _encode_pages(accounts, entry_rows, balances_after), 2 if balances_after.min() < 0 else self._format
+        )
 
     def _entries(self, first_row: int) -> tuple[npt.NDArray[np.uint32], npt.NDArray[np.uint32], npt.NDArray[np.int64]]:
         """Return the account and the row of each entry, in the table's order, and the running sum of their amounts.
@@ -87,13 +96,15 @@ class AccountColumns:
         sides = [np.frombuffer(b"".join(column), np.uint32) for column in (self._sources, self._targets)]
         accounts = np.stack(sides, axis=1).ravel()  # source and target of the first row, of the second, and so on
         del sides
-        places = _stable_order(accounts)[np.count_nonzero(accounts == NO_ACCOUNT) :]
+        # Sort by account, and drop the entries without one: NO_ACCOUNT is 0, so they come first. For a position `p` in
+        # `order`, `p >> 1` is the row. An even `p` is the source, whose balance falls. Refused rows change nothing.
+        order = _stable_order(accounts)[np.count_nonzero(accounts == NO_ACCOUNT) :]
         has_moved = np.frombuffer(b"".join(self._statuses), np.uint8) == _OK
-        moved = (np.frombuffer(b"".join(self._amounts), np.int64) * has_moved)[places >> 1]
-        np.negative(moved, out=moved, where=places & 1 == 0)
+        changes = (np.frombuffer(b"".join(self._amounts), np.int64) * has_moved)[order >> 1]
+        np.negative(changes, out=changes, where=order & 1 == 0)
         # The running sum may overflow 64 bits. It wraps around, so the differences between its values are
         # still correct.
-        return accounts[places], (places >> 1) + np.uint32(first_row), moved.cumsum(out=moved)
+        return accounts[order], (order >> 1) + np.uint32(first_row), changes.cumsum(out=changes)
 
 
 def _stable_order(values: npt.NDArray[np.uint32]) -> npt.NDArray[np.uint32]:
@@ -105,13 +116,16 @@ def _stable_order(values: npt.NDArray[np.uint32]) -> npt.NDArray[np.uint32]:
     return keys.astype(np.uint32)  # the lower halves
 
 
-def _cut(accounts: npt.NDArray[Any], rows: npt.NDArray[Any], held: npt.NDArray[Any]) -> Iterator[EncodedPage]:
+def _encode_pages(
+    accounts: npt.NDArray[Any], rows: npt.NDArray[Any], balances_after: npt.NDArray[Any]
+) -> Iterator[EncodedPage]:
     for begin in range(0, len(accounts), PAGE_ENTRIES):
         part = slice(begin, begin + PAGE_ENTRIES)
-        own = accounts[part]
-        ends = np.append(np.flatnonzero(own[1:] != own[:-1]) + 1, len(own))
-        data = b"".join(map(encode_array, (own[ends - 1], ends, rows[part], held[part])))
-        yield EncodedPage(data, int(own[0]), int(rows[begin]))
+        page_accounts = accounts[part]
+        # A page stores each account once, with the end of its entries: the accounts [5, 5, 8] have the ends [2, 3].
+        ends = np.append(np.flatnonzero(page_accounts[1:] != page_accounts[:-1]) + 1, len(page_accounts))
+        data = b"".join(map(encode_array, (page_accounts[ends - 1], ends, rows[part], balances_after[part])))
+        yield EncodedPage(data, int(page_accounts[0]), int(rows[begin]))
 
 
 def encode_array(column: npt.ArrayLike) -> bytes:

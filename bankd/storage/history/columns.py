@@ -1,5 +1,9 @@
 """Encode and decode the columns of a history file: numbers, texts, ids, and sets of rows.
 
+A history file stores old transfers in blocks, and a block stores each field as a column. Numbers use frame-of-reference
+encoding: [1000, 1003, 1001] is stored as the least value, 1000, and the one-byte differences [0, 3, 1], which the code
+calls `steps`. A *place* is a position in a column, counted from 0.
+
 This module does no I/O. It uses no library either, because these bytes must never change.
 
     numbers   u32 how many · u8 bytes of each (0: all are equal) · u64 the least · differences to it
@@ -35,9 +39,9 @@ from zlib import adler32
 
 import attrs
 
-NUMBERS: Final = Struct("<IBQ")
-BYTES: Final = Struct("<I")
-NEGATIVE: Final = 128
+NUMBERS: Final = Struct("<IBQ")  # the head of a column of numbers: count, bytes for each difference, least value
+BYTES: Final = Struct("<I")  # the length prefix of a byte string
+NEGATIVE: Final = 128  # added to the width in the head if the least value is negative
 _TOO_SHORT: Final = "the end of the bytes within a column"
 CODES: Final[dict[int, Literal["B", "H", "I", "Q"]]] = {
     1: "B",
@@ -51,7 +55,7 @@ _DIGITS_TO_ZEROS: Final = bytes.maketrans(b"0123456789abcdef", b"0" * 16)
 UUID_BYTES: Final = 16
 _UUID_LETTERS: Final = 36
 _DASHES: Final = (8, 13, 18, 23)
-_DIGITS: Final = tuple(place for place in range(_UUID_LETTERS) if place not in _DASHES)
+_DIGITS: Final = tuple(position for position in range(_UUID_LETTERS) if position not in _DASHES)
 
 
 @attrs.define(eq=False)
@@ -65,8 +69,8 @@ class Numbers:
     def __len__(self) -> int:
         return self.count
 
-    def __getitem__(self, place: int) -> int:
-        return self.least if self.steps is None else self.least + self.steps[place]
+    def __getitem__(self, position: int) -> int:
+        return self.least if self.steps is None else self.least + self.steps[position]
 
     def values(self) -> list[int]:
         if self.steps is None:
@@ -84,8 +88,8 @@ class Numbers:
 
     def find(self, value: int) -> int | None:
         """Return the index of the first occurrence of a value, or None. The column must be sorted."""
-        place = self.count_below(value)
-        return place if place < self.count and self[place] == value else None
+        position = self.count_below(value)
+        return position if position < self.count and self[position] == value else None
 
     def total(self, end: int) -> int:
         """Return the sum of the values before index `end`."""
@@ -105,15 +109,17 @@ def sum_of(steps: "memoryview[int]") -> int:
 
 @attrs.define(eq=False)
 class Texts:
+    """A column of strings. `data` has their UTF-8 bytes, concatenated."""
+
     sizes: Numbers  # in bytes
     data: bytes
 
     def __len__(self) -> int:
         return self.sizes.count
 
-    def __getitem__(self, place: int) -> str:
-        begin = self.sizes.total(place)
-        return self.data[begin : begin + self.sizes[place]].decode()
+    def __getitem__(self, position: int) -> str:
+        begin = self.sizes.total(position)
+        return self.data[begin : begin + self.sizes[position]].decode()
 
     def values(self) -> list[str]:
         ends = [0, *accumulate(self.sizes.values())]
@@ -125,18 +131,20 @@ class Texts:
 
 @attrs.define(eq=False)
 class Ids:
-    text_places: Numbers
+    """A column of ids. Canonical UUIDs are packed into `uuids`, and all other ids are in `texts`."""
+
+    text_places: Numbers  # the positions of the ids that are in `texts`, ascending
     texts: Texts
     uuids: bytes
 
     def __len__(self) -> int:
         return self.texts.sizes.count + len(self.uuids) // UUID_BYTES
 
-    def __getitem__(self, place: int) -> str:
-        before = self.text_places.count_below(place)
-        if before < len(self.text_places) and self.text_places[before] == place:
-            return self.texts[before]
-        return uuid_text(self.uuids, (place - before) * UUID_BYTES)
+    def __getitem__(self, position: int) -> str:
+        texts_before = self.text_places.count_below(position)
+        if texts_before < len(self.text_places) and self.text_places[texts_before] == position:
+            return self.texts[texts_before]
+        return uuid_text(self.uuids, (position - texts_before) * UUID_BYTES)
 
     def values(self) -> list[str]:
         uuids = _uuids(self.uuids)
@@ -144,20 +152,23 @@ class Ids:
             return uuids
         if not uuids:
             return self.texts.values()
-        texts, rest = dict(zip(self.text_places.values(), self.texts.values(), strict=True)), iter(uuids)
-        return [texts[place] if place in texts else next(rest) for place in range(len(texts) + len(uuids))]
+        texts = dict(zip(self.text_places.values(), self.texts.values(), strict=True))
+        rest = iter(uuids)
+        return [texts[position] if position in texts else next(rest) for position in range(len(texts) + len(uuids))]
 
 
 @attrs.define(eq=False)
 class RepeatedTexts:
+    """A dictionary-encoded column of strings. `places` has, for each value, its position in `distinct`."""
+
     distinct: Texts
     places: Numbers
 
     def __len__(self) -> int:
         return len(self.places)
 
-    def __getitem__(self, place: int) -> str:
-        return self.distinct[self.places[place]]
+    def __getitem__(self, position: int) -> str:
+        return self.distinct[self.places[position]]
 
     def values(self) -> list[str]:
         return list(map(self.distinct.values().__getitem__, self.places.values()))
@@ -172,7 +183,7 @@ class Flags:
     def __len__(self) -> int:
         return self.count
 
-    def __getitem__(self, place: int) -> bool:
+    def __getitem__(self, position: int) -> bool:
         return True
 
     def values(self) -> list[bool]:
@@ -214,6 +225,7 @@ def encode_numbers(values: Sequence[int]) -> bytes:
 def pack_numbers_head(count: int, least: int, most: int) -> tuple[bytes, int]:
     """Return the head of a column of numbers, and the size of each difference that follows it."""
     span = most - least
+    # Take the smallest width in bytes that can hold the largest difference.
     width = 0 if not span else next(width for width in CODES if not span >> 8 * width)
     return NUMBERS.pack(count, width + NEGATIVE * (least < 0), abs(least)), width
 
@@ -225,7 +237,7 @@ def encode_texts(texts: Sequence[str]) -> bytes:
 
 
 def encode_repeated(texts: Sequence[str]) -> bytes:
-    places = {text: place for place, text in enumerate(dict.fromkeys(texts))}
+    places = {text: position for position, text in enumerate(dict.fromkeys(texts))}
     return encode_texts(list(places)) + encode_numbers(list(map(places.__getitem__, texts)))
 
 
@@ -239,10 +251,12 @@ def encode_ids(ids: Sequence[str]) -> bytes:
     uuids = _uuid_bytes(ids) if ids else b""
     if uuids is not None:
         return encode_numbers(()) + encode_texts(()) + BYTES.pack(len(uuids)) + uuids
-    places = [place for place, id_ in enumerate(ids) if not _UUID.fullmatch(id_)]
+    places = [position for position, id_ in enumerate(ids) if not _UUID.fullmatch(id_)]
     texts = set(places)
-    uuids = bytes.fromhex("".join([id_ for place, id_ in enumerate(ids) if place not in texts]).replace("-", ""))
-    return encode_numbers(places) + encode_texts([ids[place] for place in places]) + BYTES.pack(len(uuids)) + uuids
+    uuids = bytes.fromhex("".join([id_ for position, id_ in enumerate(ids) if position not in texts]).replace("-", ""))
+    return (
+        encode_numbers(places) + encode_texts([ids[position] for position in places]) + BYTES.pack(len(uuids)) + uuids
+    )
 
 
 def _uuid_bytes(ids: Sequence[str]) -> bytes | None:
@@ -251,6 +265,7 @@ def _uuid_bytes(ids: Sequence[str]) -> bytes | None:
     This is many times faster than checking each id separately.
     """
     letters = " ".join(ids).encode() + b" "
+    # With each hex digit replaced by 0, all canonical UUIDs look the same.
     if letters.translate(_DIGITS_TO_ZEROS) != _UUID_SHAPE * len(ids):
         return None
     return unhexlify(letters.translate(None, b"- "))
@@ -262,10 +277,12 @@ def uuid_text(data: bytes, at: int) -> str:
 
 
 def _uuids(data: bytes) -> list[str]:
-    digits, count = data.hex().encode(), len(data) // UUID_BYTES
+    """Format packed UUIDs as text. Each pass of the loop copies one of the 32 hex digits for all UUIDs at once."""
+    digits = data.hex().encode()
+    count = len(data) // UUID_BYTES
     letters = bytearray(b"-" * (count * _UUID_LETTERS))
-    for place, at in enumerate(_DIGITS):
-        letters[at::_UUID_LETTERS] = digits[place :: len(_DIGITS)]
+    for position, at in enumerate(_DIGITS):
+        letters[at::_UUID_LETTERS] = digits[position :: len(_DIGITS)]
     text = letters.decode()
     return [text[at : at + _UUID_LETTERS] for at in range(0, len(text), _UUID_LETTERS)]
 

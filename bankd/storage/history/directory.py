@@ -1,6 +1,8 @@
 """Encode and decode the head, the directory and the footer of a history file, which say where its parts are.
 
-format.py describes the whole file. This module does no I/O.
+A history file holds old transfers, one in each *row*. Its *parts* are the *blocks* of up to ROWS_MAX rows, and the
+*pages* of a table that finds the rows of an account. The *directory* is the file's table of contents, with the size,
+checksum and search keys of each part. format.py describes the whole file. This module does no I/O.
 """
 
 from array import array
@@ -22,8 +24,8 @@ BLOCK_BYTES_MAX: Final = 1792 << 10  # a block with the longest values in all co
 DIRECTORY_BYTES_MAX: Final = 1 << 20  # 262,144 transfers: 40 KB
 PARTS_MAX: Final = 1 << 14  # 262,144 transfers have 512 blocks and as many pages
 _END_MAGIC: Final = b"HISTEND\n"
-_HEAD: Final = Struct("<8sIIQ")
-_FOOTER: Final = Struct("<II8s")
+_HEAD: Final = Struct("<8sIIQ")  # magic, format, number of rows, first row
+_FOOTER: Final = Struct("<II8s")  # size of the directory, CRC32C of head and directory, magic
 HEAD_BYTES: Final = _HEAD.size
 FOOTER_BYTES: Final = _FOOTER.size
 
@@ -47,6 +49,8 @@ class Parts:
 
 @attrs.define(eq=False)
 class PartsBuilder:
+    """Collects the fields of `Parts` while a file is written."""
+
     sizes: list[int] = attrs.field(factory=list)
     crcs: list[int] = attrs.field(factory=list)
     keys: list[int] = attrs.field(factory=list)
@@ -103,6 +107,8 @@ class ValueDatesBuilder:
 
 @attrs.frozen(eq=False)
 class Directory:
+    """The decoded head and directory of a file, which holds `rows` rows from `first_row` on."""
+
     kind: RowKind
     format: int
     first_row: int
@@ -157,6 +163,7 @@ def decode_directory(head: bytes, directory: bytes, footer: bytes, size_bytes: i
 
 
 def _parts(reader: ColumnReader, begin: int) -> Parts:
+    """Decode the directory's columns for the blocks or the pages. The first of them is at the file offset `begin`."""
     sizes, crcs, keys, more_keys = (reader.numbers().values() for _ in range(4))
     if not len(sizes) == len(crcs) == len(keys) == len(more_keys):
         raise ValueError("a directory whose columns are equally long")

@@ -1,5 +1,8 @@
 """Bloom filters that tell which hashes a segment of the id index may have.
 
+The id index finds old transactions by the hash of their id, and consists of files called *segments*. With a filter for
+each segment in memory, most new ids are recognized as new without a disk read.
+
 A filter never misses a hash that was added, but has a few false positives. It is an array of blocks of eight 64-bit
 words. A hash chooses one block by its upper half, and sets one bit in each word there. So a look-up reads one line of
 the processor's cache, and each range of hashes can build its part of the filter independently.
@@ -24,7 +27,7 @@ if TYPE_CHECKING:
 BLOCK_BYTES: Final = 64
 _WORDS: Final = 8
 _WORD_BITS: Final = 64
-_PROBED_MIN: Final = 12  # fewer hashes are looked up faster one by one
+_VECTORIZED_HASHES_MIN: Final = 12  # fewer hashes are looked up faster one by one
 # The hashes of one block have equal upper bits. After multiplication by an odd number,
 # each of their bytes depends on the lower bits too.
 _MIXER: Final = 0x9E3779B97F4A7C15
@@ -37,14 +40,16 @@ def encode_part(hashes: Hashes, number: int, parts: int, blocks: int) -> bytes:
 
     `hashes` are all hashes that belong to this part, in any order.
     """
-    size = blocks // parts
-    part = np.zeros((size, _WORDS), "<u8")
+    part_blocks = blocks // parts
+    part = np.zeros((part_blocks, _WORDS), "<u8")
     if len(hashes):
         hashes = np.sort(hashes, kind="stable")
-        places, chosen = _places(hashes >> np.uint64(32), blocks) - number * size, _chosen_bits(hashes)
-        firsts = np.flatnonzero(np.diff(places, prepend=-1))
+        block_of_hash = _block_numbers(hashes >> np.uint64(32), blocks) - number * part_blocks
+        chosen = _chosen_bits(hashes)
+        # The hashes are sorted, so those of one block are adjacent. `reduceat` ORs the masks of each such group.
+        group_starts = np.flatnonzero(np.diff(block_of_hash, prepend=-1))
         for word in range(_WORDS):  # all at once would not fit into the processor's cache
-            part[places[firsts], word] = np.bitwise_or.reduceat(_masks(chosen[:, word]), firsts)
+            part[block_of_hash[group_starts], word] = np.bitwise_or.reduceat(_masks(chosen[:, word]), group_starts)
     return part.tobytes()
 
 
@@ -52,19 +57,20 @@ class Filter:
     """A filter in memory. All its bits are clear until the caller copies the encoded parts into `data`."""
 
     def __init__(self, blocks: int) -> None:
+        # Allocate one block too many, so that the filter can start at the boundary of a cache line.
         memory = np.zeros((blocks + 1) * BLOCK_BYTES, np.uint8)
         aligned = memory[-memory.ctypes.data % BLOCK_BYTES :][: blocks * BLOCK_BYTES]
         self.data = aligned.data
         self.blocks = aligned.view("<u8").reshape(blocks, _WORDS)
 
 
-def named_by(filters: Sequence[Filter | None], hashes: Hashes) -> list[Sequence[int]]:
+def possible_matches(filters: Sequence[Filter | None], hashes: Hashes) -> list[Sequence[int]]:
     """Return for each filter the positions of the hashes that it may contain, in order.
 
     A missing filter matches all.
     """
-    probe = _FewHashes(hashes) if len(hashes) < _PROBED_MIN else _ManyHashes(hashes)
-    return [range(len(hashes)) if filter_ is None else probe.named_by(filter_) for filter_ in filters]
+    probe = _FewHashes(hashes) if len(hashes) < _VECTORIZED_HASHES_MIN else _ManyHashes(hashes)
+    return [range(len(hashes)) if filter_ is None else probe.possible_matches(filter_) for filter_ in filters]
 
 
 class _ManyHashes:
@@ -74,12 +80,13 @@ class _ManyHashes:
         self._upper_halves = hashes >> np.uint64(32)
         self._masks = _masks(_chosen_bits(hashes))
 
-    def named_by(self, filter_: Filter) -> list[int]:
-        words = filter_.blocks.take(_places(self._upper_halves, len(filter_.blocks)), axis=0)
+    def possible_matches(self, filter_: Filter) -> list[int]:
+        words = filter_.blocks.take(_block_numbers(self._upper_halves, len(filter_.blocks)), axis=0)
         words &= self._masks
-        lacking = (words == 0).view(np.uint64)  # the results for eight words, as one number
-        named: list[int] = np.flatnonzero(lacking == 0).tolist()
-        return named
+        # Eight booleans, one for each word, are read as one number. It is 0 if all eight bits are set.
+        lacking = (words == 0).view(np.uint64)
+        matches: list[int] = np.flatnonzero(lacking == 0).tolist()
+        return matches
 
 
 class _FewHashes:
@@ -91,17 +98,22 @@ class _FewHashes:
     def __init__(self, hashes: Hashes) -> None:
         self._wanted = [(hash_ >> 32, _mask_of_block(hash_)) for hash_ in hashes.tolist()]
 
-    def named_by(self, filter_: Filter) -> list[int]:
-        named, data, blocks = [], filter_.data, len(filter_.blocks)
-        for place, (upper_half, mask) in enumerate(self._wanted):
+    def possible_matches(self, filter_: Filter) -> list[int]:
+        matches = []
+        data = filter_.data
+        blocks = len(filter_.blocks)
+        for position, (upper_half, mask) in enumerate(self._wanted):
             begin = (upper_half * blocks >> 32) * BLOCK_BYTES
             if int.from_bytes(data[begin : begin + BLOCK_BYTES], "little") & mask == mask:
-                named.append(place)
-        return named
+                matches.append(position)
+        return matches
 
 
-def _places(upper_halves: Hashes, blocks: int) -> npt.NDArray[np.int64]:
-    """Return the block of each hash in a filter of `blocks` blocks."""
+def _block_numbers(upper_halves: Hashes, blocks: int) -> npt.NDArray[np.int64]:
+    """Return the block of each hash in a filter of `blocks` blocks.
+
+    `x * blocks >> 32` scales a 32-bit value to `range(blocks)`. Unlike a modulo, it keeps the order of the hashes.
+    """
     return (upper_halves * np.uint64(blocks) >> np.uint64(32)).view(np.int64)
 
 
@@ -116,5 +128,6 @@ def _masks(chosen_bits: npt.NDArray[np.uint8]) -> Hashes:
 
 
 def _mask_of_block(hash_: int) -> int:
+    """Return the eight bits of a hash as one 512-bit integer. They are the same bits as in `_chosen_bits`."""
     mixed = (hash_ * _MIXER % 2**64).to_bytes(_WORDS, "little")
     return sum([1 << _WORD_BITS * word + byte % _WORD_BITS for word, byte in enumerate(mixed)])

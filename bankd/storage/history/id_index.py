@@ -33,9 +33,9 @@ from typing import Final
 import attrs
 
 from bankd.core.ledger.spilled import HistoryFile
-from bankd.storage.history.id_filter import named_by
+from bankd.storage.history.id_filter import possible_matches
 from bankd.storage.history.id_segment import Segment, parts_of
-from bankd.storage.history.id_table import HASH_BYTES, Table, all_rise, hash_ids, short_hashes
+from bankd.storage.history.id_table import HASH_BYTES, Table, all_uuid7, hash_ids, short_hashes
 from bankd.values import late_numpy as np
 
 ROWS_END: Final = 2**32  # later rows stay in memory, because the index would take their ids for new
@@ -53,7 +53,7 @@ def filter_bits(files: Sequence[HistoryFile]) -> int:
     """
     all_files = files[-1].number + 1
     of_the_largest = max(FILTER_BITS_OF_ALL_FILES // all_files, FILTER_BITS_MIN)
-    halvings = (all_files // len(files)).bit_length() - 1
+    halvings = (all_files // len(files)).bit_length() - 1  # log2 of how many times this segment fits into the history
     return min(of_the_largest + 3 * halvings // 2, FILTER_BITS_MAX)
 
 
@@ -63,7 +63,10 @@ def merges(segments: Sequence[Segment]) -> Iterator[Sequence[Segment]]:
     A group covers 2**k files, and the number of its first file is a multiple of 2**k.
     """
     while segments:
-        first, end = segments[0].contents.files[0].number, segments[-1].contents.files[-1].number + 1
+        first = segments[0].contents.files[0].number
+        end = segments[-1].contents.files[-1].number + 1
+        # Take the largest power of two that fits into the remaining files, and that divides `first`. `first & -first`
+        # is the lowest set bit: a group that starts at file 12 has at most 4 files.
         files = 1 << (end - first).bit_length() - 1
         if first:
             files = min(files, first & -first)
@@ -113,34 +116,46 @@ class IdIndex:
         segments = self.segments
         if not (ids and segments):
             return ()
+        # A UUIDv7 above the greatest indexed one is certainly new, and needs no hashing.
         greatest = max([segment.contents.greatest for segment in segments])
         newer = ids if min(ids) > greatest else [id_ for id_ in ids if id_ > greatest]
-        if newer and all_rise(newer):
+        if newer and all_uuid7(newer):
             if len(newer) == len(ids):
                 return ()
             ids = [id_ for id_ in ids if id_ <= greatest]
-        named = named_by([segment.filter for segment in _not_older(segments, ids)], short_hashes(hash_ids(ids)))
-        return [ids[place] for place in sorted(set(chain.from_iterable(named)))]
+        matches = possible_matches(
+            [segment.filter for segment in _candidate_segments(segments, ids)], short_hashes(hash_ids(ids))
+        )
+        return [ids[position] for position in sorted(set(chain.from_iterable(matches)))]
 
     def find(self, ids: Sequence[str], end_row: int) -> list[Found]:
         """Look up each id in the rows before `end_row`. This blocks, and may raise SegmentUnusable."""
-        joined, found = hash_ids(ids), [Found() for _ in ids]
-        segments = [segment for segment in _not_older(self.segments, ids) if segment.contents.first_row < end_row]
-        named = named_by([segment.filter for segment in segments], short_hashes(joined))
-        look_ups = [
-            (segment, places, [joined[place * HASH_BYTES : (place + 1) * HASH_BYTES] for place in places])
-            for segment, places in zip(segments, named, strict=True)
-            if places
+        all_hashes = hash_ids(ids)
+        found = [Found() for _ in ids]
+        segments = [
+            segment for segment in _candidate_segments(self.segments, ids) if segment.contents.first_row < end_row
         ]
-        if sum(map(len, named)) > 1:
+        matches = possible_matches([segment.filter for segment in segments], short_hashes(all_hashes))
+        look_ups = [
+            (
+                segment,
+                positions,
+                [all_hashes[position * HASH_BYTES : (position + 1) * HASH_BYTES] for position in positions],
+            )
+            for segment, positions in zip(segments, matches, strict=True)
+            if positions
+        ]
+        if sum(map(len, matches)) > 1:
             for segment, _, hashes in look_ups:
                 segment.read_ahead(hashes)
-        for segment, places, hashes in look_ups:
-            for place, (rows, links) in zip(places, segment.find(hashes), strict=True):
-                found[place].rows += [row for row in rows if row < end_row]
+        for segment, positions, hashes in look_ups:
+            for position, (rows, links) in zip(positions, segment.find(hashes), strict=True):
+                found[position].rows += [row for row in rows if row < end_row]
+                # A link is a later row that refers to this id: a reversal with its amount, or a change of a hold with
+                # the amount 0.
                 if links:
-                    found[place].reversals.update({row: amount for row, amount in links if amount and row < end_row})
-                    found[place].hold_changes += [row for row, amount in links if not amount and row < end_row]
+                    found[position].reversals.update({row: amount for row, amount in links if amount and row < end_row})
+                    found[position].hold_changes += [row for row, amount in links if not amount and row < end_row]
         return found
 
     def rows_with_equal_hashes(self) -> Iterator[list[int]]:
@@ -156,9 +171,9 @@ class IdIndex:
                 yield sorted(ids["row"][hashes.searchsorted(hash_) : hashes.searchsorted(hash_, "right")].tolist())
 
 
-def _not_older(segments: tuple[Segment, ...], ids: Sequence[str]) -> tuple[Segment, ...]:
+def _candidate_segments(segments: tuple[Segment, ...], ids: Sequence[str]) -> tuple[Segment, ...]:
     """If all ids are UUIDv7s, leave out the segments whose UUIDv7s are all smaller."""
-    if not all_rise(ids):
+    if not all_uuid7(ids):
         return segments
     least = min(ids)
     return tuple([segment for segment in segments if least <= segment.contents.greatest])

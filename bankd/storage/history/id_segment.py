@@ -1,10 +1,12 @@
 """Write and read the segments of the id index, and of the index by reference (reference_index.py).
 
-A segment is a file with the id table of some history files (id_table.py), and a Bloom filter (id_filter.py).
+The id index finds the row of an old transfer by its id. A *segment* is one immutable file of that index, and covers
+some consecutive history files. It has a Bloom filter (id_filter.py), and a table sorted by hash (id_table.py). The
+table has a record for each id, and a *link* for each row that refers to an earlier id, such as a reversal.
 
-Only the filter and the directory are in memory. Hashes are spread evenly, so the table is cut into buckets by their
-highest bits, and a look-up reads one bucket of 3 to 6 KB. A segment is written part by part, and each part has its
-piece of the filter. So a merge takes the memory of one part, however large the segment is.
+Only the filter and the directory (the file's table of contents) are in memory. Hashes are spread evenly, so the table
+is cut into buckets by their highest bits, and a look-up reads one bucket of 3 to 6 KB. A segment is written part by
+part, and each part has its piece of the filter. So a merge takes the memory of one part, however large the segment is.
 
     part       up to 128 buckets · their piece of the filter
     ...
@@ -18,6 +20,9 @@ A segment is never sent to other nodes, and is rebuilt if it is deleted. It hold
 so a restored node can copy it. Its file is called `<first file>-<last file><suffix of these files>.ids`.
 
 A segment of references has no links, the pieces of its filter are empty, and its name ends in `.references.ids`.
+
+In the code, a *block* of the file is a unit with its own checksum: a bucket, or a piece of the filter. `filter_blocks`
+is unrelated, and counts the 64-byte blocks of the Bloom filter.
 """
 
 from __future__ import annotations
@@ -53,8 +58,8 @@ _HEAD: Final = Struct(f"<2I3Q2I{UUID_LETTERS}s")
 _FILE: Final = Struct(f"<{CONTENT_ID_BYTES}sQ")
 _FOOTER: Final = Struct("<II")
 _COUNT: Final = Struct("<I")
-_ID: Final = Struct("<8xI")
-_LINK: Final = Struct("<16xIq")
+_ID: Final = Struct("<8xI")  # skips the 8-byte hash, and reads the row
+_LINK: Final = Struct("<16xIq")  # skips the 16-byte hash, and reads the row and the amount
 
 
 class SegmentUnusable(Exception):
@@ -72,7 +77,7 @@ class OpenFile(Protocol):
 class Contents:
     """The files and rows that a segment covers.
 
-    `greatest` is the greatest of its ids that have the form of a UUIDv7.
+    `greatest` is the greatest of its ids that have the form of a UUIDv7, or "" if there is none.
     """
 
     files: tuple[HistoryFile, ...]
@@ -83,14 +88,14 @@ class Contents:
     of_references: bool = False
 
     @classmethod
-    def joined(cls, following: Sequence[Contents]) -> Contents:
+    def joined(cls, consecutive: Sequence[Contents]) -> Contents:
         return cls(
-            tuple([file for one in following for file in one.files]),
-            following[0].first_row,
-            following[-1].end_row,
-            sum(one.records for one in following),
-            max(one.greatest for one in following),
-            following[0].of_references,
+            tuple([file for contents in consecutive for file in contents.files]),
+            consecutive[0].first_row,
+            consecutive[-1].end_row,
+            sum(contents.records for contents in consecutive),
+            max(contents.greatest for contents in consecutive),
+            consecutive[0].of_references,
         )
 
     @property
@@ -127,6 +132,7 @@ def parts_of(records: int) -> int:
 
 
 def _buckets_of(records: int) -> int:
+    """Return the largest power of two that leaves BUCKET_RECORDS_MIN records for each bucket, and at least 1."""
     return 1 << max(1, records // BUCKET_RECORDS_MIN).bit_length() - 1
 
 
@@ -136,6 +142,7 @@ def encode_segment(contents: Contents, sources: Sequence[MergeInput], filter_bit
     `filter_bits` are the bits per record, or 0 for no filter. Raises SegmentUnusable if a source cannot be read.
     """
     buckets, parts = _buckets_of(contents.records), parts_of(contents.records)
+    # Round the filter's size up, so that each part gets the same number of whole filter blocks.
     filter_blocks = -(-contents.records * filter_bits // (8 * BLOCK_BYTES * parts)) * parts
     sizes, crcs = array("I"), array("I")  # lists would take 10 MB for 30 million ids
     for number in range(parts):
@@ -159,13 +166,14 @@ def encode_segment(contents: Contents, sources: Sequence[MergeInput], filter_bit
 
 
 def _encode_buckets(table: Table, first: int, count: int, buckets: int) -> list[bytes]:
+    """Encode `count` buckets, starting with bucket `first`, of a segment that has `buckets` in total."""
     ids, links = table.ids.tobytes(), table.links.tobytes()
     id_edges, link_edges = (edges(records, first, count, buckets) for records in (table.ids, table.links))
     return [
-        _COUNT.pack(behind - first)
-        + links[first * LINK_BYTES : behind * LINK_BYTES]
+        _COUNT.pack(link_end - link_begin)
+        + links[link_begin * LINK_BYTES : link_end * LINK_BYTES]
         + ids[begin * ID_BYTES : end * ID_BYTES]
-        for (begin, end), (first, behind) in zip(pairwise(id_edges), pairwise(link_edges), strict=True)
+        for (begin, end), (link_begin, link_end) in zip(pairwise(id_edges), pairwise(link_edges), strict=True)
     ]
 
 
@@ -209,7 +217,9 @@ class Segment:
         return int(self._ends[-1])
 
     def load_filter(self) -> None:
-        filter_, at = Filter(self._filter_blocks), 0
+        """Assemble the Bloom filter from its pieces. The last block of each part is one piece."""
+        filter_ = Filter(self._filter_blocks)
+        at = 0
         with self._opened() as file:
             for number in range(self._part_buckets, len(self._ends), self._part_buckets + 1):
                 [piece] = self._read(file, number, number + 1)
@@ -247,27 +257,30 @@ class Segment:
         first, last = number * self._buckets // parts, ((number + 1) * self._buckets - 1) // parts
         with self._opened() as file:
             blocks = self._read(file, self._block_of(first), self._block_of(last) + 1)
-        buckets = [_split(blocks[self._block_of(one) - self._block_of(first)]) for one in range(first, last + 1)]
+        buckets = [_split(blocks[self._block_of(bucket) - self._block_of(first)]) for bucket in range(first, last + 1)]
         links, ids = (b"".join(column) for column in zip(*buckets, strict=True))
         table = Table(np.frombuffer(ids, ID), np.frombuffer(links, LINK))
+        # With more ranges than buckets, the one bucket that was read also holds other ranges.
         return table if parts <= self._buckets else table.part(number, parts)
 
     def _block_of(self, bucket: int) -> int:
+        """Return the block number of a bucket. Each earlier part adds one block, its piece of the filter."""
         return bucket + bucket // self._part_buckets
 
     def _block_with(self, long_hash: bytes) -> int:
+        """Return the block number of the bucket for a hash, which the highest bits of its first 64 select."""
         return self._block_of(int.from_bytes(long_hash[:8], "little") * self._buckets >> 64)
 
     def _begin_of(self, block: int) -> int:
         return int(self._ends[block - 1]) if block else 0
 
-    def _read(self, file: OpenFile, first: int, behind: int) -> list[bytes]:
+    def _read(self, file: OpenFile, first: int, stop: int) -> list[bytes]:
         """Read consecutive buckets and pieces of the filter. Raises ValueError if one is damaged."""
         begin = self._begin_of(first)
-        ends = self._ends[first:behind].tolist()
+        ends = self._ends[first:stop].tolist()
         data = file.pread(ends[-1] - begin, begin)
         blocks = [data[low - begin : high - begin] for low, high in pairwise([begin, *ends])]
-        if len(data) != ends[-1] - begin or [*map(crc32c, blocks)] != self._crcs[first:behind].tolist():
+        if len(data) != ends[-1] - begin or [*map(crc32c, blocks)] != self._crcs[first:stop].tolist():
             raise ValueError(f"a wrong checksum in bytes {begin} to {ends[-1]}")
         return blocks
 
@@ -300,9 +313,10 @@ def _split(bucket: bytes) -> tuple[bytes, bytes]:
 
 def _records(data: bytes, key: bytes, record: Struct) -> list[Any]:
     """Return the values of the records that begin with these bytes."""
-    found, at = [], data.find(key)
+    found = []
+    at = data.find(key)
     while at >= 0:
-        if at % record.size == 0:
+        if at % record.size == 0:  # Elsewhere, the bytes match only by chance.
             found.append(record.unpack_from(data, at))
         at = data.find(key, at + 1)
     return found

@@ -1,6 +1,7 @@
 """Build a table of the ids in history files, sorted by hash, in memory.
 
-The segments of the id index are written from such tables (id_segment.py).
+History files hold old transfers, one in each *row*. The files (*segments*) of the index that finds a row by its id are
+written from such tables (id_segment.py).
 
 The record of an id holds a 64-bit hash and the id's row. So the table never misses an id,
 and returns a wrong row once in 2**64 / rows lookups. A row without an id has no such record.
@@ -50,7 +51,10 @@ Records: TypeAlias = "npt.NDArray[np.void]"
 
 
 def hash_ids(ids: Sequence[str]) -> bytes:
-    """Return the long hashes of the ids, joined. An id may be any string, even one that UTF-8 cannot encode (K14)."""
+    """Return the 16-byte hashes of the ids, concatenated.
+
+    An id may be any string, even one that UTF-8 cannot encode, because every log entry must get an outcome (K14).
+    """
     hashes = []
     for id_ in ids:
         hasher = _HASHER.copy()  # a new one takes a third longer
@@ -60,16 +64,18 @@ def hash_ids(ids: Sequence[str]) -> bytes:
 
 
 def short_hashes(long_hashes: bytes) -> Hashes:
+    """Return the first 8 bytes of each 16-byte hash, as numbers."""
     return np.frombuffer(long_hashes, "<u8")[::2]
 
 
-def all_rise(ids: Sequence[str]) -> bool:
+def all_uuid7(ids: Sequence[str]) -> bool:
     """Whether all ids have the form of a UUIDv7, which rises with time.
 
     The test is rough, and other ids may pass it. All that matters is that equal ids get equal answers, and that each id
     that passes has 36 bytes.
     """
     joined = "".join(ids)
+    # Character 14 of a UUID is its version.
     return set(map(len, ids)) == {UUID_LETTERS} and joined[14::UUID_LETTERS] == "7" * len(ids) and joined.isascii()
 
 
@@ -102,9 +108,10 @@ def edges(records: Records, first: int, count: int, ranges: int) -> list[int]:
     All hashes are divided into `ranges` equal ranges, and the result starts with range `first`.
     """
     size = 2**64 // ranges
-    lasts = [number * size - 1 for number in range(max(first, 1), first + count + 1)]
-    found: list[int] = records["hash"].searchsorted(np.array(lasts, np.uint64), "right").tolist()
-    return found if first else [0, *found]
+    # Search for the last hash of each previous range, because the end of the final range, 2**64, would overflow.
+    last_hashes = [number * size - 1 for number in range(max(first, 1), first + count + 1)]
+    positions: list[int] = records["hash"].searchsorted(np.array(last_hashes, np.uint64), "right").tolist()
+    return positions if first else [0, *positions]
 
 
 def _joined(columns: Sequence[Records]) -> Records:
@@ -142,18 +149,20 @@ class TableBuilder:
         self._hashes.append(short_hashes(self._hash(ids)).tobytes())
         if rows is not None:
             self._link(rows, rows.reverses, rows.amounts)
-            self._link(rows, rows.optional.get("hold", {}), bytes(len(ids)))
+            self._link(rows, rows.optional.get("hold", {}), bytes(len(ids)))  # All these amounts are 0.
         self.end_row += len(ids)
 
     def _link(self, rows: TransferRows, earlier_ids: Mapping[int, str], amounts: Sequence[int]) -> None:
-        if places := [place for place in earlier_ids if rows.statuses[place] == _OK]:
-            self._link_hashes.append(self._hash([earlier_ids[place] for place in places]))
-            self._link_rows.extend([self.end_row + place for place in places])
-            self._link_amounts.extend([amounts[place] for place in places])
+        """Add a link for each successful row in `earlier_ids`, which maps an offset in `rows` to the id referred to."""
+        if offsets := [offset for offset in earlier_ids if rows.statuses[offset] == _OK]:
+            self._link_hashes.append(self._hash([earlier_ids[offset] for offset in offsets]))
+            self._link_rows.extend([self.end_row + offset for offset in offsets])
+            self._link_amounts.extend([amounts[offset] for offset in offsets])
 
     def _hash(self, ids: Sequence[str]) -> bytes:
-        rising = ids if all_rise(ids) else [id_ for id_ in ids if id_[14:15] == "7" and all_rise((id_,))]
-        self.greatest = max(self.greatest, max(rising, default=""))
+        """Return the long hashes of the ids, and update `greatest`."""
+        uuid7s = ids if all_uuid7(ids) else [id_ for id_ in ids if id_[14:15] == "7" and all_uuid7((id_,))]
+        self.greatest = max(self.greatest, max(uuid7s, default=""))
         return hash_ids(ids)
 
     def table(self) -> Table:
@@ -163,7 +172,8 @@ class TableBuilder:
         ids["row"] = np.arange(self.first_row, self.end_row)
         if self._rows_without_id:
             ids = np.delete(ids, self._rows_without_id)
-        links, halves = np.empty(len(self._link_rows), LINK), np.frombuffer(b"".join(self._link_hashes), "<u8")
+        links = np.empty(len(self._link_rows), LINK)
+        halves = np.frombuffer(b"".join(self._link_hashes), "<u8")
         links["hash"], links["second_half"] = halves[::2], halves[1::2]
         links["row"], links["amount"] = self._link_rows, self._link_amounts
         return Table(_sorted(ids), _sorted(links))

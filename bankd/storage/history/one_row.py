@@ -4,8 +4,9 @@ One account's rows usually lie in different blocks, so `decode_block` would buil
 read one row. This module reads the values straight from the bytes. It handles only successful transfers in well-formed
 blocks. For anything else the caller falls back to `decode_block`, which also reports what is wrong.
 
-columns.py describes the encoding. Each column reader here takes the offset of a column, and returns its result together
-with the offset of the next column.
+columns.py describes the encoding. In short, a column of numbers has a head with their count, a width in bytes and their
+least value, followed by each value's difference (*step*) from the least. Each column reader here takes the byte offset
+`at` of a column, and returns its result together with the offset of the next column.
 """
 
 import struct
@@ -27,7 +28,7 @@ _NO_ID: Final = AccountId("")
 _OK, _OK_NUMBER = Reason.OK, int(Reason.OK)
 _COMMITTED: Final = Reason.OK.status
 
-# Returns the value at a place of a column. If the place is None, it only skips the column.
+# Returns the value at a position of a column. If the position is None, it only skips the column.
 Read = Callable[[bytes, int, int | None], tuple[Any, int]]
 
 
@@ -41,8 +42,10 @@ class Layout(NamedTuple):
     targets: int
     amounts: int
     reasons: int
-    fixed: tuple[tuple[str, int], ...]  # the name and the offset of each such column that has values
-    numbered: tuple[tuple[str, int, int], ...]  # the same, and a bit for each row with a value
+    # The optional columns that every block has: the name and offset of each one that is not empty.
+    fixed: tuple[tuple[str, int], ...]
+    # The other optional columns: the name, the offset of the values, and a bitmap of the rows that have a value.
+    numbered: tuple[tuple[str, int, int], ...]
 
 
 def decode_row(row: int, data: bytes, first_row: int, layouts: dict[int, Layout]) -> SpilledTransfer | None:
@@ -60,8 +63,12 @@ def decode_row(row: int, data: bytes, first_row: int, layouts: dict[int, Layout]
 
 
 def _layout(data: bytes) -> Layout:
-    at, required, fixed, numbered = _number(data, 0, None)[1], [], [], []
-    for skip in (_number, _number, _id, _number, _number, _number, _number):
+    """Skip through a block's columns in the order of `encode_block` (format.py), and record their offsets."""
+    at = _number(data, 0, None)[1]
+    required = []
+    fixed = []
+    numbered = []
+    for skip in (_number, _number, _id, _number, _number, _number, _number):  # the first seven fields of `Layout`
         required.append(at)
         _, at = skip(data, at, None)
     _, at = _number(data, at, None)  # what was available to refused rows
@@ -83,73 +90,82 @@ def _layout(data: bytes) -> Layout:
     return Layout._make([*required, tuple(fixed), tuple(numbered)])
 
 
-def _row(data: bytes, layout: Layout, row: int, place: int) -> SpilledTransfer | None:
+def _row(data: bytes, layout: Layout, row: int, position: int) -> SpilledTransfer | None:
+    """Decode the row at `position` of the block, or return None if it was refused. `row` counts through the bank."""
     indexes, times, ids, sources, targets, amounts, reasons, fixed, numbered = layout
-    if _number(data, reasons, place)[0] != _OK_NUMBER:
+    if _number(data, reasons, position)[0] != _OK_NUMBER:
         return None
-    values, bit = {}, 1 << place
+    values = {}
+    bit = 1 << position
     for name, at in fixed:
-        before, has_value, values_at = _find(data, at, place)
+        value_position, has_value, values_at = _find(data, at, position)
         if has_value:
-            values[name] = _FIXED[name](data, values_at, before)[0]
+            values[name] = _FIXED[name](data, values_at, value_position)[0]
     for name, at, rows in numbered:
         if rows & bit:
+            # Only rows with a set bit have a value, so the number of lower set bits is the position of this one.
             values[name] = _NUMBERED[name](data, at, (rows & (bit - 1)).bit_count())[0]
+    # Log index and time are stored once for each run of rows. The column at offset 0 has the first row of each run.
     run = _find(data, 0, row + 1)[0] - 1
     index, time_ns = _number(data, indexes, run)[0], _number(data, times, run)[0]
-    tx_id, amount = _id(data, ids, place)[0], _number(data, amounts, place)[0]
+    tx_id = _id(data, ids, position)[0]
+    amount = _number(data, amounts, position)[0]
+    # Files store accounts by number, so the account ids stay empty. The ledger fills them in.
     record = TransferRecord(tx_id, _NO_ID, _NO_ID, amount, _COMMITTED, index, time_ns, None, values, 0, (), (), _OK)
-    return SpilledTransfer(_number(data, sources, place)[0], _number(data, targets, place)[0], record)
+    return SpilledTransfer(_number(data, sources, position)[0], _number(data, targets, position)[0], record)
 
 
-def _number(data: bytes, at: int, place: int | None) -> tuple[Any, int]:
+def _number(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
     count, width, value = NUMBERS.unpack_from(data, at)
     if width >= NEGATIVE:
         width, value = width - NEGATIVE, -value
-    if width and place is not None:
-        value += _STEPS[width].unpack_from(data, at + _HEAD_BYTES + place * width)[0]
+    if width and position is not None:
+        value += _STEPS[width].unpack_from(data, at + _HEAD_BYTES + position * width)[0]
     return value, at + _HEAD_BYTES + count * width
 
 
 def _find(data: bytes, at: int, value: int) -> tuple[int, bool, int]:
-    """Return how many numbers of a sorted column are less than this one, and whether the column has it."""
+    """Search a sorted column. Return how many numbers are below `value`, whether it occurs, and the column's end."""
     count, width, least = NUMBERS.unpack_from(data, at)
     end = at + _HEAD_BYTES + count * width
     if not width:
         return count if least < value else 0, count > 0 and least == value, end
     steps = memoryview(data)[at + _HEAD_BYTES : end].cast(CODES[width])
-    place = bisect_left(steps, value - least)
-    return place, place < count and steps[place] == value - least, end
+    position = bisect_left(steps, value - least)
+    return position, position < count and steps[position] == value - least, end
 
 
-def _text(data: bytes, at: int, place: int | None) -> tuple[Any, int]:
+def _text(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
+    """Read from a column of texts, which has their sizes and then their bytes. `size` starts as the least size."""
     count, width, size = NUMBERS.unpack_from(data, at)
     sizes_end = at + _HEAD_BYTES + count * width
     end = sizes_end + _SIZE_BYTES + BYTES.unpack_from(data, sizes_end)[0]
-    if place is None:
+    if position is None:
         return None, end
-    begin = sizes_end + _SIZE_BYTES + place * size
+    begin = sizes_end + _SIZE_BYTES + position * size
     if width:
         steps = memoryview(data)[at + _HEAD_BYTES : sizes_end].cast(CODES[width])
-        begin, size = begin + sum_of(steps[:place]), size + steps[place]
+        begin, size = begin + sum_of(steps[:position]), size + steps[position]
     return data[begin : begin + size].decode(), end
 
 
-def _id(data: bytes, at: int, place: int | None) -> tuple[Any, int]:
-    texts_before, is_text, at = _find(data, at, -1 if place is None else place)
+def _id(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
+    """Read from a column of ids, which has the positions of the non-UUIDs, their texts, and the packed UUIDs."""
+    texts_before, is_text, at = _find(data, at, -1 if position is None else position)
     value, at = _text(data, at, texts_before if is_text else None)
-    if place is not None and not is_text:
-        value = uuid_text(data, at + _SIZE_BYTES + (place - texts_before) * UUID_BYTES)
+    if position is not None and not is_text:
+        value = uuid_text(data, at + _SIZE_BYTES + (position - texts_before) * UUID_BYTES)
     return value, at + _SIZE_BYTES + BYTES.unpack_from(data, at)[0]
 
 
-def _repeated(data: bytes, at: int, place: int | None) -> tuple[Any, int]:
-    _, places_at = _text(data, at, None)
-    distinct_place, end = _number(data, places_at, place)
-    return None if place is None else _text(data, at, distinct_place)[0], end
+def _repeated(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
+    """Read from a dictionary-encoded column, which has the distinct texts and then an index for each value."""
+    _, positions_at = _text(data, at, None)
+    distinct_position, end = _number(data, positions_at, position)
+    return None if position is None else _text(data, at, distinct_position)[0], end
 
 
-_BY_KIND: Final[dict[Kind, Read]] = {Kind.FLAG: lambda data, at, place: (True, at), Kind.ID: _id}
+_BY_KIND: Final[dict[Kind, Read]] = {Kind.FLAG: lambda data, at, position: (True, at), Kind.ID: _id}
 _FIXED: Final = {column.name: _BY_KIND.get(column.kind, _text) for column in FIXED}
 _NUMBERED: Final = {
     column.name: _BY_KIND.get(column.kind, _number if column.kind.is_number else _repeated)

@@ -1,5 +1,10 @@
 """Read one history file: single rows, the transfers of an account, or all of it.
 
+A history file (format.py) holds old transfers, or old requests to open an account. Each is a *row*, numbered from the
+bank's first one. The file's *parts* are the *blocks* of up to ROWS_MAX rows, and the *pages* of a table that lists the
+rows of each account. The *directory* has the offset of each part, and two search keys, `keys` and `more_keys`: the
+first log index and time of a block, or the first account and row of a page.
+
 Each part is checked when it is read. A wrong checksum raises `SnapshotDamaged`, because history files are parts of
 snapshots. A file that merely cannot be read may be intact, and raises `HistoryUnreadable`. The directory is kept in
 memory: 40 KB for 262,144 transfers.
@@ -51,6 +56,7 @@ class SizedFile(Readable, Protocol):
 
 @lru_cache(maxsize=_FILES_WITH_LAYOUTS)
 def _layouts_of(_cache_key: object) -> dict[int, Layout]:
+    """Return one file's cache of column offsets, which `decode_row` fills. `lru_cache` keeps and evicts the dicts."""
     return {}
 
 
@@ -104,7 +110,8 @@ class HistoryReader:
 
     def transfer(self, row: int) -> SpilledTransfer:
         """Return one transfer. For several of one block, `block` is quicker."""
-        parts, (number, in_block) = self._directory.blocks, divmod(row - self._directory.first_row, ROWS_MAX)
+        parts = self._directory.blocks
+        number, in_block = divmod(row - self._directory.first_row, ROWS_MAX)
         begin = parts.begins[number]
         data = self.pread(parts.begins[number + 1] - begin, begin)
         is_intact = crc32c(data) == parts.crcs[number]
@@ -122,7 +129,8 @@ class HistoryReader:
 
     def with_value_dates(self, rows: Sequence[int], date_min: str, date_max: str) -> list[int]:
         """Return those of these rows for which `may_have_value_date` holds. An empty bound sets no limit."""
-        dates, first = self._directory.value_dates, self.first_row
+        dates = self._directory.value_dates
+        first = self.first_row
         days = range(day_number(date_min), day_number(date_max or "9999-12-31") + 1)
         if not dates.may_have(days):
             return []
@@ -134,7 +142,8 @@ class HistoryReader:
 
     def blocks(self) -> Iterator[HistoryBlock]:
         """Yield all blocks of transfers in order. Check all their values, and then those of the table by account."""
-        rows, pages = range(self.first_row, self.end_row), self._directory.pages
+        rows = range(self.first_row, self.end_row)
+        pages = self._directory.pages
         yield from self._checked_blocks(decode_block, check_block)
         for number in range(len(pages)):
             self._parts(pages, range(number, number + 1), lambda data, _: check_page(decode_page(data), rows))
@@ -197,7 +206,7 @@ class HistoryReader:
         """Finish a binary search over the blocks, and return the first matching row.
 
         `number` is the first block whose first row matches. So the result is either that row or a row in the block
-        before, where `find_run` finds it.
+        before, where `find_run` returns the first matching run (rows with the same log index and time).
         """
         row = min(self.first_row + number * ROWS_MAX, self.end_row)
         if number:
@@ -208,24 +217,26 @@ class HistoryReader:
 
     def balances_of(self, account: int, begin: int, end: int, *, newest_first: bool) -> Iterator[tuple[int, int]]:
         """Yield an account's rows in `range(begin, end)`, each with the account's balance after it."""
-        firsts = self._directory.pages
-        own = bisect_left(firsts.keys, account), bisect_right(firsts.keys, account)  # the pages that begin with it
-        first = max(bisect_right(firsts.more_keys, begin, *own) - 1, 0)
-        behind = bisect_left(firsts.more_keys, end, *own)
-        numbers = range(first, behind)
+        pages = self._directory.pages
+        # The bounds of the pages whose first entry belongs to this account.
+        account_pages = bisect_left(pages.keys, account), bisect_right(pages.keys, account)
+        # Start one page earlier, because the first wanted entry may be in the middle of that page.
+        first = max(bisect_right(pages.more_keys, begin, *account_pages) - 1, 0)
+        stop = bisect_left(pages.more_keys, end, *account_pages)
+        numbers = range(first, stop)
         for number in reversed(numbers) if newest_first else numbers:
-            [page] = self._parts(firsts, range(number, number + 1), lambda data, _: decode_page(data))
-            places = page.entries_of(account, begin, end)
-            for place in reversed(places) if newest_first else places:
-                yield page.rows[place], page.balances[place]
+            [page] = self._parts(pages, range(number, number + 1), lambda data, _: decode_page(data))
+            positions = page.entries_of(account, begin, end)
+            for position in reversed(positions) if newest_first else positions:
+                yield page.rows[position], page.balances[position]
 
     def content_id(self) -> Iterator[bytes | None]:
         """Hash the whole file in steps. Yield None after each piece, and the content id at the end."""
-        found = content_hash()
+        hasher = content_hash()
         for offset in range(0, self._size, _PIECE_BYTES):
-            found.update(self.pread(_PIECE_BYTES, offset))
+            hasher.update(self.pread(_PIECE_BYTES, offset))
             yield None
-        yield found.digest()
+        yield hasher.digest()
 
     def pread(self, size: int, offset: int) -> bytes:
         """Return raw bytes, not verified."""
@@ -236,7 +247,8 @@ class HistoryReader:
 
     def _parts(self, parts: Parts, numbers: range, decode: Callable[[bytes, int], T]) -> list[T]:
         """Read and verify consecutive blocks or pages. `decode` gets the bytes and the number of each."""
-        offset, decoded = parts.begins[numbers.start], []
+        offset = parts.begins[numbers.start]
+        decoded = []
         joined = self.pread(parts.begins[numbers.stop] - offset, offset)
         for number in numbers:
             begin, end = parts.begins[number], parts.begins[number + 1]

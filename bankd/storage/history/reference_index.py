@@ -1,9 +1,12 @@
 """Find the blocks of history files that have a reference or a label. Each node builds its own index from these files.
 
-The index has segments like those of the id index (id_segment.py). A record holds the hash of a reference and the first
-row of a block that has it. So a reference has one record for each block, however many rows of the block have it. A
-record is only a hint: the search reads the block, and compares the references themselves. Each pair of a row's labels
-has such records, too.
+History files hold old transfers in *blocks* of 512 rows. A reference is a caller's text on a transfer, such as an order
+number, and labels are its key-value pairs.
+
+The index consists of files called *segments*, like those of the id index (id_segment.py). A record holds the hash of a
+reference and the first row of a block that has it. So a reference has one record for each block, however many rows of
+the block have it. A record is only a hint: the search reads the block, and compares the references themselves. Each
+pair of a row's labels has such records, too.
 
 The segments have no Bloom filter, because no transfer waits for them. A search reads one bucket of each segment, and
 only their directories are in memory.
@@ -39,6 +42,7 @@ def records_of(block: HistoryBlock) -> Records:
 def table_of(blocks: Sequence[Records]) -> Table:
     """Return the sorted table with the records of consecutive blocks. Those with equal hashes keep their order."""
     no_links = np.empty(0, LINK)
+    # `merged` does not sort a single table. The extra empty one forces the sort, and also covers the case of no blocks.
     return Table.merged([Table(records, no_links) for records in (np.empty(0, ID), *blocks)])
 
 
@@ -47,6 +51,7 @@ def blocks_with(segment: Segment, keys: Sequence[tuple[str, str]]) -> Sequence[i
 
     Return None if the segment covers none of these columns. This blocks, and may raise SegmentUnusable.
     """
+    # A segment that an older release wrote has references, but no labels.
     known = [key for name, key in keys if name == "reference" or not segment.lacks_labels]
     if not known:
         return None

@@ -1,5 +1,8 @@
 """Manage the history files of one node, in `hist/`.
 
+History files hold the oldest transfers, which have been moved out of memory. A snapshot *lists* the files that belong
+to its state, instead of containing their rows.
+
 A file is complete and durable once it has its name, and never changes. File names contain a hash of the content, so a
 node that writes a file again, or receives it from a leader, gets the same name. The new copy replaces the old one.
 
@@ -46,7 +49,7 @@ class HistoryStore:
         self.directory = directory
         # The files that this process has written without any reference or label. Indexing them needs no read.
         self.without_references: set[HistoryFile] = set()
-        self.has_real_files = isinstance(disk, OsDisk)
+        self.has_real_files = isinstance(disk, OsDisk)  # False for a simulated or in-memory disk
         self._disk = disk
         self._reserve_bytes = reserve_bytes
         self._sizes: dict[str, int] = {}  # of the files that are there
@@ -94,11 +97,13 @@ class HistoryStore:
 
     def require_room(self, rows: int, listed: Sequence[HistoryFile]) -> None:
         """Raise DiskFull unless the files for `rows` more transfers fit, and leave the node room to take writes."""
-        written = self.size_bytes - sum(file.size_bytes for file in listed)  # by an attempt that ended early
+        # Files that no snapshot lists were written by an interrupted attempt, and need no new room.
+        written = self.size_bytes - sum(file.size_bytes for file in listed)
         self.require_room_for(max(0, ROW_BYTES * rows - written))
 
     def require_room_for(self, size_bytes: int) -> None:
         """Raise DiskFull unless `size_bytes` more fit, with enough room left for the node to take writes."""
+        # The reserve is half of storage.min_free, below which the node refuses writes.
         require_room(self._disk, self.directory, size_bytes, 2 * self._reserve_bytes)
 
     def copy(self, file: HistoryFile, source: Readable) -> None:
@@ -120,7 +125,7 @@ class HistoryStore:
         """
         name = file_name(file)
         if name not in self._readers:
-            if CURRENT.get() is not None:
+            if CURRENT.get() is not None:  # The caller is on the event loop, and opening a reader may block.
                 raise WouldBlock
             path = self._path_of(file)
             self._readers[name] = HistoryReader(path, StoredFile(self._disk, path))
@@ -143,9 +148,9 @@ class HistoryStore:
         name = file_name(file)
         self._checked.discard(name)
         reader = self.reader(file)
-        for found in reader.content_id():
-            if found is not None and found != file.content_id:
-                raise damaged(reader.path, 0, f"content {file.content_id.hex()}, not {found.hex()}")
+        for content_id in reader.content_id():
+            if content_id is not None and content_id != file.content_id:
+                raise damaged(reader.path, 0, f"content {file.content_id.hex()}, not {content_id.hex()}")
             yield
         self._checked.add(name)
 
@@ -171,7 +176,7 @@ class HistoryStore:
         kept = {file_name(file) for file in listed}
         self._unlisted -= kept
         kept |= self._unlisted
-        others = [name for name in self._disk.listdir(self.directory) if name not in kept and _is_ours(name)]
+        others = [name for name in self._disk.listdir(self.directory) if name not in kept and _is_history_file(name)]
         for name in others:
             self._forget(name)
             self._disk.unlink(self.directory / name)
@@ -196,7 +201,8 @@ class HistoryStore:
         return self._disk.listdir(self.directory) if is_there else []
 
     def open_segment(self, name: str) -> OpenFile:
-        path, cached = self.directory / name, CURRENT.get()
+        path = self.directory / name
+        cached = CURRENT.get()
         return self._disk.open_briefly(path) if cached is None else CachedFile(cached, path)
 
     def copy_segment(self, name: str, source: Readable) -> None:
@@ -271,5 +277,5 @@ class StoredFile:
             return file.size()
 
 
-def _is_ours(name: str) -> bool:
+def _is_history_file(name: str) -> bool:
     return content_id_in(name.removesuffix(DAMAGED_SUFFIX)) is not None

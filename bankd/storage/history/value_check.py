@@ -1,5 +1,8 @@
 """Check that every value in a block or a page of a history file can be read. This module does no I/O.
 
+A *block* holds up to 512 transfers or requests, column by column. A *page* is a part of the table that lists the rows
+of each account. format.py defines both.
+
 Decoding checks only that the columns fit together, because most reads need a few rows of a block. That is enough for
 the files that a node has written. A backup may come from anywhere, and right checksums do not make its values valid. So
 the checks and the restore of a backup also use these functions, which raise ValueError.
@@ -72,7 +75,8 @@ def _require_count(count: int, rows: range) -> None:
 def _require_within(allowed: range, *columns: Numbers) -> None:
     for column in filter(len, columns):
         least, steps = column.least, column.steps
-        # Mostly even the largest difference of this width is allowed, and no value has to be read.
+        # A column stores its least value, and each value's difference from it (`steps`, or None if all are 0). Usually
+        # even the largest difference that the width permits is in range, so no value has to be read.
         fits = steps is None or least + 256**steps.itemsize - 1 in allowed or least + max(steps) in allowed
         if least not in allowed or not fits:
             raise ValueError(f"a column with numbers outside the range from {allowed.start} to {allowed.stop - 1}")

@@ -1,5 +1,8 @@
 """Write one history file, block by block.
 
+A history file holds old transfers, or old requests to open an account (format.py). replica/history.py calls `encode` or
+`encode_requests` for each block of rows, then `add_page` for each page of the table by account, and finally `seal`.
+
 Each call is one bounded piece of work. Encoding takes a fraction of a millisecond;
 `flush` and `seal` block on the disk.
 """
@@ -28,11 +31,11 @@ class HistoryWriter:
         self._hash = content_hash()
         self._blocks, self._pages = PartsBuilder(), PartsBuilder()
         self._value_dates = ValueDatesBuilder()
-        self._has_references = False
-        self._encoded = [self._head]
+        self._has_references = False  # whether any row has a reference or a label, which need indexing
+        self._encoded = [self._head]  # the bytes that `flush` has not written yet
 
     def encode(self, entries: EntryRows, rows: TransferRows) -> None:
-        """Add the next block of transfers, in memory."""
+        """Add the next block of transfers, in memory. `entries` has their log indexes and times."""
         data = encode_block(entries, rows, encode_array)
         self._blocks.add(data, entries.indexes[0], entries.times[0])
         self._has_references |= any(map(rows.optional.get, KEY_COLUMNS))
@@ -42,7 +45,7 @@ class HistoryWriter:
     def encode_requests(self, rows: RequestRows) -> None:
         """Add the next block of requests, in memory."""
         data = encode_requests(rows)
-        self._blocks.add(data, rows.indexes[0], 0)
+        self._blocks.add(data, rows.indexes[0], 0)  # Requests have no time.
         self._encoded.append(data)
 
     def add_page(self, page: EncodedPage) -> None:

@@ -12,7 +12,7 @@ from bankd.core.ledger.state.blocks import EntryRows, TransferRows
 from bankd.errors import DiskFull
 from bankd.storage.history import id_segment
 from bankd.storage.history.format import file_name
-from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_part, named_by
+from bankd.storage.history.id_filter import BLOCK_BYTES, Filter, encode_part, possible_matches
 from bankd.storage.history.id_index import Found, filter_bits
 from bankd.storage.history.id_segment import SegmentUnusable
 from bankd.storage.history.store import HistoryStore
@@ -449,10 +449,10 @@ def test_a_filter_names_each_hash_that_was_added_and_as_few_others_as_its_table_
     parts = [encode_part(added[added >> np.uint64(62) == part], part, 4, blocks) for part in range(4)]
     filter_ = Filter(blocks)
     filter_.data[:] = b"".join(parts)
-    assert named_by([filter_], added) == [[*range(len(added))]]
-    [named] = named_by([filter_], others)
+    assert possible_matches([filter_], added) == [[*range(len(added))]]
+    [named] = possible_matches([filter_], others)
     assert len(named) <= named_max
-    assert named == [place for place in range(len(others)) if named_by([filter_], others[place : place + 1])[0]]
+    assert named == [place for place in range(len(others)) if possible_matches([filter_], others[place : place + 1])[0]]
 
 
 def test_filters_of_a_hundred_million_ids_stay_below_182_mb():  # B1
