@@ -3,8 +3,13 @@
 Each method returns `Work` (replica/jobs.py): a generator that yields one step for each request to the store. This lets
 a test interleave other shippers, faults and crashes between any two requests. All methods raise the errors of `Store`.
 
-objects.py explains timelines, bases, and the objects named in capitals. The *marks* are the contents of FORKS and
-CHOICE.
+The archive is a continuous backup, which a *shipper* uploads. objects.py has its layout. In short:
+
+- A *timeline* is one gapless history of the bank. It has *bases* (snapshots) and *log objects* (runs of log entries,
+  each named by its first index). Its ORIGIN says where it began, and its CURRENT how far it reaches at least.
+- A *head* is a timeline whose writes no other timeline contains. Normally there is exactly one.
+- The *marks* are the contents of FORKS (which timelines have diverged) and CHOICE (which one an operator has kept).
+- A *survey* reads the two ends of the timelines, and the marks.
 """
 
 from bisect import bisect_right
@@ -70,6 +75,7 @@ class Catalog:
             return True
 
     def listing(self, folder: str, after: str = "") -> Work[dict[str, bool]]:
+        """Map each name in `folder` that sorts after `after` to whether its object is in cold storage."""
         return io_step(partial(self.store.listing, folder, after))
 
     def names(self, folder: str, after: str = "") -> Work[list[str]]:
@@ -124,11 +130,12 @@ class Catalog:
         return header
 
     def history_file(self, file: HistoryFile) -> Work[bytes]:
-        name, found = objects.history_name(file), content_hash()
+        name = objects.history_name(file)
+        hasher = content_hash()
         content = yield from self._get_whole(name, file.size_bytes)
-        found.update(content)
-        if found.digest() != file.content_id:
-            raise objects.damaged(name, f"the hash in its name, not {found.hexdigest()}")
+        hasher.update(content)
+        if hasher.digest() != file.content_id:
+            raise objects.damaged(name, f"the hash in its name, not {hasher.hexdigest()}")
         return content
 
     # The archive as a whole
@@ -174,7 +181,7 @@ class Catalog:
         # Read the marks last. A shipper updates FORKS before it appends to a forked timeline, so this order cannot see
         # the appended log and miss the entry in FORKS.
         marks = yield from self.marks()
-        return [attrs.evolve(one, marks=marks) for one in timelines], [*damages, *marks.damages]
+        return [attrs.evolve(timeline, marks=marks) for timeline in timelines], [*damages, *marks.damages]
 
     def _quick_survey(self, numbers: list[int]) -> Work[list[Timeline] | None]:
         """Read only the newest timelines and those that the marks name. Return None if a full survey is needed.
@@ -237,10 +244,14 @@ class Catalog:
         previous_base = max((index for index in bases if index < base), default=0)
         for after in (previous_base, 0) if previous_base else (0,):
             is_cold = yield from self.listing(f"{objects.folder_of(timeline)}/log", f"{after:020}")
-            firsts = [first for first in objects.numbers_in(is_cold) if f"{first:020}" in is_cold]
-            if firsts and firsts[0] <= base + 1:
+            first_indexes = [first for first in objects.numbers_in(is_cold) if f"{first:020}" in is_cold]
+            if first_indexes and first_indexes[0] <= base + 1:
                 break
-        return {first: is_cold[f"{first:020}"] for first in firsts[max(bisect_right(firsts, base + 1) - 1, 0) :]}
+        # Start with the last object that begins at or before entry `base + 1`, because it contains that entry.
+        return {
+            first: is_cold[f"{first:020}"]
+            for first in first_indexes[max(bisect_right(first_indexes, base + 1) - 1, 0) :]
+        }
 
     def timeline(self, number: int, *, may_stop_at_hole: bool = False) -> Work[Timeline]:
         """Read where a timeline starts and ends. The number of requests does not grow with its length.
@@ -269,18 +280,22 @@ class Catalog:
         stored = [Point(last_object, UNKNOWN_DIGEST) if last is None else last.end]
         stored += [] if origin is None else [origin.start]
         claimed = [Point(index, UNKNOWN_DIGEST) for index in bases[-1:]] + ([] if current is None else [current.end])
-        stored_end, end = max(stored, key=_point_order), max(stored + claimed, key=_point_order)
+        stored_end = max(stored, key=_point_order)
+        end = max(stored + claimed, key=_point_order)
         if end.digest == UNKNOWN_DIGEST:
             # Only the name of an object tells the last index, as when the last log object is damaged. Recover the times
             # and the stamp from the newest point that can still be read.
             known = stored + claimed
+            # The slice selects the second to last log object, if there is one.
             for first in (yield from self.log_objects(number, 0 if current is None else current.last_object))[-2:-1]:
                 previous = yield from _catch_damage(self.summary(number, first), [])
                 known += [] if previous is None else [previous.end]
             time_ns = max(point.time_ns for point in [*known, start or end])
-            sound = max([point for point in known if point.digest], key=_point_order, default=end)
-            stamp = sound.stamp if sound.index + 1 == end.index else sound.earlier_stamp
-            end = attrs.evolve(end, time_ns=time_ns, stamp=stamp, write_seen_ns=sound.write_seen_ns)
+            last_intact = max([point for point in known if point.digest], key=_point_order, default=end)
+            # A stamp identifies a write. If more than one entry follows the intact point, it may not be the last write.
+            stamp = last_intact.stamp if last_intact.index + 1 == end.index else last_intact.earlier_stamp
+            end = attrs.evolve(end, time_ns=time_ns, stamp=stamp, write_seen_ns=last_intact.write_seen_ns)
+        # If the last log object is damaged, its end is unknown, and that damage has been reported already.
         if stored_end.index < end.index and (last is not None or not last_object):
             damages.append(
                 f"the log of timeline {number} ends at index {stored_end.index}, and had reached {end.index}"
@@ -304,13 +319,14 @@ class Catalog:
             last = yield from _catch_damage(self._follow_log(number, current.last_object or current.end.index + 1), [])
             if last is not None and last.end.index >= current.end.index:
                 return last.before.index + 1, last
+        # List only from the object that CURRENT names. If that finds nothing, objects were lost, so list the whole log.
         hint = 0 if current is None else max(current.last_object - 1, 0)
-        firsts = yield from self.log_objects(number, hint)
-        if hint and not firsts:
-            firsts = yield from self.log_objects(number)
-        if not firsts:
+        first_indexes = yield from self.log_objects(number, hint)
+        if hint and not first_indexes:
+            first_indexes = yield from self.log_objects(number)
+        if not first_indexes:
             return 0, None
-        return firsts[-1], (yield from _catch_damage(self.summary(number, firsts[-1]), damages))
+        return first_indexes[-1], (yield from _catch_damage(self.summary(number, first_indexes[-1]), damages))
 
     def _follow_log(self, number: int, first_index: int) -> Work[LogSummary | None]:
         """Follow the chain of log objects, and return the last summary, or None after FOLLOWED_OBJECTS_MAX objects."""

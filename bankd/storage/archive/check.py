@@ -1,4 +1,9 @@
-"""Find out without a replay whether an archive can be restored, and whether a base can replace older ones."""
+"""Find out without a replay whether an archive can be restored, and whether a base can replace older ones.
+
+An archive has *timelines*, each a gapless history of the bank. A timeline consists of *bases* (snapshots) and the log
+after them, and a base refers to *history files* with the oldest transfers. `check_archive` is the quick check of
+`bankctl backup check`, which reads only listings and headers. `require_sound_base` runs before old bases are deleted.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -21,6 +26,8 @@ from bankd.storage.snapshots.reader import check_bytes
 
 @attrs.define
 class Findings:
+    """What a check has found. Faults make the check fail, and warnings do not."""
+
     timelines: Sequence[Timeline]  # those that have had a base, the oldest first
     faults: list[str] = attrs.field(factory=list)
     warnings: list[str] = attrs.field(factory=list)
@@ -31,14 +38,15 @@ class Findings:
         Damage in a timeline that was replaced, pruned or followed by a repair is only a warning. Otherwise the check
         would keep failing after a repair, until a prune deleted the damaged timeline.
         """
-        is_repaired = timeline is not None and self._is_obsolete(timeline)
-        found = self.warnings if is_repaired else self.faults
-        if not any(known.startswith(str(damage)) for known in found):
-            found.append(f"{damage}; the newest moment does not need it" if is_repaired else f"{damage}; {REPAIR}")
+        is_obsolete = timeline is not None and self._is_obsolete(timeline)
+        messages = self.warnings if is_obsolete else self.faults
+        if not any(known.startswith(str(damage)) for known in messages):
+            messages.append(f"{damage}; the newest moment does not need it" if is_obsolete else f"{damage}; {REPAIR}")
 
     def _is_obsolete(self, timeline: Timeline) -> bool:
-        later = [one for one in self.timelines if one.number > timeline.number and not one.is_replaced]
-        has_repair = any(one.origin is not None and one.origin.reason == "damage" for one in later)
+        later = [other for other in self.timelines if other.number > timeline.number and not other.is_replaced]
+        # A repair (`--new-base`) begins a new timeline with the reason "damage".
+        has_repair = any(other.origin is not None and other.origin.reason == "damage" for other in later)
         is_pruned = bool(later) and not timeline.has_had_base
         return timeline.is_replaced or has_repair or is_pruned
 
@@ -46,7 +54,7 @@ class Findings:
 def check_archive(catalog: Catalog) -> Findings:
     """Check both ends of each timeline, and that all objects for the latest state exist. Raises as `Store` does."""
     timelines, damages = run_requests(catalog.survey())
-    findings = Findings([one for one in timelines if one.has_had_base], damages)
+    findings = Findings([other for other in timelines if other.has_had_base], damages)
     if forked := forks(timelines):
         findings.faults.append(str(fork_error(forked)))
     for timeline in timelines:
@@ -59,16 +67,17 @@ def check_archive(catalog: Catalog) -> Findings:
         return findings
     _check_newest(catalog, newest, findings)
     # Skip timelines without a log, or a dropped timeline would cause the same warning at every check.
-    findings.warnings += passed_over([one for one in timelines if one.last_object], newest)
+    findings.warnings += passed_over([other for other in timelines if other.last_object], newest)
     findings.warnings += [
-        f"timeline {one.number} was replaced, but its bank has run since then (stop it: see bankctl backup list)"
-        for one in findings.timelines
-        if one.is_replaced and one.end.seen_ns > one.marks.choice.time_ns
+        f"timeline {other.number} was replaced, but its bank has run since then (stop it: see bankctl backup list)"
+        for other in findings.timelines
+        if other.is_replaced and other.end.seen_ns > other.marks.choice.time_ns
     ]
     return findings
 
 
 def _check_newest(catalog: Catalog, timeline: Timeline, findings: Findings) -> None:
+    """Record a fault if an object is missing that a restore of the latest state needs."""
     if not run_steps(catalog.has(objects.current_name(timeline.number))):
         findings.add(objects.missing(objects.current_name(timeline.number)))
     try:

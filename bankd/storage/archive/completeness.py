@@ -1,7 +1,12 @@
-"""Find out from listings whether a timeline has all objects that its newest moment needs.
+"""Check that a backup archive has all objects that are needed to restore the latest state of a timeline.
+
+A *timeline* is one gapless history of the bank. Restoring it takes its newest *base* (a snapshot), the history files
+that the base lists, and the *log objects* with all later entries. None of them may be *cold*, that is, in a storage
+class such as Glacier. The check needs only listings and a few headers (*summaries*). The functions are generators that
+yield their requests to the store (replica/jobs.py).
 
 A name says only where a log object begins, so names cannot show a hole. But each log object also has a serial number.
-If the serials of two objects are as far apart as their places in the listing, no object between them is missing.
+If the serials of two objects are as far apart as their positions in the listing, no object between them is missing.
 Otherwise a bisection finds the hole.
 
 Version 0.4 wrote no serials, so the bisection reads the summary of every object from that version.
@@ -27,10 +32,10 @@ def require_complete(
     Return the first indexes of the log objects that begin after that base.
     With `trusts_old_log`, holes between the objects of version 0.4 are not searched for.
     """
-    _, firsts = yield from together(
+    _, first_indexes = yield from together(
         _require_base(catalog, timeline, bases[-1]), _require_log(catalog, timeline, bases, trusts_old_log)
     )
-    return [first for first in firsts if first > bases[-1]]
+    return [first for first in first_indexes if first > bases[-1]]
 
 
 def require_files(catalog: Catalog, files: Sequence[HistoryFile]) -> Work[None]:
@@ -50,17 +55,19 @@ def _require_base(catalog: Catalog, timeline: int, base: int) -> Work[None]:
 
 def _require_log(catalog: Catalog, timeline: int, bases: Sequence[int], trusts_old_log: bool) -> Work[list[int]]:
     is_cold = yield from catalog.log_from(timeline, bases[-1], bases)
-    firsts = list(is_cold)
-    if not firsts:
+    first_indexes = list(is_cold)
+    if not first_indexes:
         return []
-    if firsts[0] > bases[-1] + 1:
+    if first_indexes[0] > bases[-1] + 1:
         raise objects.missing_entry(timeline, bases[-1] + 1)
-    for first in firsts:
+    for first in first_indexes:
         if is_cold[first]:
             raise cold(objects.log_name(timeline, first))
-    oldest, newest = yield from together(catalog.summary(timeline, firsts[0]), catalog.summary(timeline, firsts[-1]))
-    yield from _require_no_hole(catalog, timeline, oldest, firsts[1:-1], newest, trusts_old_log)
-    return firsts
+    oldest, newest = yield from together(
+        catalog.summary(timeline, first_indexes[0]), catalog.summary(timeline, first_indexes[-1])
+    )
+    yield from _require_no_hole(catalog, timeline, oldest, first_indexes[1:-1], newest, trusts_old_log)
+    return first_indexes
 
 
 def _require_no_hole(
@@ -76,6 +83,7 @@ def _require_no_hole(
         while older.end.index < newer.before.index:
             older = yield from catalog.summary(timeline, older.end.index + 1)
         return
+    # For example, the serials 7 and 10 need exactly two objects between them. The serial 0 means version 0.4.
     if older.serial and newer.serial == older.serial + len(between) + 1:
         return
     if trusts_old_log and not newer.serial:

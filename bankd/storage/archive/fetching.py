@@ -1,4 +1,9 @@
-"""Send requests to the store concurrently, to hide the latency of a remote store."""
+"""Send requests to the store concurrently, to hide the latency of a remote store.
+
+The store is the folder or S3 bucket of a backup archive. Code that reads an archive is written as generators (`Work`)
+that yield each request as a callable *step*. `run_requests` drives such a generator. `parallel_map` is for bulk
+downloads and deletions.
+"""
 
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
@@ -49,7 +54,7 @@ def take_step(step: Callable[[], None]) -> None:
     try:
         make_calls()
     finally:
-        waiting.clear()
+        waiting.clear()  # After Ctrl-C, the other threads must not start further calls.
     for helper in helpers:
         helper.join()
 

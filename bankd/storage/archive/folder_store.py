@@ -19,7 +19,7 @@ from bankd.errors import ArchiveUnreachable, ArchiveUnusable
 from bankd.storage.archive.objects import BANK
 from bankd.storage.files.file_names import META
 
-DRAFTS: Final = ".drafts"
+DRAFTS: Final = ".drafts"  # the subfolder for files that are still being written
 
 _PERMANENT_ERRNOS: Final = (errno.EACCES, errno.EPERM, errno.ENOENT, errno.ENOTDIR, errno.EEXIST, errno.ENAMETOOLONG)
 _NO_LINKS: Final = (errno.EPERM, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)  # Windows reports EINVAL.
@@ -34,14 +34,14 @@ class FolderStore:
     `bank_folder`. It does not resolve symbolic links, so the first write repeats the check with resolved paths.
     """
 
-    lists_ranges = False
+    lists_ranges = False  # A listing always scans the whole folder.
 
     def __init__(self, root: Path, bank_folder: Path | None = None) -> None:
         self.location = str(root)
         self.root = root
         self._bank_folder = bank_folder
         self._require_outside_bank(os.path.abspath)
-        self._durable_folders: set[Path] = set()
+        self._durable_folders: set[Path] = set()  # the folders whose names this store has synced
 
     def create(self, name: str, data: bytes) -> bool:
         with self._draft(name, data) as draft:
@@ -73,6 +73,7 @@ class FolderStore:
         return None
 
     def listing(self, folder: str, after: str = "", until: str = "") -> dict[str, bool]:
+        """List a folder as `Store.listing` does. Every value is False, because a file is never in cold storage."""
         with self._using():
             try:
                 with os.scandir(self.root / folder) as found:
@@ -133,14 +134,15 @@ class FolderStore:
             return
         # The archive's folder comes last, because it may be a mount point that belongs to root.
         bank_files = [] if self._bank_folder is None else [self._bank_folder / META]
-        for model in (self.root / BANK, *bank_files, self.root):
+        for reference in (self.root / BANK, *bank_files, self.root):
             with suppress(OSError):  # It is missing, or the file system has no owners.
-                owner = model.stat()
+                owner = reference.stat()
                 os.lchown(path, owner.st_uid, owner.st_gid)
                 return
 
     @contextmanager
     def _using(self) -> Iterator[None]:
+        """Turn an OSError into ArchiveUnusable if it is permanent, and otherwise into ArchiveUnreachable."""
         try:
             yield
         except OSError as error:

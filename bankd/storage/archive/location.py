@@ -1,4 +1,4 @@
-"""Open the store that a user names: a folder, or a URL such as s3://acme/bank."""
+"""Open the store of a backup archive from the name that a user gives: a folder, or a URL such as s3://acme/bank."""
 
 import os
 import re
@@ -18,6 +18,7 @@ PREFIX_BYTES_MAX: Final = 900  # S3 allows 1,024 for a whole name.
 
 _SCHEME: Final = re.compile(r"""[\s"']*([A-Za-z][A-Za-z0-9+.-]+:/|[Ss]3:)""")  # A Path drops the second slash.
 _S3_URL: Final = re.compile(r"(?i:s3)://(?P<bucket>[A-Za-z0-9._-]{3,255})(?P<prefix>(/[^/?#@\x00-\x1f]+)*)/?")
+# What an unset or unexpanded variable leaves behind, such as $ARCHIVE, %ARCHIVE%, {{ archive }} or None.
 _UNEXPANDED: Final = re.compile(r"\$[{(A-Za-z_]|%\w+%|\{\{|^(None|null|undefined)$")
 
 
@@ -34,7 +35,10 @@ def open_catalog(location: str, patience: Patience | None = None) -> Iterator[Ca
 
 
 def open_store(location: str, *, outside_of: Path | str | None = None, patience: Patience | None = None) -> Store:
-    """Return the store, without contacting it. `outside_of` is the folder of the bank.
+    """Return the store, without contacting it.
+
+    `outside_of` is the bank's own folder, inside which an archive is refused. `patience` extends the retries during an
+    S3 outage.
 
     Raises ArchiveUnusable if the name is not valid.
     """

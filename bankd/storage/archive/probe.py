@@ -1,4 +1,7 @@
-"""Try each kind of request that a shipper needs, so that a wrong store fails before the bank takes payments."""
+"""Test the store of a backup archive, so that a wrong store fails before the bank takes payments.
+
+The test makes each kind of request that the *shipper*, which uploads the backup, will need.
+"""
 
 from typing import Final
 
@@ -17,12 +20,13 @@ def probe(catalog: Catalog) -> Work[None]:
     The PROBE object is left in the store, because a shipper may lack the permission to delete.
     """
     location = catalog.store.location
+    # `create` must refuse a name that exists, so it cannot succeed twice.
     if (yield from catalog.create(PROBE, _CONTENT)) and (yield from catalog.create(PROBE, _CONTENT)):
         raise ArchiveUnusable(
             f"{location} ignores If-None-Match, so one history could overwrite another "
             "(use a store with conditional writes, or a folder)"
         )
-    # A bucket policy may allow only conditional puts, but CURRENT needs unconditional ones.
+    # A bucket policy may allow only conditional puts, but the shipper must overwrite its progress marker, CURRENT.
     yield from catalog.replace(PROBE, _CONTENT)
     try:
         stored = yield from catalog.get(PROBE, len(_CONTENT) + 1)  # With KMS, reading needs its own permission.

@@ -1,5 +1,9 @@
 """Decide which objects of an archive may be deleted, and in which order.
 
+A backup archive has *timelines*, each a gapless history of the bank. A timeline consists of *bases* (snapshots), the
+log objects after them, and two small objects that say where it began (ORIGIN) and how far it reaches (CURRENT). A
+*shipper* uploads these. This module only plans, and bankd/backup/changes.py deletes.
+
 Bases are deleted first, the oldest first, and then the log before the oldest remaining base. So wherever a prune is
 interrupted, each remaining base still has its whole log. A shipper relies on this order, too: as long as its base
 exists, no log object after that base has been pruned.
@@ -25,8 +29,8 @@ class Deletion:
 
     timeline: int
     kept_base: int | None
-    bases: Sequence[int]
-    log_objects: Sequence[int]
+    bases: Sequence[int]  # the log indexes of the bases to delete
+    log_objects: Sequence[int]  # the first index of each log object to delete
     has_current: bool = False  # CURRENT goes, too.
 
     @property
@@ -42,19 +46,23 @@ def plan_prune(catalog: Catalog, timelines: Sequence[Timeline], keep_ns: int, no
     The retention period ends at the newest log entry, or at `now_ns` if that is earlier. If it always ended now, a
     daily prune would eventually delete all earlier restore points of a bank that has stopped.
     """
-    newest, spared = newest_of(timelines), forks(timelines)
+    newest = newest_of(timelines)
+    forked = forks(timelines)
     if newest is None or newest.start is None:
         return []
     cutoff_ns = min(now_ns, (yield from _newest_entry_ns(catalog, newest))) - keep_ns
     # Keep the timeline that covers the cutoff, even if it ended earlier: a time between two timelines is restored from
     # the end of the first.
-    begun = [one for one in timelines if one.start and one.start.time_ns <= cutoff_ns and not one.is_replaced]
-    at_cutoff, deletions = max(begun, key=lambda one: one.end.time_ns, default=None), []
+    started_by_cutoff = [
+        other for other in timelines if other.start and other.start.time_ns <= cutoff_ns and not other.is_replaced
+    ]
+    at_cutoff = max(started_by_cutoff, key=lambda other: other.end.time_ns, default=None)
+    deletions = []
     for timeline in timelines:
-        if timeline in spared:
+        if timeline in forked:
             continue
-        is_over = supersedes(newest, timeline) and _ended_by_ns(timeline, newest) < cutoff_ns
-        if is_over and timeline is not at_cutoff:
+        is_expired = supersedes(newest, timeline) and _ended_by_ns(timeline, newest) < cutoff_ns
+        if is_expired and timeline is not at_cutoff:
             deletion = yield from plan_drop(catalog, timeline)
             # The listing can take minutes. Drop the timeline only if its bank has not resumed shipping meanwhile.
             if (yield from catalog.timeline(timeline.number)) == timeline:

@@ -1,7 +1,11 @@
 """Rebuild a bank from a base and the log after it, in a folder for temporary files.
 
-Entries go through the `Applier` of a node, so they have exactly the effect that they had there. The digest is compared
-at both ends of each log object. Old rows move to history files on the way, so memory does not grow with the log.
+The input is one *timeline* (a gapless history) of a backup archive: a *base*, which is a snapshot, and *log objects*,
+which hold the entries after it. extract.py uses this module to restore, and replay_check.py to verify an archive.
+
+Entries go through the `Applier` of a node, so they have exactly the effect that they had there. The *digest*, the
+ledger's running hash, is compared with the archive's at both ends of each log object. Old rows move to history files on
+the way, so memory does not grow with the log.
 """
 
 from bisect import bisect_right
@@ -51,11 +55,12 @@ from bankd.wire.snapshots.rows import encode_block, with_index
 
 def log_names(timeline: Timeline, log_objects: Sequence[int], after: int, last: int) -> list[str]:
     """Return the names of the log objects that may have the entries from `after + 1` to `last`."""
+    # `log_objects` has the first index of each object. An entry is in the last object that begins at or before it.
     needed = log_objects[max(bisect_right(log_objects, after + 1) - 1, 0) : bisect_right(log_objects, last)]
     return [objects.log_name(timeline.number, index) for index in needed if after < last]
 
 
-class Workplace:
+class Workspace:
     """A folder with copies of the archive's history files. Each is fetched and checked once."""
 
     def __init__(self, catalog: Catalog, folder: Path, report: Report) -> None:
@@ -88,11 +93,11 @@ class Workplace:
 
 
 @contextmanager
-def temporary_workplace(catalog: Catalog, report: Report) -> Iterator[Workplace]:
-    """Yield a workplace among the system's temporary files. Raises FileUnusable."""
+def temporary_workspace(catalog: Catalog, report: Report) -> Iterator[Workspace]:
+    """Yield a workspace among the system's temporary files. Raises FileUnusable."""
     with temporary_folder("replay") as folder:
         try:
-            yield Workplace(catalog, folder, report)
+            yield Workspace(catalog, folder, report)
         except DiskFull as error:
             if str(folder) not in str(error):  # The caller also writes to other disks.
                 raise
@@ -106,13 +111,13 @@ class Replay:
     The constructor and all methods raise ArchiveDamaged. After that, only `proven` may be used.
     """
 
-    def __init__(self, place: Workplace, timeline: Timeline, base: int) -> None:
-        self._place = place
+    def __init__(self, workspace: Workspace, timeline: Timeline, base: int) -> None:
+        self._workspace = workspace
         self._timeline = timeline
-        self._indexer = Indexer(place.history)
+        self._indexer = Indexer(workspace.history)
         logged = self._state_in_log(base)
         self._header, self._applier = self._load(base, logged.digest)
-        self._write_digest = logged.write_digest
+        self._write_digest = logged.write_digest  # the digest after the last client write; empty if unknown
         # If the target lies inside a log object: the object's name, its end, and the entries that `prove` must apply.
         self._unproven: tuple[str, Point, Sequence[Entry]] | None = None
         self.proven = self._clamp_time(self.reached)
@@ -127,14 +132,16 @@ class Replay:
     def _load(self, base: int, digest: bytes) -> tuple[SnapshotHeader, Applier]:
         name = objects.base_name(self._timeline.number, base)
         try:
-            reader = SnapshotReader(Path(name), BytesFile(run_steps(self._place.catalog.base(name))), None)
+            reader = SnapshotReader(Path(name), BytesFile(run_steps(self._workspace.catalog.base(name))), None)
             header = reader.header
             if header.index != base:
                 raise objects.damaged(name, f"the state of this name, not that after index {header.index}")
             if digest and digest != header.digest:
                 raise objects.damaged(name, f"the digest {digest.hex()}, which the log has at this index")
-            self._place.fetch_history(header.files)
-            ledger = read_state(reader, spilled=run_steps(self._indexer.add(header.files, self._place.report))).ledger
+            self._workspace.fetch_history(header.files)
+            ledger = read_state(
+                reader, spilled=run_steps(self._indexer.add(header.files, self._workspace.report))
+            ).ledger
         except SnapshotDamaged as damage:
             raise objects.damaged(name, damage.expected) from damage
         applied = Applied(header.term, header.configuration, header.commands_bytes)
@@ -152,22 +159,23 @@ class Replay:
         if index == self._timeline.end.index:
             return self._timeline.end
         with suppress(ArchiveDamaged):
-            return run_steps(self._place.catalog.summary(self._timeline.number, index + 1)).before
+            return run_steps(self._workspace.catalog.summary(self._timeline.number, index + 1)).before
         return Point(index, objects.UNKNOWN_DIGEST)
 
     def run(self, log_objects: Sequence[int], target: Target) -> None:
         """Apply the entries up to the target. `log_objects` are the first indexes of the timeline's objects."""
-        first, last = self.reached.index, self._timeline.end.index if target.index is None else target.index
+        first = self.reached.index
+        last = self._timeline.end.index if target.index is None else target.index
         if self.proven.time_ns == target.until_ns:
             return
         names = log_names(self._timeline, log_objects, first, last)
-        with closing(parallel_map(self._place.log_object, names)) as contents:
+        with closing(parallel_map(self._workspace.log_object, names)) as contents:
             for name, content in zip(names, contents, strict=True):
                 summary, entries = objects.decode_log(name, content)
                 self.bases_named.add(summary.base)
                 if summary.end.index >= self.reached.index and self._apply_object(name, summary, entries, target):
                     return
-                self._place.report("log entries replayed", min(self.reached.index, last) - first, last - first)
+                self._workspace.report("log entries replayed", min(self.reached.index, last) - first, last - first)
         if self.reached.index < last:
             raise self._missing_next()
 
@@ -213,10 +221,14 @@ class Replay:
             self._verify_digest(name, end)
 
     def _apply(self, entries: Sequence[Entry]) -> None:
-        applier, ledger, history = self._applier, self._applier.ledger, self._place.history
+        """Apply entries to the ledger, and move old rows to a history file once they fill one."""
+        applier = self._applier
+        ledger = self._applier.ledger
+        history = self._workspace.history
         applier.backlog.extend(entries)
         while applier.backlog:
             applier.apply(NEVER, [])
+            # The applier pauses if an entry needs rows from the history files, for example to recognize a retry.
             if (wanted := applier.wanted) is not None:
                 rows = run_steps(read_history(HistoryFiles(history, wanted.spilled.files), wanted))
                 assert isinstance(rows, RowsRead), "an entry wants only rows"
@@ -228,7 +240,7 @@ class Replay:
             )
             assert spilled is not None, "the rows fill a file"
             ledger.note_spilled(spilled)
-            while ledger.can_forget:
+            while ledger.can_forget:  # Drop the rows that are now on disk from memory.
                 ledger.forget()
 
     def _verify_digest(self, name: str, expected: Point) -> None:
@@ -251,7 +263,8 @@ class Replay:
 
     def write(self, index: int) -> Path:
         """Write the present state beside its history files, as a snapshot with this index. Return its path."""
-        applier, state = self._applier, self._applier.ledger.freeze()
+        applier = self._applier
+        state = self._applier.ledger.freeze()
         header = attrs.evolve(
             self._header,
             index=LogIndex(index),
@@ -263,7 +276,7 @@ class Replay:
             cluster_version=applier.version,
             files=() if state.spilled is None else state.spilled.files,
         )
-        path = self._place.history.directory / "replayed.state"
+        path = self._workspace.history.directory / "replayed.state"
         OsDisk().mkdir(path.parent)
         draft = create(path)
         try:

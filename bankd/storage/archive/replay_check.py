@@ -1,4 +1,9 @@
-"""Prove that every moment of an archive can be restored, by replaying all of it."""
+"""Verify that every point in a backup archive can be restored, by replaying all of it.
+
+This implements `bankctl backup check --replay`. Each *timeline* (a gapless history of the bank) has several *bases*
+(snapshots). Replaying the log from one base must give the digest, or running hash, of the next base. Damage is added to
+the findings, and the check continues with the next base.
+"""
 
 from collections.abc import Sequence
 from contextlib import closing, suppress
@@ -13,9 +18,9 @@ from bankd.storage.archive.fetching import in_mebibytes, parallel_map
 from bankd.storage.archive.objects import Point
 from bankd.storage.archive.replay import (
     Replay,
-    Workplace,
+    Workspace,
     log_names,
-    temporary_workplace,
+    temporary_workspace,
 )
 from bankd.storage.archive.timelines import Target, Timeline
 from bankd.storage.replica.files import verify
@@ -27,23 +32,23 @@ def check_by_replay(catalog: Catalog, report: Report = no_report) -> Findings:
     """Make the quick check, and replay each timeline. Raises ArchiveUnusable, ArchiveUnreachable and DiskFailed."""
     findings = check_archive(catalog)
     for timeline in findings.timelines:
-        with temporary_workplace(catalog, report) as place:
-            _replay_timeline(place, timeline, findings)
+        with temporary_workspace(catalog, report) as workspace:
+            _replay_timeline(workspace, timeline, findings)
     return findings
 
 
-def _replay_timeline(place: Workplace, timeline: Timeline, findings: Findings) -> None:
+def _replay_timeline(workspace: Workspace, timeline: Timeline, findings: Findings) -> None:
     """Replay from each base to the next, and from the last one to the end. Then check all rows."""
-    log_objects = run_steps(place.catalog.log_objects(timeline.number))
+    log_objects = run_steps(workspace.catalog.log_objects(timeline.number))
     expected: Point | None = None  # what the log before the base has led to
-    named: set[int] = set()
+    referenced_bases: set[int] = set()
     for base, next_base in zip_longest(timeline.bases, timeline.bases[1:]):
         last = next_base or timeline.end.index
         try:
-            replay = Replay(place, timeline, base)
+            replay = Replay(workspace, timeline, base)
         except ArchiveDamaged as damage:
             findings.add(damage, timeline)
-            _verify_checksums(place, timeline, log_names(timeline, log_objects, base, last), findings)
+            _verify_checksums(workspace, timeline, log_names(timeline, log_objects, base, last), findings)
             continue
         if expected is not None and expected.index == base and expected.digest != replay.reached.digest:
             name = objects.base_name(timeline.number, base)
@@ -52,22 +57,24 @@ def _replay_timeline(place: Workplace, timeline: Timeline, findings: Findings) -
             replay.run(log_objects, Target(index=last))
         except ArchiveDamaged as damage:
             findings.add(f"{damage}; {last_moment(timeline, replay.proven)}", timeline)
-            _verify_checksums(place, timeline, log_names(timeline, log_objects, replay.proven.index, last), findings)
+            _verify_checksums(
+                workspace, timeline, log_names(timeline, log_objects, replay.proven.index, last), findings
+            )
             continue
         expected = replay.reached
-        named |= replay.bases_named
+        referenced_bases |= replay.bases_named
         if next_base is None:
-            _check_rows(place, timeline, replay, findings)
+            _check_rows(workspace, timeline, replay, findings)
         del replay  # Otherwise two ledgers are in memory while the next base is loaded.
-    _check_bases_named(place.catalog, timeline, log_objects, named, findings)
+    _check_bases_named(workspace.catalog, timeline, log_objects, referenced_bases, findings)
 
 
-def _verify_checksums(place: Workplace, timeline: Timeline, names: Sequence[str], findings: Findings) -> None:
+def _verify_checksums(workspace: Workspace, timeline: Timeline, names: Sequence[str], findings: Findings) -> None:
     """Check the log objects that damage keeps the replay from reaching, so that one fault does not hide the next."""
 
     def damage_of(name: str) -> ArchiveDamaged | None:
         try:
-            objects.decode_log(name, place.log_object(name))
+            objects.decode_log(name, workspace.log_object(name))
         except ArchiveDamaged as damage:
             return damage
         return None
@@ -77,23 +84,25 @@ def _verify_checksums(place: Workplace, timeline: Timeline, names: Sequence[str]
             findings.add(damage, timeline)
 
 
-def _check_rows(place: Workplace, timeline: Timeline, replay: Replay, findings: Findings) -> None:
-    watch = in_mebibytes(place.report, "MiB of rows checked")
+def _check_rows(workspace: Workspace, timeline: Timeline, replay: Replay, findings: Findings) -> None:
+    """Write the final state as a snapshot, and verify the ledger's invariants over its whole history."""
+    watch = in_mebibytes(workspace.report, "MiB of rows checked")
     if (damage := verify(replay.write(replay.reached.index), watch).damage) is not None:
         findings.add(f"the bank at index {replay.reached.index} is damaged: expected {damage.expected}", timeline)
 
 
 def _check_bases_named(
-    catalog: Catalog, timeline: Timeline, log_objects: Sequence[int], named: set[int], findings: Findings
+    catalog: Catalog, timeline: Timeline, log_objects: Sequence[int], referenced_bases: set[int], findings: Findings
 ) -> None:
     """Report missing bases. The summary of each log object names the base that was newest when it was written."""
     if not timeline.bases:
         return
     oldest, newest = timeline.bases[0], timeline.bases[-1]
-    for base in sorted(named.difference(timeline.bases)):
+    for base in sorted(referenced_bases.difference(timeline.bases)):
         if oldest < base < newest:
             findings.add(objects.missing(objects.base_name(timeline.number, base)), timeline)
-    # A finished prune leaves one object that begins before the oldest base.
+    # A finished prune leaves one log object that begins before the oldest base. More of them are suspicious if they
+    # refer to a base, because that base is gone.
     before = [index for index in log_objects if index <= oldest]
     with suppress(ArchiveDamaged):  # The replay has reported it, if it matters.
         if len(before) > 1 and run_steps(catalog.summary(timeline.number, before[-1])).base:

@@ -12,6 +12,7 @@ from urllib3.exceptions import HTTPError
 from bankd.errors import ArchiveUnreachable, ArchiveUnusable
 from bankd.storage.archive.store import StoreBusy
 
+# The advice for the operator that ends each message.
 _KEYS: Final = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
 _EXPIRED: Final = "the temporary key has expired: renew it, or use a role or an AWS_PROFILE that renews itself"
 _KMS: Final = "enable the bucket's KMS key, and allow kms:GenerateDataKey and kms:Decrypt on it"
@@ -68,6 +69,7 @@ class KeyRefused(ArchiveUnusable):
 
 
 def translate(error: Exception, location: str) -> ArchiveUnreachable | ArchiveUnusable:
+    """Return our error for an exception of boto3. An error that is not known to be transient counts as permanent."""
     code = code_of(error)
     if code not in _PERMANENT_CODES and (code in _TRANSIENT_CODES or _is_transient(error)):
         is_busy = isinstance(error, exceptions.ClientError) and _status_of(error) in _BUSY_STATUSES

@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 CONNECT_S: Final = 3.0
 SILENCE_S: Final = 10.0  # the read timeout
-TRIES: Final = 3  # of a request without `Patience`
+TRIES: Final = 3  # attempts for each request; a `Patience` allows more
 PAUSE_S_MIN: Final = 0.5  # The pause between two tries grows by this, up to the maximum.
 PAUSE_S_MAX: Final = 4.0
 COLD_CLASSES: Final = ("GLACIER", "DEEP_ARCHIVE")  # GLACIER_IR can be read at once.
@@ -42,9 +42,12 @@ _KEY_FILES: Final = {"AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials", "AWS_C
 
 
 class S3Store:
-    """A `Store` below a prefix of a bucket."""
+    """A `Store` below a prefix of a bucket.
 
-    lists_ranges = True
+    store.py documents the methods. With `patience`, transient errors are retried for `patience.wait_s`.
+    """
+
+    lists_ranges = True  # S3 can start a listing at any name.
 
     def __init__(self, bucket: str, prefix: str, patience: Patience | None = None) -> None:
         self.location = f"s3://{bucket}/{prefix}".rstrip("/")
@@ -75,16 +78,17 @@ class S3Store:
     def listing(self, folder: str, after: str = "", until: str = "") -> dict[str, bool]:
         prefix = f"{self._prefix}{folder}/" if folder else self._prefix
         query = {"Prefix": prefix, "Delimiter": "/"} | ({"StartAfter": prefix + after} if after else {})
-        found: dict[str, bool] = {}
+        is_cold: dict[str, bool] = {}
         while True:
             page = self._request(lambda client: client.list_objects_v2(Bucket=self._bucket, **query))
-            for one in page.get("Contents", ()):
-                found[one["Key"].removeprefix(prefix)] = one.get("StorageClass") in COLD_CLASSES
-            for one in page.get("CommonPrefixes", ()):
-                found[one["Prefix"].removeprefix(prefix).rstrip("/")] = False
-            if not page.get("IsTruncated") or (until and next(reversed(found), "") >= until):
-                found.pop("", None)  # Consoles mark a folder by an object with the folder's own name.
-                return found
+            for entry in page.get("Contents", ()):
+                is_cold[entry["Key"].removeprefix(prefix)] = entry.get("StorageClass") in COLD_CLASSES
+            for entry in page.get("CommonPrefixes", ()):
+                is_cold[entry["Prefix"].removeprefix(prefix).rstrip("/")] = False
+            # Stop after the last page, or once the last name so far has reached `until`.
+            if not page.get("IsTruncated") or (until and next(reversed(is_cold), "") >= until):
+                is_cold.pop("", None)  # Consoles mark a folder by an object with the folder's own name.
+                return is_cold
             if page.get("NextContinuationToken") in (None, query.get("ContinuationToken")):
                 raise ArchiveUnreachable(f"{self.location} does not continue a listing (it must support ListObjectsV2)")
             query["ContinuationToken"] = page["NextContinuationToken"]
@@ -98,6 +102,7 @@ class S3Store:
             self._client.close()
 
     def _put(self, name: str, data: bytes, client: Any, **condition: str) -> bool:
+        """Upload an object. Return False if the store refuses it because `condition` does not hold."""
         # Some stores lack the trailing checksums that boto3 would send, and a bucket with Object Lock needs a checksum.
         checksum = b64encode(md5(data, usedforsecurity=False).digest()).decode()
         try:
@@ -127,15 +132,15 @@ class S3Store:
 
     def _request(self, send: Callable[[Any], T]) -> T:
         """Call `send` with a boto3 client, and retry transient failures with backoff and jitter."""
-        failures: list[float] = []  # their times
+        failure_times: list[float] = []
         while True:
             try:
                 return self._try_with_newest_key(send)
             except ArchiveUnreachable as error:
-                failures.append(monotonic())
-                if len(failures) >= TRIES and not self._keeps_trying(error, failures[0]):
+                failure_times.append(monotonic())
+                if len(failure_times) >= TRIES and not self._keeps_trying(error, failure_times[0]):
                     raise
-                pause_s = min(PAUSE_S_MIN * len(failures), PAUSE_S_MAX)
+                pause_s = min(PAUSE_S_MIN * len(failure_times), PAUSE_S_MAX)
                 if self._closed.wait(uniform(pause_s / 2, pause_s)):
                     raise
 
@@ -180,7 +185,8 @@ class S3Store:
         A new client for every refused request would use too much memory. So one is created only if the AWS settings
         have changed, or NEW_KEY_S has passed.
         """
-        sources, now_s = _key_sources(), monotonic()
+        sources = _key_sources()
+        now_s = monotonic()
         if sources == self._renewed[0] and now_s < self._renewed[1] + NEW_KEY_S:
             return False
         self._renewed = sources, now_s

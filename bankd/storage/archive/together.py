@@ -1,4 +1,8 @@
-"""Let several pieces of `Work` send their requests at the same time, so that they share one round trip to the store."""
+"""Let several pieces of `Work` send their requests at the same time, so that they share one round trip to the store.
+
+A `Work` (replica/jobs.py) is a generator that yields each blocking request as a callable *step*. Its *driver* runs the
+step, and then resumes the generator. The driver in fetching.py runs the calls of a `Together` in parallel threads.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -44,7 +48,7 @@ def together(*works: Work[Any]) -> Work[list[Any]]:
                 results[number] = ended.value
                 del unfinished[number]
                 continue
-            if isinstance(step, Together):
+            if isinstance(step, Together):  # A nested `together` catches the errors of its own calls.
                 calls += step.calls
             elif step is not None:
                 calls.append(partial(attempt, number, step))
