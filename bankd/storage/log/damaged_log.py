@@ -2,6 +2,8 @@
 
 A node that has lost data still starts, and keeps its identity, its term and its vote. The marker file REFILL says that
 it must not count towards a quorum, and why, until a leader has sent it everything that it may ever have acknowledged.
+To *set a file aside* is to rename it, so that it is ignored but kept as evidence. The state is *void* if the snapshots
+cannot be trusted either.
 
     REFILL   a framed protobuf `Refill` (files/framed_file.py, proto/storage.proto)
 
@@ -130,7 +132,8 @@ def finish_setting_aside(
     before opening its log and snapshots. Raises the same errors as `set_log_aside`.
     """
     if refill.is_damaged:
-        is_void, copied = refill.state_is_void, refill.copied
+        is_void = refill.state_is_void
+        copied = refill.copied
         set_log_aside(disk, directory, identity, options, refill.reason, state_is_void=is_void, copied=copied)
         return read_marker(disk, directory)
     hard_state = _certain_hard_state(disk, directory, identity, refill.reason)
@@ -192,6 +195,7 @@ def _legible(reason: str) -> str:
 
 
 def _certain_hard_state(disk: Disk, directory: Path, identity: Identity, reason: str) -> HardState:
+    """Return the term and vote from their second copy. Raises LogDamaged if that copy may be outdated."""
     state = read_state(disk, directory / WAL, identity)
     if state.newest is None or state.doubt is not None:
         raise LogDamaged(
@@ -211,6 +215,7 @@ def _last_sequence(disk: Disk, directory: Path) -> int:
 def _finish(
     disk: Disk, directory: Path, identity: Identity, options: WalOptions, refill: RefillMarker, hard_state: HardState
 ) -> None:
+    """Rename the old files, and create the new log (steps 4 and 5)."""
     if refill.state_is_void and SNAPSHOTS in disk.listdir(directory):
         snapshots = directory / SNAPSHOTS
         names = [name for name in disk.listdir(snapshots) if SNAPSHOT.fullmatch(name)]
@@ -231,11 +236,12 @@ def _was_set_aside(name: str) -> bool:
 
 
 def _delete_earlier(disk: Disk, directory: Path) -> None:
-    for below in (directory / WAL, directory / SNAPSHOTS):
-        if below.name not in disk.listdir(directory):
+    """Delete the files that were set aside after earlier damage (step 2)."""
+    for folder in (directory / WAL, directory / SNAPSHOTS):
+        if folder.name not in disk.listdir(directory):
             continue
-        earlier = [name for name in disk.listdir(below) if _was_set_aside(name)]
+        earlier = [name for name in disk.listdir(folder) if _was_set_aside(name)]
         for name in earlier:
-            disk.unlink(below / name)
+            disk.unlink(folder / name)
         if earlier:
-            disk.fsync_dir(below)
+            disk.fsync_dir(folder)

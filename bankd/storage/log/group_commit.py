@@ -1,7 +1,8 @@
 """Group commit: a writer thread turns all waiting writes into one write and one fdatasync.
 
 While one sync runs, the next writes queue up. So groups grow with the load, and an idle log costs one sync per write. A
-second thread fills the next segment with zeros, so that a roll does not have to wait for that.
+second thread, the *filler*, preallocates the next segment file with zeros, so that a *roll* (the switch to that
+segment) does not have to wait.
 
 For a small write, the hand-over to the writer and back costs more processor time than everything else. So a caller may
 ask to commit in its own thread (`commit_now`), and says how long it can wait. This is granted only if no other write is
@@ -33,7 +34,9 @@ GROUP_BYTES_MAX: Final = 8 << 20  # the entry bodies of one group; reached only 
 # The limit for header and records of a write in the caller's thread. A larger write takes long enough to be worth
 # a hand-over.
 NOW_BYTES_MAX: Final = 64 << 10
-MEAN_OVER: Final = 32  # writes in the running mean; after one sync of 100 ms, it stays at milliseconds for dozens
+# Each write has a weight of 1/32 in the moving average of durations. So after one sync of 100 ms, the average stays at
+# milliseconds for dozens of writes.
+MEAN_OVER: Final = 32
 FIRST_MEAN_S: Final = 0.01  # assume a slow disk until syncs have been measured
 
 
@@ -62,7 +65,7 @@ class GroupCommit:
         self._on_durable = on_durable
         self._on_failed = on_failed
         self._clock = clock
-        self._queue: SimpleQueue[Persist | None] = SimpleQueue()
+        self._queue: SimpleQueue[Persist | None] = SimpleQueue()  # None tells the writer to end.
         self._rolled: SimpleQueue[bool] = SimpleQueue()  # tells the filler to prepare a segment (True) or to end
         self._failed = threading.Lock()  # acquired by the first failure, and never released
         self._submitted = 0  # writes handed to the writer; only the caller changes this
@@ -155,6 +158,7 @@ class GroupCommit:
         return self._end_write(began_s)
 
     def _end_write(self, began_s: float) -> float:
+        """Update the average duration, wake the filler if the segment has changed, and return this write's duration."""
         duration_s = self._clock() - began_s
         self._mean_s += (duration_s - self._mean_s) / MEAN_OVER
         if self._wal.sequence != self._filled_for:

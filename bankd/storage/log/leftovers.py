@@ -16,6 +16,7 @@ def segments_before_break(disk: Disk, directory: Path) -> list[str]:
     ends: list[SegmentEnd] = []
     try:
         for name in segment_names(disk, directory):
+            # A new reader for each segment checks that segment alone, whichever node it belongs to.
             reader = LogReader(None)
             reader.read_segment(directory / name, read_file(disk, directory / name), is_last=True)
             assert reader.end is not None, "damage was not raised"
@@ -28,6 +29,7 @@ def segments_before_break(disk: Disk, directory: Path) -> list[str]:
 
 
 def _continues(earlier: SegmentEnd, later: SegmentEnd) -> bool:
+    """Whether `earlier` was closed properly, and `later` begins with the batch number and checksum that come next."""
     assert later.header is not None, "damage was not raised"
     reached = earlier.position.number, earlier.position.running_crc
     return earlier.is_sealed and reached == (later.header.first_batch, later.header.running_crc)

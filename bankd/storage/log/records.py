@@ -1,14 +1,14 @@
 """Encode and decode the records and batches of the log. This module does no I/O.
 
-A **record** holds one entry, one hard state, the seal of a segment, or a new base. A base means that the log continues
-after a snapshot, and that all earlier entries are void.
+A **record** holds one entry, one hard state (term and vote), the *seal* that ends a segment file, or a new *base*. A
+base means that the log continues after a snapshot, and that all earlier entries are void.
 
 A **batch** is the result of one write: a header, records, and zeros up to the end of its last 512-byte sector. A batch
 begins on a sector boundary and shares no sector with another batch, so a durable sector is never written again. The
 first and last byte of each sector, its **edges**, are 0xFF; they show whether the batch was written completely
 (scan.py). Header and records are contiguous from byte 1 on, except that the bytes displaced by edges are stored after
-them: first those from back edges, then those from front edges. These bytes skip the edges in their own way. All numbers
-are little-endian.
+them: first those from back edges, then those from front edges. If the displaced bytes reach an edge themselves, they
+skip it. All numbers are little-endian.
 
     sector of a batch   0xFF · 510 bytes · 0xFF
     batch header        u32 data bytes · u32 sector in the file · u64 segment nonce · u64 batch number
@@ -98,8 +98,8 @@ _ENTRY_TYPES: Final = {int(entry_type): entry_type for entry_type in EntryType}
 class BatchPosition:
     """The position of a batch in the log, with the values that its header must have there."""
 
-    nonce: int
-    sector: int
+    nonce: int  # the random number in the segment's header
+    sector: int  # the batch's first sector in the segment file
     number: int  # batches count from 1 through all segments
     running_crc: int
 
@@ -150,7 +150,7 @@ def data_size(writes: Sequence[Write]) -> int:
     size = BATCH_HEADER_BYTES
     for hard_state, entries in writes:
         if hard_state is not None:
-            size += RECORD_HEADER_BYTES + len(_ballot(hard_state))
+            size += RECORD_HEADER_BYTES + len(_encoded_vote(hard_state))
         for entry in entries:
             size += RECORD_HEADER_BYTES + len(entry.body)
     return size
@@ -203,15 +203,15 @@ def read_batch(data: bytes, position: BatchPosition) -> Batch:
         raise BatchDamaged(f"{size} bytes of batch {position.number}, not the end of the file")
     batch = data[offset : offset + size]
     data_end = DATA_AT + header.data_bytes
-    content, after = _undo_edges(batch, data_end)
+    content, padding = _undo_edges(batch, data_end)
     records, running_crc = _read_records(content, DATA_AT + BATCH_HEADER_BYTES, data_end, header.crc)
-    if edges(batch).strip(EDGE):
+    if edges(batch).strip(EDGE):  # Some edge is not 0xFF.
         raise BatchDamaged(
             f"an edge of ff around every sector of batch {position.number}, not {_wrong_edge(batch)}", records
         )
-    if after != bytes(len(after)):
+    if padding != bytes(len(padding)):
         raise BatchDamaged(
-            f"zeros after the records of batch {position.number}, not {shown(after.lstrip(ZERO), 0)}", records
+            f"zeros after the records of batch {position.number}, not {shown(padding.lstrip(ZERO), 0)}", records
         )
     return Batch(records, size, running_crc)
 
@@ -251,13 +251,13 @@ def _rows(writes: Sequence[Write]) -> list[_Row]:
     rows: list[_Row] = []
     for hard_state, entries in writes:
         if hard_state is not None:
-            rows.append((0, hard_state.term, RecordType.HARD_STATE, _ballot(hard_state)))
+            rows.append((0, hard_state.term, RecordType.HARD_STATE, _encoded_vote(hard_state)))
         for entry in entries:
             rows.append((entry.index, entry.term, entry.type, entry.body))
     return rows
 
 
-def _ballot(hard_state: HardState) -> bytes:
+def _encoded_vote(hard_state: HardState) -> bytes:
     return (hard_state.voted_for or "").encode()
 
 
@@ -286,10 +286,12 @@ def _make_edges(batch: bytearray, end: int) -> None:
     if len(batch) == SECTOR_BYTES:  # the usual case on a log with little load; no byte is displaced
         batch[0] = batch[_BACK] = EDGE[0]
         return
-    moved = batch[_BACK:end:SECTOR_BYTES] + batch[SECTOR_BYTES:end:SECTOR_BYTES]
+    # Save the data at the back edges (offsets 511, 1023, ...), and then at the front edges (512, 1024, ...).
+    displaced = batch[_BACK:end:SECTOR_BYTES] + batch[SECTOR_BYTES:end:SECTOR_BYTES]
     at = 0
-    for free in _free_after(end, len(moved)):
-        batch[free] = moved[at : (at := at + free.stop - free.start)]
+    for free in _free_after(end, len(displaced)):
+        # Fill this gap with the next displaced bytes, and advance `at` past them.
+        batch[free] = displaced[at : (at := at + free.stop - free.start)]
     batch[::SECTOR_BYTES] = batch[_BACK::SECTOR_BYTES] = EDGE * (len(batch) // SECTOR_BYTES)
 
 
@@ -299,10 +301,10 @@ def _undo_edges(batch: bytes, end: int) -> tuple[bytes, bytes]:
         return batch[:end], batch[end : -len(EDGE)]
     backs, fronts = len(range(_BACK, end, SECTOR_BYTES)), len(range(SECTOR_BYTES, end, SECTOR_BYTES))
     spaces = list(_free_after(end, backs + fronts))
-    moved = b"".join([batch[free] for free in spaces])
+    displaced = b"".join([batch[free] for free in spaces])
     data = bytearray(batch[:end])
-    data[_BACK::SECTOR_BYTES] = moved[:backs]
-    data[SECTOR_BYTES::SECTOR_BYTES] = moved[backs:]
+    data[_BACK::SECTOR_BYTES] = displaced[:backs]
+    data[SECTOR_BYTES::SECTOR_BYTES] = displaced[backs:]
     return bytes(data), batch[spaces[-1].stop if spaces else end : -len(EDGE)]
 
 

@@ -1,6 +1,8 @@
 """Read and verify the write-ahead log at startup, to recover the hard state and the entries.
 
-Segments and batches are replayed in order. A later entry replaces an earlier one at its index.
+The log is a series of *segment* files. Each holds *batches*, one for each write, and a finished segment ends with a
+*seal* record. A *roll* is the switch to the next segment. Segments and batches are replayed in order. A later entry
+replaces an earlier one at its index.
 
 Reading changes nothing on the disk; `wal.py` repairs what this module says may be repaired. The result is the whole log
 up to a torn last write. Any other damage raises an error that names the file and the byte: the log is never cut
@@ -75,7 +77,7 @@ class Recovered:
     entries: tuple[Entry, ...]
     torn: TornTail | None = None
     base_index: LogIndex = LogIndex(0)
-    starts: Starts = NO_STARTS
+    starts: Starts = NO_STARTS  # the node's boot count and recent start nonces; `Wal.open` fills this in
 
     @property
     def is_empty(self) -> bool:
@@ -117,6 +119,8 @@ class LastBatch:
 
 @attrs.frozen
 class LogRead:
+    """The result of `read_log`: the recovered state, and what `Wal.open` needs to repair and continue the log."""
+
     recovered: Recovered
     end: SegmentEnd
     header: SegmentHeader  # of the segment that the next batch goes to
@@ -139,13 +143,13 @@ class LogReader:
         self.hard_state = HardState()
         self.entries: list[Entry] = []
         self.entries_read = 0  # replaced ones included
-        self.base_index = LogIndex(0)
+        self.base_index = LogIndex(0)  # the index before the first of `entries`
         self.is_readable = True  # no damage so far
         self.torn: TornTail | None = None
         self.last_batch: LastBatch | None = None
-        self.unused: Path | None = None
+        self.unused: Path | None = None  # an empty last segment that an interrupted roll has left
         self.end: SegmentEnd | None = None  # the last segment's end; None if there is none, or damage hides it
-        self.last_sequence = 0
+        self.last_sequence = 0  # the number of the last segment read; 0 before the first
         self._base_term = Term(0)  # 0 if unknown
 
     @property
@@ -215,6 +219,7 @@ class LogReader:
         return header
 
     def _check_continues(self, path: Path, header: SegmentHeader) -> None:
+        """Report damage unless the segment begins at the index, batch and checksum at which the log ends so far."""
         number, running_crc = 1, 0
         if self.end is not None:
             number, running_crc = self.end.position.number, self.end.position.running_crc
@@ -230,13 +235,17 @@ class LogReader:
     def _read_batches(
         self, path: Path, data: bytes, header: SegmentHeader | None, first: BatchPosition
     ) -> SegmentEnd | None:
+        """Apply the batches of one segment, and return its end. Return None if corruption hides the end."""
         position: BatchPosition | None = first
-        last_at, is_sealed = 0, False
+        last_batch_offset = 0
+        is_sealed = False
         for scanned in scan(data, first):
             match scanned:
                 case Sound():
                     self.read_batch(path, scanned)
-                    position, last_at, is_sealed = scanned.after, scanned.position.offset, scanned.is_seal
+                    position = scanned.after
+                    last_batch_offset = scanned.position.offset
+                    is_sealed = scanned.is_seal
                 case TornWrite():
                     self.torn = TornTail(path.name, scanned.position.offset, scanned.reason)
                 case Corruption():
@@ -246,8 +255,8 @@ class LogReader:
                     assert_never(scanned)
         if position is None:
             return None
-        if last_at:
-            self.last_batch = LastBatch(path, last_at, data[last_at : position.offset])
+        if last_batch_offset:
+            self.last_batch = LastBatch(path, last_batch_offset, data[last_batch_offset : position.offset])
         return SegmentEnd(path, header, position, is_sealed)
 
     def _apply(self, record: Record) -> str | None:
@@ -312,7 +321,8 @@ def read_log(
       DataDirForeign: a segment belongs to another node, or a newer program wrote it.
       DiskFailed: reading failed.
     """
-    log, sizes = LogReader(Owner.of(identity), first_needed), dict[str, int]()
+    log = LogReader(Owner.of(identity), first_needed)
+    sizes = dict[str, int]()
     names = segment_names(disk, directory)
     if not names:
         raise damaged(directory, 0, "at least one segment: a log was begun here")

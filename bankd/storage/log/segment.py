@@ -14,8 +14,9 @@ every batch of this segment, and is never sent anywhere. The capacity says how f
 The first index is the log's next index at the time the segment was created. The segment may still hold lower indexes,
 because a new leader's entries can replace a suffix that began in an earlier segment.
 
-Invariant: a file whose name ends in .wal has a durable header. It appears by one rename, and no batch is written before
-the directory is synced, except for the hard state that a new log may begin with.
+Invariant: a file whose name ends in .wal has a durable header. It appears by one rename, and no batch (one write of
+records, see records.py) is written before the directory is synced, except for the hard state that a new log may begin
+with.
 
 Filling 64 MiB with zeros takes a tenth of a second and more, too long for a commit to wait. So the next segment is
 preallocated, in steps. A file left over by an earlier run is used again, but every byte is written again,
@@ -71,7 +72,7 @@ class HeaderDamaged(Exception):
 class SegmentHeader:
     sequence: int
     first_index: LogIndex
-    first_batch: int
+    first_batch: int  # the number of its first batch; batches are numbered through all segments
     nonce: int  # random; every batch of the segment carries it, and it is never sent anywhere
     capacity: int  # bytes filled with zeros before use; a single oversized batch may go beyond them
     running_crc: int  # of the log before this segment
@@ -138,12 +139,12 @@ def parse_header(data: bytes, path: Path) -> tuple[SegmentHeader, Owner]:
     crc = crc32c(sector[: -_CRC.size])
     if header_crc(sector) != crc:
         raise HeaderDamaged(f"a segment header with a right checksum, {crc:08x}, not {header_crc(sector):08x}")
-    magic, version, cluster_id, directory_id, *fields, node_bytes = _HEADER.unpack_from(sector)
+    magic, version, cluster_id, directory_id, *fields, node_id_length = _HEADER.unpack_from(sector)
     if magic != MAGIC:
         raise HeaderDamaged(f"a segment of this program, not {magic!r}")
     require_format(path, version, VERSION)
     try:
-        node_id = NodeId(sector[_HEADER.size : _HEADER.size + node_bytes].decode())
+        node_id = NodeId(sector[_HEADER.size : _HEADER.size + node_id_length].decode())
     except UnicodeDecodeError:
         raise HeaderDamaged("a segment header with a node id in UTF-8") from None
     return SegmentHeader(*fields), Owner(ClusterId(cluster_id), node_id, DirectoryId(directory_id))

@@ -10,14 +10,14 @@ All numbers are little-endian.
            · u8 starts remembered · their nonces, u64 each, the present one first · zeros
            · u32 CRC32C of all that · u8 edge
 
-The magic is "BANKVOT" and a newline, and the version is 1. The edge is 0xAA and 0x55 in turn. A vote of 0 bytes is no
-vote.
+The magic is "BANKVOT" and a newline, and the version is 1. The *edges*, the first and last byte of a slot, reveal a
+torn write. They are 0xAA and 0x55 in turn. A vote of 0 bytes is no vote.
 
 `sequence` counts the writes to the file from 0; even ones go to the first slot, odd ones to the second. `boots` counts
 the starts of the node, and each start draws a nonce. A directory and an older copy of it can reach the same count, but
 never with the same nonce, so a peer that has met one of them recognises the other. If a peer has seen more starts than
-the node remembers, the node continues from the peer's count. A refilling node remembers only its present start: the
-earlier ones need no comparison any more.
+the node remembers, the node continues from the peer's count. A *refilling* node, which has lost data and waits for a
+leader to resend it, remembers only its present start: the earlier ones need no comparison any more.
 
 Rules:
 - Term and vote are written to the log first, then to the copy, and only then does the node answer. If the copy is
@@ -181,16 +181,16 @@ def inspect_state(data: bytes, path: Path) -> StateFound:
       DataDirForeign: a newer program wrote them.
     """
     sectors = [data[at : at + SECTOR_BYTES] for at in range(0, STATE_BYTES, SECTOR_BYTES)]
-    slots = [_read_slot(sector, number, path) for number, sector in enumerate(sectors)]
+    slots = [_read_slot(sector, slot_number, path) for slot_number, sector in enumerate(sectors)]
     newest = max(filter(None, slots), key=lambda slot: slot.sequence, default=None)
     if newest is None:
         return StateFound(None, f"a sound slot in {path}, not two that are none")
     if len(data) != STATE_BYTES:
         return StateFound(newest, f"{STATE_BYTES} bytes of {path}, not {len(data)}")
-    number = 1 - newest.sequence % SLOTS
-    if not _is_older(slots[number], sectors[number], newest):
+    slot_number = 1 - newest.sequence % SLOTS  # the slot that does not hold `newest`
+    if not _is_older(slots[slot_number], sectors[slot_number], newest):
         return StateFound(
-            newest, f"write {newest.sequence - 1} in slot {number} of {path}, or the beginning of the next"
+            newest, f"write {newest.sequence - 1} in slot {slot_number} of {path}, or the beginning of the next"
         )
     return StateFound(newest, None)
 
@@ -205,12 +205,13 @@ def find_lost_vote(logged: HardState, stored: StateFound) -> str | None:
     copied = stored.newest.hard_state
     if logged == copied or _rank(logged) > _rank(copied):
         return None
-    return f"a log with {_said(copied)}, as {STATE} has it, not one with {_said(logged)}"
+    return f"a log with {_described(copied)}, as {STATE} has it, not one with {_described(logged)}"
 
 
 def encode_slot(slot: Slot) -> bytes:
     """Encode a slot as one sector."""
-    node_id, voted_for = slot.owner.node_id.encode(), (slot.hard_state.voted_for or "").encode()
+    node_id = slot.owner.node_id.encode()
+    voted_for = (slot.hard_state.voted_for or "").encode()
     edge = _edge_of(slot.sequence)
     header = _HEADER.pack(
         edge,
@@ -235,7 +236,7 @@ def _rank(state: HardState) -> tuple[int, bool]:
     return state.term, state.voted_for is not None
 
 
-def _said(state: HardState) -> str:
+def _described(state: HardState) -> str:
     return f"term {state.term} and " + (f"a vote for {state.voted_for}" if state.voted_for else "no vote")
 
 
@@ -247,8 +248,9 @@ def _is_older(slot: Slot | None, sector: bytes, newest: Slot) -> bool:
     """Whether it is certain that a slot, even an unreadable one, holds no write that was completed after `newest`."""
     if slot is not None:
         return slot.sequence == newest.sequence - 1 and slot.owner == newest.owner
-    before = _edge_of(newest.sequence - 1) if newest.sequence else 0
-    return before in (sector[0], sector[-1])
+    # A completed newer write would have replaced both edges. A slot that was never written has zeros there.
+    old_edge = _edge_of(newest.sequence - 1) if newest.sequence else 0
+    return old_edge in (sector[0], sector[-1])
 
 
 def _read_slot(sector: bytes, number: int, path: Path) -> Slot | None:

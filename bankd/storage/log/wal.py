@@ -1,5 +1,8 @@
 """The write-ahead log: append batches, make them durable, and roll over from one segment to the next.
 
+A *segment* is one file of the log, and a *batch* is the result of one write. A finished segment ends with a *seal*
+record. The *spare* is a preallocated file of zeros that becomes the next segment.
+
 `write` and `sync` must alternate, because recovery takes a batch as proof that the previous one was durable. After a
 failure, the log must not be used again. The formats are in records.py and segment.py,
 and recovery.py reads the log back.
@@ -122,18 +125,18 @@ class Wal:
         self._options = options
         self._file = disk.open(read.end.path)
         self._capacity = read.header.capacity
-        self._position = read.end.position
+        self._position = read.end.position  # where the next batch goes
         self._first_batch = read.header.first_batch  # of the segment being written
         self._next_index = LogIndex(read.recovered.last_index + 1)
         self._hard_state = read.recovered.hard_state
         self._is_hard_state_new = True  # whether it may differ from the copy in `_state`
         self._state = state
-        self._sizes = dict(read.sizes)
+        self._sizes = dict(read.sizes)  # the size of each segment, by file name
         self._name = read.end.path.name
         self._next = _Next.WRITE
         self._preallocated = PreallocatedSegment(disk, directory / _SPARE_NAME, options.segment_bytes)
         self._bytes_written = 0
-        self._bytes_filled_for = 0
+        self._bytes_filled_for = 0  # `_bytes_written` at the last step of preallocation
         self.sequence = read.header.sequence  # the current segment's number; each change calls for a new spare
 
     @classmethod
@@ -193,8 +196,8 @@ class Wal:
         """Append `writes` as one batch, in order, without making it durable. There must be at least one record.
 
         Entries are contiguous within a write; one whose index is not beyond the log's end replaces
-        everything from that index on. A base comes before the entries after it, and replaces the whole log. After a
-        crash before `sync` the batch is there as a whole or not at all.
+        everything from that index on. A `Base` record restarts the log after a snapshot: it replaces the whole log, and
+        must precede the entries of its write. After a crash before `sync` the batch is there as a whole or not at all.
 
         Raises:
           DiskFailed, DiskFull: the state of the disk is unknown, and the log must not be used again.
@@ -322,9 +325,11 @@ class Wal:
         return sum(segments) + self._preallocated.size_bytes + STATE_BYTES
 
     def _note(self, writes: Sequence[Write]) -> None:
+        """Update the hard state and the next index for `writes`, and assert that their entries leave no gap."""
         for hard_state, entries in writes:
             if hard_state is not None:
-                self._hard_state, self._is_hard_state_new = hard_state, True
+                self._hard_state = hard_state
+                self._is_hard_state_new = True
             if entries:
                 first, last = entries[0].index, entries[-1].index
                 is_new_base = type(entries[0]) is Base
@@ -333,6 +338,7 @@ class Wal:
                 self._next_index = LogIndex(last + 1)
 
     def _fill_step_bytes(self) -> int:
+        """Return how many zeros to preallocate next, in proportion to what the log has written since the last step."""
         written = self._bytes_written - self._bytes_filled_for
         self._bytes_filled_for += written
         return min(max(FILL_PER_BYTE_WRITTEN * written, FILL_STEP_BYTES_MIN), FILL_STEP_BYTES_MAX)
@@ -347,6 +353,7 @@ class Wal:
             self._sizes[self._name] = max(self._sizes[self._name], sector * SECTOR_BYTES)
 
     def _roll(self) -> None:
+        """Create the next segment, and only then seal the current one. The module docstring explains the order."""
         seal, running_crc = encode_seal(self._position, self._next_index)
         spare = (
             self._preallocated
@@ -360,9 +367,13 @@ class Wal:
         self._append(seal, running_crc)
         self._file.sync()
         self._file.close()
-        self._file, self._capacity, self.sequence = file, spare.capacity, header.sequence
-        self._name, self._sizes[header.name] = header.name, spare.capacity
-        self._position, self._first_batch = BatchPosition(nonce, 1, number, first_crc), number
+        self._file = file
+        self._capacity = spare.capacity
+        self.sequence = header.sequence
+        self._name = header.name
+        self._sizes[header.name] = spare.capacity
+        self._position = BatchPosition(nonce, 1, number, first_crc)
+        self._first_batch = number
 
 
 def create_log(
