@@ -33,7 +33,8 @@ treat a snapshot and its history files as one *stream*: the snapshot's file, the
 stream's size is the sum of all files. Its content id is that of the snapshot's file, which contains the hashes of
 the others.
 
-Limits: the header's layout up to its size, and its CRC at its end, are the same in all versions.
+A snapshot is *sealed* once it has its footer. In all formats, the header begins with the magic, the version and its own
+size, and ends with its CRC. So a program can tell a newer format from damage.
 
 A snapshot's file is called `<index>-<term>.snap`, both in decimal with 20 digits. Since format 6 it is called
 `<index>-<term>.state`, because it is not a complete backup without its history files.
@@ -93,7 +94,7 @@ class SnapshotHeader:
     term: Term
     time_ns: TimeNs
     commands_bytes: int  # the size of all commands up to `index`; it decides when the next snapshot is due
-    digest: bytes
+    digest: bytes  # the ledger's running hash, which is equal on all nodes at this index
     configuration: bytes  # the newest one at `index`, as the body of its entry; opaque here
     cluster_version: int = CLUSTER_VERSION_FIRST
     files: tuple[HistoryFile, ...] = ()  # the files of transfers, then the files of requests
@@ -142,12 +143,13 @@ def spilled_kinds(cluster_version: int) -> list[RowKind]:
 
 
 def _encode_files(header: SnapshotHeader) -> bytes:
-    encoded, listed = b"", list[HistoryFile]()
+    encoded = b""
+    listed = list[HistoryFile]()
     for kind in spilled_kinds(header.cluster_version):
         files = of_kind(header.files, kind)
         assert len(files) <= HISTORY_FILES_MAX, f"{len(files)} history files"
         encoded += _LENGTH.pack(len(files)) + b"".join(
-            [_HISTORY_FILE.pack(one.content_id, one.size_bytes) for one in files]
+            [_HISTORY_FILE.pack(file.content_id, file.size_bytes) for file in files]
         )
         listed += files
     assert tuple(listed) == header.files, (
@@ -183,8 +185,8 @@ def own_bytes(data: bytes, stream_bytes: int) -> int | None:
     if encoded is None:
         return None
     _, version, _ = _HEADER_BEGIN.unpack_from(encoded)
-    found = _decode_files(encoded[_HEADER.size : -_CRC.size], version)
-    size = 0 if found is None else stream_bytes - sum(file.size_bytes for file in found[0])
+    files_and_rest = _decode_files(encoded[_HEADER.size : -_CRC.size], version)
+    size = 0 if files_and_rest is None else stream_bytes - sum(file.size_bytes for file in files_and_rest[0])
     return size if size >= len(encoded) + FOOTER_BYTES else None
 
 
@@ -211,12 +213,12 @@ def decode_header(data: bytes, path: Path, cluster_id: ClusterId | None) -> tupl
         raise DataDirForeign(
             f"{path} belongs to cluster {found_id:016x}, this is {cluster_id:016x}: put back its own snapshots"
         )
-    found = _decode_files(encoded[_HEADER.size : -_CRC.size], version)
-    if found is None:
+    files_and_rest = _decode_files(encoded[_HEADER.size : -_CRC.size], version)
+    if files_and_rest is None:
         raise damaged(path, _HEADER.size, "a list of history files")
-    files, configuration = found
-    place = LogIndex(index), Term(term), TimeNs(time_ns), commands_bytes
-    return SnapshotHeader(ClusterId(found_id), *place, digest, configuration, version - 1, files), encoded
+    files, configuration = files_and_rest
+    log_fields = LogIndex(index), Term(term), TimeNs(time_ns), commands_bytes
+    return SnapshotHeader(ClusterId(found_id), *log_fields, digest, configuration, version - 1, files), encoded
 
 
 class SnapshotTooNew(DataDirForeign):
@@ -303,9 +305,9 @@ class ChunkCodec:
         """
         length, crc = _CHUNK.unpack_from(chunk)
         stored = chunk[CHUNK_HEADER_BYTES:]
-        found = crc32c(stored, crc32c(chunk[: _LENGTH.size], self._crc))
-        if length != len(stored) or crc != found:
-            raise ValueError(f"chunk {self._chunks + 1} with checksum {found:08x}, not {crc:08x}")
+        computed_crc = crc32c(stored, crc32c(chunk[: _LENGTH.size], self._crc))
+        if length != len(stored) or crc != computed_crc:
+            raise ValueError(f"chunk {self._chunks + 1} with checksum {computed_crc:08x}, not {crc:08x}")
         content = _decompress(decompressor, stored)
         self._count(chunk, len(content))
         return content
@@ -335,6 +337,7 @@ def _decompress(decompressor: zstandard.ZstdDecompressor, stored: bytes) -> byte
 
 
 def _sound_header(data: bytes) -> bytes | None:
+    """Return the bytes of the header that `data` begins with, or None if its size or its checksum is wrong."""
     if len(data) < _HEADER_BEGIN.size:
         return None
     _, _, size = _HEADER_BEGIN.unpack_from(data)

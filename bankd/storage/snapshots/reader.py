@@ -2,13 +2,14 @@
 
 Opening reads both ends of the file, so it fails if the file was truncated or continues after its footer. The rest is
 verified only when it is read. Every length is checked against the limits of a chunk and of the file before it is used.
-A read error counts as damage to the file and not as a failure of the disk: the file was complete when it was sealed,
+A read error counts as damage to the file and not as a failure of the disk: the file was complete when it got its name,
 and a failed read casts no doubt on anything written since.
 
 A reader can still read its file after the store has deleted it.
 
-Since format 6 a snapshot lists history files. In a backup they follow in the same file. In a data directory or a folder
-of backups, each is a separate file. `open_history` handles both cases.
+Since format 6 a snapshot lists *history files*, which hold its oldest transfers. The snapshot's own bytes followed by
+those files are called its *stream*. A backup file holds the whole stream. In a data directory or a folder of backups,
+each is a separate file. `open_history` handles both cases.
 """
 
 from bisect import bisect_right
@@ -79,7 +80,7 @@ class SnapshotReader:
         self.header, self._encoded_header = decode_header(self.pread(HEADER_BYTES_MAX, 0), path, cluster_id)
         self.is_stream = bool(self.header.files) and self._holds_history(size)
         self.own_bytes = size - self.header.history_bytes if self.is_stream else size  # without its history files
-        self._end = self.own_bytes - FOOTER_BYTES  # of the chunks
+        self._end = self.own_bytes - FOOTER_BYTES  # where the chunks end and the footer begins
         self._footer = decode_footer(self.pread(FOOTER_BYTES, max(self._end, 0)), path, self.own_bytes)
 
     def _holds_history(self, size: int) -> bool:
@@ -123,16 +124,16 @@ class SnapshotReader:
 
         Do not rely on them before the iteration has ended, because only its last step verifies that none is missing.
         """
-        tally = ChunkCodec(self._encoded_header)
+        codec = ChunkCodec(self._encoded_header)
         decompressor = zstandard.ZstdDecompressor()
-        while tally.size < self._end:
-            offset = tally.size
+        while codec.size < self._end:
+            offset = codec.size
             try:
-                content = tally.decode_chunk(decompressor, self._stored_chunk(offset))
+                content = codec.decode_chunk(decompressor, self._stored_chunk(offset))
             except ValueError as error:
                 raise damaged(self.path, offset, str(error)) from error
             yield content
-        if tally.footer() != self._footer:
+        if codec.footer() != self._footer:
             raise damaged(self.path, self._end, "the footer of the chunks before it")
 
     def pread(self, size: int, offset: int) -> bytes:

@@ -1,5 +1,8 @@
 """Manage the snapshots of one node: list them, track which are damaged, and delete old ones.
 
+To *seal* a snapshot is to finish it and make it durable under its final name. A snapshot lists *history files*, which
+hold its oldest transfers, and which successive snapshots share.
+
 Two snapshots are kept: if the newest is damaged, the older one and the log after it lead to the same state. A damaged
 snapshot is never used, and is reported with its name and the reason. It is left unchanged until a newer snapshot has
 been sealed, as evidence and because it may hold the only copy of some data.
@@ -61,6 +64,7 @@ class _Stored:
 
     @property
     def own_bytes(self) -> int:
+        """The size of the snapshot's file, without its history files."""
         return self.ref.size_bytes - sum(file.size_bytes for file in self.files)
 
 
@@ -119,7 +123,7 @@ class SnapshotStore:
             if DRAFT.fullmatch(name):
                 disk.unlink(directory / name)
             elif log_position_in(name) is not None:
-                store._list(name)
+                store._register_file(name)
         return store
 
     @property
@@ -139,9 +143,9 @@ class SnapshotStore:
 
     @property
     def covered_index(self) -> LogIndex:
-        """The index up to which two snapshots cover the log.
+        """The index of the older kept snapshot, up to which the log may be deleted. It is 0 with fewer than two.
 
-        The log after it is enough even if one of them is damaged.
+        Either snapshot and the remaining log then give the current state, so one of the two may be damaged.
         """
         return self._snapshots[SNAPSHOTS_KEPT - 1].ref.index if len(self._snapshots) >= SNAPSHOTS_KEPT else LogIndex(0)
 
@@ -239,7 +243,8 @@ class SnapshotStore:
             raise
         return reader
 
-    def _list(self, name: str) -> None:
+    def _register_file(self, name: str) -> None:
+        """Check the header and footer of a snapshot file, and record it as either usable or damaged."""
         path = self._directory / name
         try:
             reader = self._open(path)
@@ -256,8 +261,8 @@ class SnapshotStore:
                 self.newest_time_ns = header.time_ns
 
     def _add(self, stored: _Stored) -> None:
-        others = [other for other in self._snapshots if _place(other.ref) != _place(stored.ref)]
-        self._snapshots = sorted([*others, stored], key=lambda other: _place(other.ref), reverse=True)
+        others = [other for other in self._snapshots if _log_position(other.ref) != _log_position(stored.ref)]
+        self._snapshots = sorted([*others, stored], key=lambda other: _log_position(other.ref), reverse=True)
 
     def _publish(self, draft: PendingFile, snapshot: SnapshotRef, header: SnapshotHeader) -> None:
         """Make a snapshot durable under its name, and list it; delete older ones that are not kept."""
@@ -268,18 +273,18 @@ class SnapshotStore:
         self._add(_Stored(snapshot, name, header.files))
         self._damaged = [other for other in self._damaged if other.name != name]  # it has been replaced
         self._delete_older()
-        places = map(log_position_in, self._disk.listdir(self._directory))
-        if max(place for place in places if place is not None) == _place(snapshot):
+        positions = map(log_position_in, self._disk.listdir(self._directory))
+        if max(position for position in positions if position is not None) == _log_position(snapshot):
             self._delete_history()
 
     def _delete_older(self) -> None:
         """Delete all snapshots, damaged or not, that are older than the newest intact one and are not kept."""
         kept = {stored.name for stored in self._snapshots[:SNAPSHOTS_KEPT]}
-        newest = _place(self._snapshots[0].ref)
+        newest = _log_position(self._snapshots[0].ref)
         older = [
             name
             for name in self._disk.listdir(self._directory)
-            if (place := log_position_in(name)) is not None and place < newest and name not in kept
+            if (position := log_position_in(name)) is not None and position < newest and name not in kept
         ]
         for name in older:
             self._disk.unlink(self._directory / name)
@@ -301,5 +306,5 @@ class SnapshotStore:
         self.history.delete_others({file for files in listed for file in files})
 
 
-def _place(snapshot: SnapshotRef) -> tuple[LogIndex, Term]:
+def _log_position(snapshot: SnapshotRef) -> tuple[LogIndex, Term]:
     return snapshot.index, snapshot.term

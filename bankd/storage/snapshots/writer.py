@@ -8,8 +8,8 @@ a repeated piece is harmless, and a piece after a gap is ignored. The transfer a
 a change of leader, because equal content ids mean equal bytes. This works within one process only: a restarted node
 begins at 0 (files/pending_file.py).
 
-A snapshot that lists history files is received as a stream (format.py). The receiver skips the files that it
-already has.
+A snapshot may list *history files*, which hold its oldest transfers. It is then received as one *stream* of bytes: the
+snapshot's own file, followed by each history file. The receiver skips the files that it already has.
 
 No memory is allocated for a size that a peer merely claims, and nothing that a peer sent is used before `chunks` has
 ended. `SnapshotStore.receive` first checks that the disk has room for the whole stream.
@@ -54,18 +54,18 @@ class SnapshotWriter:
         self._pending = draft
         self._publish = publish
         self._compressor = zstandard.ZstdCompressor(level=ZSTD_LEVEL)
-        self._tally = ChunkCodec(encoded)
+        self._codec = ChunkCodec(encoded)
 
     def add(self, content: bytes) -> None:
         """Append one chunk of 1 to `CHUNK_BYTES_MAX` bytes. A reader gets it back as the same chunk."""
-        self._pending.append(self._tally.encode_chunk(self._compressor, content))
+        self._pending.append(self._codec.encode_chunk(self._compressor, content))
 
     def seal(self) -> SnapshotRef:
         """Make the snapshot durable under its name, and delete older ones that are not kept.
 
         Call nothing afterwards.
         """
-        footer = self._tally.footer()
+        footer = self._codec.footer()
         self._pending.append(encode_footer(footer))
         header = self._header
         size_bytes = footer.file_bytes + header.history_bytes
@@ -94,6 +94,7 @@ class IncomingSnapshot:
     _open_reader: Callable[[Path], SnapshotReader]
     _publish: Publish
     _history: "IncomingHistory"
+    # The start of the stream, collected to decode the header; emptied when the snapshot's own file is complete.
     _first_bytes: bytes = b""
     _own_bytes: int | None = None  # the size of the snapshot's own file, once its header has arrived
     _verified: bool = False
@@ -117,6 +118,7 @@ class IncomingSnapshot:
         end = offset + len(data)
         if end > self.snapshot.size_bytes:
             raise damaged(self._pending.path, self.snapshot.size_bytes, f"the end of the snapshot, not {end} bytes")
+        # `data` may span several files of the stream, and `_take` stores only the part for one of them.
         while offset <= self.received_bytes < end:
             self._take(data[self.received_bytes - offset :])
         return self.received_bytes
@@ -138,6 +140,7 @@ class IncomingSnapshot:
             self._pending.append(data[: self._own_bytes - self._pending.size])
         else:
             self._history.take(data)
+        # This runs once, when the snapshot's own file is complete. Its header says which history files follow.
         if self._pending.size == self._own_bytes and self._first_bytes:
             self._first_bytes = b""
             if not self.is_complete:
@@ -189,7 +192,7 @@ class IncomingHistory:
         self.files: tuple[HistoryFile, ...] = ()
         self._store = store
         self._number = 0  # the position of the current file in `files`
-        self._complete_bytes = 0
+        self._complete_bytes = 0  # the total size of the files before it
         self._draft: HistoryCopy | None = None
 
     @property
@@ -198,7 +201,7 @@ class IncomingHistory:
 
     def begin(self, files: tuple[HistoryFile, ...]) -> None:
         self.files = files
-        self._skip()
+        self._skip_present_files()
 
     def take(self, data: bytes) -> None:
         """Store the part of `data` that belongs to the current file.
@@ -213,9 +216,9 @@ class IncomingHistory:
             self._draft.finish()
             self._draft = None
             self._end_file()
-            self._skip()
+            self._skip_present_files()
 
-    def _skip(self) -> None:
+    def _skip_present_files(self) -> None:
         while self._number < len(self.files) and self._store.has(self.files[self._number]):
             self._end_file()
 
