@@ -1,4 +1,8 @@
-"""Compute the totals of a ledger's balances and open holds, for the commands that verify or describe a snapshot."""
+"""Compute the totals of a ledger's balances and open holds, for the commands that verify or describe a snapshot.
+
+`@opening` is the built-in account, with the number 0, from which all opening balances are paid. Its balance is the
+negative of their sum, so the balances of each currency add up to 0 (guarantee M1).
+"""
 
 from array import array
 from collections import Counter
@@ -35,7 +39,7 @@ class CurrencyTotal:
 @attrs.frozen
 class HoldCounts:
     open: int
-    due: int  # open holds that were due at the time of the last entry
+    due: int  # open holds whose expiry time had passed at the last log entry
     placed: int  # since the bank began
 
     def __str__(self) -> str:
@@ -83,20 +87,25 @@ class AccountTotals:
 def add_up_accounts(state: FrozenState) -> AccountTotals:
     totals = [CurrencyTotal(currency) for currency in state.head.currencies]
     totals[0].imbalance = state.head.opening_balance  # `@opening` has the default currency
-    negative, limited, ending, states, currencies = 0, 0, 0, Counter[AccountState](), array("H", [0])
+    negative = 0
+    limited = 0
+    ending = 0
+    states = Counter[AccountState]()
+    currencies = array("H", [0])  # the currency number of each account, starting with `@opening`
     for rows, settings in account_blocks(state):
         states.update(settings.states)
         currencies.extend(settings.currencies)
         limited += len(rows.velocity)
         ending += len(rows.ids) - settings.spend_untils.count(NO_END)
-        for number, balance in zip(settings.currencies, rows.balances, strict=True):
-            total = totals[number]
+        for currency_number, balance in zip(settings.currencies, rows.balances, strict=True):
+            total = totals[currency_number]
             total.accounts += 1
             total.imbalance += balance
             total.positive += max(balance, 0)
             negative += balance < 0
     del states[AccountState.OPEN]
-    head, due = state.head, 0
+    head = state.head
+    due = 0
     for hold in state.holds:
         totals[currencies[hold.source]].held += hold.held
         due += is_due(hold.expires_ns, head.last_time_ns)
@@ -106,6 +115,7 @@ def add_up_accounts(state: FrozenState) -> AccountTotals:
 
 def account_blocks(state: FrozenState) -> Iterator[tuple[AccountRows, SettingsRows]]:
     """Yield the blocks of accounts, each with its settings. Later blocks are never built."""
+    # A state's first block is its head, and the blocks of accounts follow.
     for block in islice(state.blocks(state.spilled), 1, None):
         if not isinstance(block, AccountRows):
             return

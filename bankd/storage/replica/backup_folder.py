@@ -1,5 +1,8 @@
 """Download a backup, which consists of a snapshot and the history files that it lists.
 
+History files hold the oldest transfers, and never change. A node serves the snapshot's own file and then its history
+files as one *stream* of bytes, in *parts* of one response each.
+
 `fetch_stream` writes both into a single file. `BackupFolder` stores them as separate files, which makes later backups
 incremental: each adds only its snapshot and the new history files.
 """
@@ -33,16 +36,16 @@ FetchHistory = Callable[[HistoryFile, int], bytes]
 
 def fetch_stream(size_bytes: int, fetch: Fetch, fetch_history: FetchHistory, write: Callable[[bytes], object]) -> None:
     """Pass a snapshot and then its history files to `write`. `size_bytes` is their total size."""
-    first = bytearray()
-    fetch(0, FIRST_PART, first.extend)
+    first_part = bytearray()
+    fetch(0, FIRST_PART, first_part.extend)
     try:
-        files = decode_header(bytes(first), Path(), None)[0].files
+        files = decode_header(bytes(first_part), Path(), None)[0].files
     except (SnapshotDamaged, DataDirForeign):  # Copy the stream as it is; the caller verifies it.
         files = ()
     begin = size_bytes - sum(file.size_bytes for file in files)
-    write(bytes(first[:begin]))
-    if len(first) < begin:
-        fetch(len(first), begin, write)
+    write(bytes(first_part[:begin]))
+    if len(first_part) < begin:
+        fetch(len(first_part), begin, write)
     for file in files:
         write(fetch_history(file, begin))
         begin += file.size_bytes
@@ -66,10 +69,10 @@ class BackupFolder:
           FileUnusable: nothing can be written here, or there is such a file.
           DiskFull.
         """
-        first = bytearray()
-        fetch(0, FIRST_PART, first.extend)
-        header, _ = decode_header(bytes(first), self.path, None)
-        own = own_bytes(bytes(first), size_bytes) or size_bytes
+        first_part = bytearray()
+        fetch(0, FIRST_PART, first_part.extend)
+        header, _ = decode_header(bytes(first_part), self.path, None)
+        snapshot_bytes = own_bytes(bytes(first_part), size_bytes) or size_bytes
         name = file_name(header.index, header.term, header.cluster_version)
         if not (replace or self._may_replace(self.path / name, header.cluster_id)):
             raise FileUnusable(
@@ -78,10 +81,10 @@ class BackupFolder:
             )
         draft = create(self.path / name)
         try:
-            draft.append(bytes(first[:own]))
-            if draft.size < own:
-                fetch(draft.size, own, draft.append)
-            begin = own
+            draft.append(bytes(first_part[:snapshot_bytes]))
+            if draft.size < snapshot_bytes:
+                fetch(draft.size, snapshot_bytes, draft.append)
+            begin = snapshot_bytes
             for file in header.files:
                 self._fetch_history(file, begin, fetch_history)
                 begin += file.size_bytes
@@ -113,7 +116,8 @@ class BackupFolder:
 
 
 def _content_id(path: Path) -> bytes:
-    hasher, offset = content_hash(), 0
+    hasher = content_hash()
+    offset = 0
     with closing(open_read_only(path)) as file:
         while data := file.pread(PIECE_BYTES, offset):
             hasher.update(data)

@@ -1,8 +1,8 @@
 """Find, open and verify the history files that belong to a snapshot file, such as a backup.
 
-They are either appended to the snapshot in the same file, or stored next to it, or in the data directory's `hist/`.
-Nothing is written, so a backup may be on a read-only medium. `bankctl` uses this module too, so it does not import
-numpy.
+History files hold the oldest rows of the ledger, which are called *spilled* because they have left memory. The files
+are either appended to the snapshot in the same file, or stored next to it, or in the data directory's `hist/`. Nothing
+is written, so a backup may be on a read-only medium. `bankctl` uses this module too, so it does not import numpy.
 """
 
 from collections import Counter
@@ -33,13 +33,14 @@ def find_history(open_file: OpenFile, snapshot: Path, file: HistoryFile) -> Disk
 
     Raises:
       SnapshotDamaged: it is not there, or has another length.
-      FileUnusable: this user may not read it, or it is packed.
+      FileUnusable: this user may not read it, or it is compressed or encrypted.
     """
     name = file_name(file)
     path = next(
         (path for path in (snapshot.with_name(name), snapshot.parent.parent / HISTORY / name) if path.exists()), None
     )
     if path is None:
+        # If the file is there with a suffix such as .gz, tell the user to unpack it.
         for packed in filter(Path.is_file, snapshot.parent.glob(f"{name}.*")):
             with closing(open_file(packed)) as opened:
                 refuse_packed(packed, pread_or_damaged(opened, packed, HEAD_BYTES, 0))
@@ -89,6 +90,7 @@ class BackupHistory:
         """Open a file, or return the reader of one that is open. Raises SnapshotDamaged."""
         if file not in self._readers:
             of_requests = " of requests" if file.kind is RowKind.REQUESTS else ""
+            # This path is only a label for error messages.
             path = self._snapshot.path.with_name(f"{self._snapshot.path.name}, history file {file.number}{of_requests}")
             opened = self._snapshot.open_history(file)
             self._opened.append(opened)
@@ -100,7 +102,8 @@ class BackupHistory:
 
         Raises SnapshotDamaged if there is a gap between two files.
         """
-        files, ends = self._snapshot.header.files, dict.fromkeys(RowKind, 0)
+        files = self._snapshot.header.files
+        ends = dict.fromkeys(RowKind, 0)  # for each kind, the row at which the next file must begin
         for file in files:
             reader = self.reader(file)
             if reader.first_row != ends[file.kind]:
@@ -129,6 +132,7 @@ class BackupHistory:
 
     def _check_file(self, file: HistoryFile, rows: RowCheck) -> None:
         reader = self.reader(file)
+        # `content_id` hashes the file in steps, and yields the hash last.
         if list(reader.content_id())[-1] != file.content_id:
             raise damaged(reader.path, 0, f"the content {file.content_id.hex()}")
         if file.kind is RowKind.REQUESTS:

@@ -47,12 +47,13 @@ def publish_backup(draft: PendingFile, path: Path, header: SnapshotHeader | None
 
 
 def _would_be_lost(path: Path, draft: Path, new: SnapshotHeader | None) -> bool:
+    """Whether the file at `path` is a backup that may have writes which the new one, `draft`, lacks."""
     try:
         old = read_header(path)
         if old is None:
             return False  # The file is not a backup.
         return new is None or not _continues(old, new) or not _has_accounts_of(path, draft)
-    except DataDirForeign:
+    except DataDirForeign:  # A newer release wrote the old backup.
         return new is not None  # If both are too new to compare, keeping each night's file would fill the disk.
     except (FileUnusable, SnapshotDamaged):
         return True  # It cannot be compared, and that must not stop the nightly job.

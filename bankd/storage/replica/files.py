@@ -46,11 +46,11 @@ Watch = Callable[[int, int], None]
 
 @attrs.frozen
 class Content:
-    """The content of a sound snapshot: the balances of each currency add up to 0, and its rows pass `row_check`."""
+    """A summary of an intact snapshot. Its balances add up to 0, and agree with its history (row_check.py)."""
 
     chunks: int
     content_bytes: int  # before compression
-    content_id: bytes
+    content_id: bytes  # the hash that identifies the snapshot
     accounts: int
     transfers: int  # recorded outcomes, captures included
     openings: int  # recorded requests to open an account
@@ -142,14 +142,15 @@ def refuse_backup_folder(path: Path) -> None:
         os.scandir(path).close()  # Raise any PermissionError here, because `glob` would hide it.
     named = [file for suffix in SNAPSHOT_SUFFIXES for file in path.glob(f"[0-9]*-[0-9]*{suffix}")]
     if backups := [file for file in named if file.is_file()]:
-        raise FileUnusable(f"{path} is a folder of backups (name one of them; {_say_newest(backups)})")
+        raise FileUnusable(f"{path} is a folder of backups (name one of them; {_describe_newest(backups)})")
+    # Snapshots with a further suffix, such as .gz, get the advice to unpack them.
     renamed = [file for suffix in SNAPSHOT_SUFFIXES for file in path.glob(f"[0-9]*-[0-9]*{suffix}.*")]
     for packed in filter(Path.is_file, renamed):
         with closing(open_read_only(packed)) as opened:
             refuse_packed(packed, pread_or_damaged(opened, packed, HEAD_BYTES, 0))
 
 
-def _say_newest(backups: list[Path]) -> str:
+def _describe_newest(backups: list[Path]) -> str:
     """Say which backup was made last.
 
     No single sign is reliable. The log index in the name goes back after a restore. The file's modification time
@@ -181,7 +182,8 @@ def read_state(
 ) -> State:
     """Read the whole snapshot, and return the restored state.
 
-    `spilled` describes its history files. If it is None, the files are located here, and their ids are not indexed.
+    `spilled` describes its history files, which hold the rows that were moved out of memory. If it is None, the files
+    are located here, and their ids are not indexed.
 
     Raises:
       SnapshotDamaged: its bytes, its rows or its header are wrong.

@@ -1,5 +1,8 @@
 """Move the oldest transfers and requests from memory into history files before a snapshot is taken.
 
+A *row* is one recorded transfer, or one request to open an account. Rows in history files are called *spilled*. Most
+functions here are background jobs (jobs.py): `io_step` runs a blocking call, and `yield None` lets other tasks run.
+
 `restore_newest` is the counterpart at startup: it restores a snapshot together with the index of its history files.
 
 All nodes write the same files: file `k` of a kind has its rows `k * file_rows` to `(k + 1) * file_rows - 1`, and no
@@ -62,25 +65,26 @@ def extend_history(
     """
     spilled = state.spilled
     files = {kind: of_kind(() if spilled is None else spilled.files, kind) for kind in RowKind}
+    # For each kind, a range with the first row of each file to write. Its step is the number of rows in a file.
     due = {kind: _rows_due(state, kind, len(files[kind]), kind.file_rows(file_rows)) for kind in spilled_kinds(version)}
-    total = sum(len(firsts) * firsts.step for firsts in due.values())
+    total = sum(len(file_starts) * file_starts.step for file_starts in due.values())
     # Several files are due, as after an upgrade. Check that all fit, because writing only some would use up the disk
     # space that client writes need.
     if total > file_rows:
         yield from io_step(lambda: store.require_room(total, () if spilled is None else spilled.files))
     done = 0
-    for kind, firsts in due.items():
+    for kind, file_starts in due.items():
         write: Callable[[range], Work[Written]] = partial(_write_requests, store, state)
-        if kind is RowKind.TRANSFERS and firsts:
+        if kind is RowKind.TRANSFERS and file_starts:
             write = partial(_write_transfers, store, state, np.array(state.first_balances(), np.int64))
             yield None
-        for first in firsts:
-            file, ids = yield from write(range(first, first + firsts.step))
+        for first in file_starts:
+            file, ids = yield from write(range(first, first + file_starts.step))
             files[kind] += (file,)
             spilled = yield from indexer.add(
                 [file for listed in files.values() for file in listed], collected={file: ids}
             )
-            done += firsts.step
+            done += file_starts.step
             report("rows written to history files", done, total)
     return spilled
 
@@ -89,6 +93,7 @@ def _rows_due(state: FrozenState, kind: RowKind, files: int, file_rows: int) -> 
     """Return the first rows of the files that are complete, and not among the first `files`."""
     is_transfers = kind is RowKind.TRANSFERS
     first, end = (state.first_row, state.head.transfers) if is_transfers else (state.first_request, state.head.requests)
+    # Stop at the last full file. The id index and the snapshot header also limit how many rows can be spilled.
     due = range(files * file_rows, min(end, ROWS_END, HISTORY_FILES_MAX * file_rows) - file_rows + 1, file_rows)
     assert not due or due.start == first, f"history files end with row {due.start}, and memory begins with {first}"
     return due
@@ -99,7 +104,8 @@ def _write_transfers(store: HistoryStore, state: FrozenState, balances: Balances
 
     This goes through the rows twice, because a file begins with its format, which depends on all of them.
     """
-    columns, ids = AccountColumns(), TableBuilder(rows.start)
+    columns = AccountColumns()
+    ids = TableBuilder(rows.start)
     for begin, end in _blocks(rows):
         block = state.transfer_rows(begin, end)
         columns.add(block)

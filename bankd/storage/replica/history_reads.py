@@ -4,6 +4,13 @@ The ledger does no I/O. It describes the rows that it needs (core/ledger/spilled
 
 Each step (jobs.py) reads only a few blocks and takes a few milliseconds, so the event loop never waits long for the
 GIL.
+
+Terms:
+
+- A *row* is one recorded transfer, numbered from the bank's first one. Rows in history files are called *spilled*.
+- A file stores its rows in *blocks* of ROWS_MAX. A *run* is a series of rows with the same log index and time.
+- A *page* is one response to a list query. It is collected in *parts*, each from memory or from the files.
+- To *sift* is to prefilter thousands of rows at once with numpy (core/ledger/reads/sieve.py).
 """
 
 from bisect import bisect_left, bisect_right
@@ -64,8 +71,8 @@ from bankd.storage.replica.spilled_payments import read_payments
 from bankd.types import LogIndex, TimeNs
 from bankd.values.copies import evolve
 
-BLOCKS_STEP: Final = 8
-IDS_STEP: Final = 256  # looked up in the id index
+BLOCKS_STEP: Final = 8  # the blocks that one step reads
+IDS_STEP: Final = 256  # the ids that one step looks up in the id index
 STORED_BYTES_MAX: Final = 256 << 10  # the limit for the undecoded blocks in one answer
 PAGE_BLOCKS_STEP: Final = 32  # Most pages then need one step. A scan takes BLOCKS_STEP, because other reads wait.
 BLOCKS_MAX: Final = 1_000  # for one part of a page: an account's transfers may each be in another block
@@ -90,7 +97,7 @@ class HistoryFiles:
     """The history files of one state. All methods raise SnapshotDamaged and HistoryUnreadable."""
 
     source: Readers
-    listed: tuple[HistoryFile, ...]  # of both kinds
+    listed: tuple[HistoryFile, ...]  # the files of transfers, and those of requests to open an account
     references: ReferenceIndex = attrs.field(factory=ReferenceIndex)
     reversed_ids: ReversedIds = attrs.field(factory=ReversedIds)
     gives_way: bool = False  # whether to pause for writes, which compete with a reading thread for the GIL
@@ -100,8 +107,9 @@ class HistoryFiles:
     blocks_read: float = 0  # the work done so far, in units of one block read
     _block: HistoryBlock | None = None  # the last one that was read
     _readers: dict[int, HistoryReader] = attrs.field(init=False, factory=dict)
+    # The last row passed to `alone`; at first, near to no row.
     _last_row: int = attrs.field(init=False, default=-NEAR_ROWS)
-    _file_rows: int = attrs.field(init=False, default=0)
+    _file_rows: int = attrs.field(init=False, default=0)  # caches `file_rows`; 0 until it is known
 
     @property
     def file_rows(self) -> int:
@@ -121,11 +129,11 @@ class HistoryFiles:
         """Return the segment of the index by reference that covers this row, if there is a usable one."""
         return self.references.segment_of(self.files[row // self.file_rows])
 
-    def learn_reversals(self, row: int) -> bool:
+    def scan_reversals(self, row: int) -> bool:
         """Do one step of scanning for reversals, from this row's file on. Return True if nothing was left to scan."""
         for number in range(row // self.file_rows, len(self.files)):
             if not self.reversed_ids.knows(self.files[number], self.file_rows):
-                self.blocks_read += self.reversed_ids.learn_some(
+                self.blocks_read += self.reversed_ids.scan_next_blocks(
                     self.files[number], self.reader(number), self.file_rows
                 )
                 return False
@@ -136,20 +144,24 @@ class HistoryFiles:
 
     def alone(self, row: int) -> SpilledTransfer | None:
         """Decode a single row. Return None if `block_of` is cheaper: the block is cached, or the last row was near."""
-        is_near, self._last_row = abs(row - self._last_row) < NEAR_ROWS, row
+        is_near = abs(row - self._last_row) < NEAR_ROWS
+        self._last_row = row
         if is_near or (self._block is not None and row in self._block):
             return None
         self.blocks_read += 1
         return self.reader_of(row).transfer(row)
 
     def transfers(self, rows: Sequence[int]) -> dict[int, SpilledTransfer]:
-        of_block = Counter(row // ROWS_MAX for row in rows)
-        alone = {row: self.alone(row) for row in rows if of_block[row // ROWS_MAX] == 1}
+        """Return the transfers by row. A row that is the only one wanted from its block is decoded singly."""
+        wanted_per_block = Counter(row // ROWS_MAX for row in rows)
+        alone = {row: self.alone(row) for row in rows if wanted_per_block[row // ROWS_MAX] == 1}
         return {row: alone.get(row) or self.transfer(row) for row in rows}
 
     def requests(self, rows: Sequence[int]) -> list[tuple[str, RecordedRequest]]:
         """Return requests with their ids. The rows ascend."""
-        files, loaded, block = of_kind(self.listed, RowKind.REQUESTS), [], None
+        files = of_kind(self.listed, RowKind.REQUESTS)
+        loaded = []
+        block = None
         for row in rows:
             if block is None or row >= block.first_row + len(block):
                 file = files[row // self.source.reader(files[0]).end_row]
@@ -181,8 +193,10 @@ class HistoryFiles:
 
     def first_row_of_entry(self, row: int) -> int:
         """Return the first row of the entry that recorded this one."""
-        block, index = self.block_of(row), self.index_of(row)
+        block = self.block_of(row)
+        index = self.index_of(row)
         run = block.indexes.count_below(index)
+        # If the entry is the first in this block, it may have begun in an earlier block.
         return block.first_rows[run] if run else self.first_row_behind(index - 1)
 
     def first_rows_of_entries(self, rows: Sequence[int]) -> dict[int, int]:
@@ -242,9 +256,12 @@ def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
     A log entry gets only one row for each id. It may have many ids, and all rows that refer to them might not fit into
     memory.
     """
-    spilled, rows, returned = wanted.spilled, set[int](), dict[str, tuple[int, int]]()
+    spilled = wanted.spilled
+    rows = set[int]()
+    returned = dict[str, tuple[int, int]]()  # by id: the sum and the number of its reversals
 
     def note(id_: str, lookup: Found) -> None:
+        # The client already has the rows of the `listed` ids, and needs them again only if they were reversed.
         if lookup.reversals or id_ not in wanted.listed:
             rows.update(lookup.rows)
         if wanted.entries == WITH_LINKED_ROWS:
@@ -254,18 +271,20 @@ def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
 
     yield from _find(spilled.ids, wanted.ids, spilled.rows, note)
     transfers = dict[int, SpilledTransfer]()
-    for step in _steps(rows):
+    for step in _rows_by_step(rows):
         transfers.update((yield from io_step(partial(files.transfers, step))))
-    request_rows, requests = set[int](), dict[str, RecordedRequest]()
+    request_rows = set[int]()
+    requests = dict[str, RecordedRequest]()
     yield from _find(
         spilled.request_ids, wanted.request_ids, spilled.requests, lambda _, lookup: request_rows.update(lookup.rows)
     )
-    for step in _steps(request_rows):
+    for step in _rows_by_step(request_rows):
         requests.update((yield from io_step(partial(files.requests, step))))
     return RowsRead(wanted, transfers, returned, requests)
 
 
 def _find(index: SpilledIds, ids: Sequence[str], end_row: int, note: Callable[[str, Found], None]) -> Work[None]:
+    """Look up the ids among the rows before `end_row`, in steps, and call `note` with each id and its result."""
     for begin in range(0, len(ids), IDS_STEP):
         assert isinstance(index, IdIndex), f"{index!r} is not of this driver"
         step = ids[begin : begin + IDS_STEP]
@@ -273,11 +292,11 @@ def _find(index: SpilledIds, ids: Sequence[str], end_row: int, note: Callable[[s
             note(id_, lookup)
 
 
-def _steps(rows: Iterable[int]) -> Iterator[list[int]]:
+def _rows_by_step(rows: Iterable[int]) -> Iterator[list[int]]:
     """Yield the rows in order, those of a few blocks at a time."""
-    blocks = (list(of_block) for _, of_block in groupby(sorted(rows), lambda row: row // ROWS_MAX))
+    blocks = (list(block_rows) for _, block_rows in groupby(sorted(rows), lambda row: row // ROWS_MAX))
     while step := list(islice(blocks, BLOCKS_STEP)):
-        yield [row for of_block in step for row in of_block]
+        yield [row for block_rows in step for row in block_rows]
 
 
 class _SpilledPart:
@@ -285,22 +304,28 @@ class _SpilledPart:
 
     def __init__(self, files: HistoryFiles, wanted: PageWanted) -> None:
         """Find the range of rows, and read the first step. This blocks."""
-        self._files, self._plan, self._ids = files, wanted.plan, wanted.ids
+        self._files = files
+        self._plan = wanted.plan
+        self._ids = wanted.ids
         begin, self.end = _bounds(files, wanted)
+        # An account has no rows from before it was opened. `wanted.number` is the number of the query's account.
         oldest = files.first_row_of_file_with(wanted.opened_index) if wanted.opened_index else 0
-        end, self._balance = self.end, None
+        end = self.end
+        self._balance = None
         if wanted.wants_balance and wanted.number is not None:
             last = files.last_before(wanted.number, end if wanted.query.newest_first else begin, oldest)
+            # Without an earlier row, the account still has its opening balance.
             last_row, self._balance = last or (-1, wanted.opening)
             if wanted.query.newest_first:
                 end = last_row + 1  # The later files need not be searched again.
         self._part = Part(self._plan, in_page_order(wanted.query, max(begin, oldest), end))
         self._candidates = Search(files, self._plan, wanted.ids, wanted.reversed_in_memory).rows(self._part.window)
         self._rows_read = 0
+        # If the query filters only by kind and status, these two sets decide a match. Otherwise `_kinds` is empty.
         self._kinds = deciding_kinds(evolve(wanted.query, statuses=()))
         self._reasons = reasons_of(wanted.query.statuses) if wanted.query.statuses else range(256)
         self._transfers: list[SpilledTransfer] = []
-        self.found: dict[int, int] = {}  # their rows, each with the account's balance
+        self.found: dict[int, int] = {}  # the row of each of `_transfers`, with the account's balance after it
         self.is_done = False
         self.read_some()
 
@@ -326,6 +351,10 @@ class _SpilledPart:
         return self._files.blocks_read + self._rows_read // ROWS_PER_BLOCK
 
     def _read_row(self, row: int, balance: int) -> None:
+        """Test a candidate row, and add it to the page if it matches.
+
+        The fast path accepts a row by its kind and status alone. All other rows go through the query's full filters.
+        """
         self._rows_read += 1
         alone = self._files.alone(row)
         if alone is not None:
@@ -337,11 +366,12 @@ class _SpilledPart:
             if block.statuses[row - block.first_row] in self._reasons and block.value(row, "kind") in self._kinds:
                 self._offer(row, block.transfer(row), balance)
                 return
-        payment, reason, value_of = _tested_of(self._files.block_of(row) if alone is None else alone, row)
-        if not self._plan.selects(value_of):
+        payment, reason, value_of = _filtered_fields(self._files.block_of(row) if alone is None else alone, row)
+        if not self._plan.selects(value_of):  # The index has returned a false positive.
             self._part.pass_over(row)
             return
-        query, spilled = self._plan.query, None
+        query = self._plan.query
+        spilled = None
         has_payment = not tests_payments(query) or row in matching_payments(query, self._ids, [payment])
         if has_payment and row_matches(query, reason, value_of):
             spilled = alone or self._files.block_of(row).transfer(row)
@@ -357,14 +387,15 @@ class _SpilledPart:
 
     def _is_hidden(self, spilled: SpilledTransfer) -> bool:
         """Whether a tenant must not see this row. If it were filtered out later, the short page would reveal it."""
-        within, ids = self._plan.query.within, self._ids
+        within = self._plan.query.within
+        ids = self._ids
         if not within or LOWERING_FLAGS.isdisjoint(spilled.record.optional):
             return False
         record = attrs.evolve(spilled.record, source=ids[spilled.source], target=ids[spilled.target])
         return not sees_row(within, record)
 
 
-def _tested_of(read: HistoryBlock | SpilledTransfer, row: int) -> tuple[Payment, int, ValueOf]:
+def _filtered_fields(read: HistoryBlock | SpilledTransfer, row: int) -> tuple[Payment, int, ValueOf]:
     """Return the fields of a row that the query's filters test. A block's optional values are decoded lazily."""
     if isinstance(read, SpilledTransfer):
         return (row, read.source, read.target, read.record.amount), read.record.reason, read.record.optional.get
@@ -379,7 +410,7 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
         if files.gives_way and wanted.plan.sifts:
             yield from [None] * SIFTING_PAUSES
     read = part.result()
-    if wanted.after is None:
+    if wanted.after is None:  # Only a page of the change feed has a position to continue after.
         return read
     if wanted.step_end is not None:
         last = yield from io_step(partial(_last_row, files, wanted.step_end))
@@ -399,12 +430,14 @@ def _last_row(files: HistoryFiles, index: LogIndex) -> LastRow | None:
 
 def _with_offsets(files: HistoryFiles, rows: list[int], read: PageRead, end: int) -> Work[PageRead]:
     """Add what the change feed needs: each row's offset within its log entry, and the position to resume from."""
+    # The feed resumes after the last row that was examined, so that row needs an offset, too.
     last = (end if read.end.next_row is None else read.end.next_row) - 1
     index = LogIndex((yield from io_step(partial(files.index_of, last))))
-    rows, indexes = [*rows, last], [*[transfer.record.index for transfer in read.transfers], index]
+    rows = [*rows, last]
+    indexes = [*[transfer.record.index for transfer in read.transfers], index]
     row_of_entry = dict(zip(indexes, rows, strict=True))  # any of its rows
     first_rows = dict[int, int]()
-    for step in _steps(row_of_entry.values()):
+    for step in _rows_by_step(row_of_entry.values()):
         first_rows.update((yield from io_step(partial(files.first_rows_of_entries, step))))
     *offsets, last_offset = [row - first_rows[row_of_entry[entry]] for row, entry in zip(rows, indexes, strict=True)]
     return attrs.evolve(read, places=tuple(offsets), behind=(index, last_offset + 1))
@@ -412,9 +445,14 @@ def _with_offsets(files: HistoryFiles, rows: list[int], read: PageRead, end: int
 
 def _bounds(files: HistoryFiles, wanted: PageWanted) -> tuple[int, int]:
     """Return the first row that may match, and the one after the last."""
-    query, begin, end = wanted.query, wanted.begin, wanted.end
+    query = wanted.query
+    begin = wanted.begin
+    end = wanted.end
     if wanted.after is not None:
-        index, skipped = wanted.after.index, max(wanted.after.place - wanted.openings, 0)
+        # Resume the change feed inside a log entry. The position also counts the entry's account openings, which are no
+        # rows.
+        index = wanted.after.index
+        skipped = max(wanted.after.place - wanted.openings, 0)
         begin = min(files.first_row_behind(index - 1) + skipped, files.first_row_behind(index))
     if query.since_ns:
         begin = max(begin, files.first_row_at(query.since_ns))
@@ -426,8 +464,12 @@ def _bounds(files: HistoryFiles, wanted: PageWanted) -> tuple[int, int]:
 
 
 def _read_balances(files: HistoryFiles, wanted: BalancesWanted) -> Work[BalancesRead]:
-    """Move the balances towards the wanted moment, by one file at most, so that other reads need not wait long."""
+    """Roll all balances forward or back towards a past time or index.
+
+    One call crosses at most one file, so that other reads need not wait long.
+    """
     goal, goal_index = yield from io_step(partial(_first_row_after, files, wanted.moment))
+    # The balances are those before `wanted.row`. So going back starts by undoing the previous row.
     reader = yield from io_step(partial(files.reader_of, wanted.row - 1 if goal < wanted.row else wanted.row))
     row = min(max(goal, reader.first_row), reader.end_row)
     balances = yield from balances_before(reader, row, wanted.balances, wanted.row)

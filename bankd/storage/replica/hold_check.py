@@ -1,7 +1,18 @@
-"""Verify a ledger's holds by replaying them from its history (guarantees M8 and M9).
+"""Verify a ledger's holds by replaying them from its history. row_check.py passes in the rows.
+
+A hold reserves money until it is captured, released or expired. Its captured, released, expired and remaining amounts
+must add up to what it reserved (guarantee M9), and the open holds make up what each account has reserved (M8).
 
 The holds that are still open at the end must equal the ledger's own. During the replay, each open hold takes about 200
 bytes of memory.
+
+The optional columns of a row mean:
+
+- `hold`: the id of the hold that the row changes
+- `held`: what the hold still reserves after the row
+- `released`: what the row gives back to the payer
+- `asked`: what a new hold or an extension asked to reserve
+- `beyond`: what a capture took in excess of the hold
 """
 
 from bisect import bisect_right
@@ -34,15 +45,18 @@ class _HoldRow(NamedTuple):
 
 
 class _HoldFigures(NamedTuple):
-    """The numeric fields of an `OpenHold`, computed from the rows replayed so far."""
+    """The numeric fields of an `OpenHold`, computed from the rows replayed so far.
+
+    `amount` is all that the hold has reserved, including extensions, and `held` is what remains of that.
+    """
 
     source: int
     target: int
     amount: int
     held: int
     captured: int
-    parts: int
-    number: int
+    parts: int  # how many partial captures and releases it has had
+    number: int  # how many holds were placed before it
     created_ns: int
     expires_ns: int
     extensions: int = 0
@@ -60,7 +74,7 @@ class HoldCheck:
         self._placed = 0
 
     def add(self, entries: EntryRows, rows: TransferRows) -> None:
-        """Follow the next rows. The first run of `entries` begins with the first of them."""
+        """Replay the next rows. `entries` has the time of each run of rows, starting with the first of `rows`."""
         columns = [(name, rows.optional[name]) for name in _COLUMNS if name in rows.optional]
         for at, kind in rows.optional.get("kind", {}).items():
             if kind in KINDS_OF_HOLDS and rows.statuses[at] == _OK:
@@ -70,7 +84,9 @@ class HoldCheck:
                 row = _HoldRow(kind, rows.ids[at], rows.sources[at], rows.targets[at], amount, time_ns, values)
                 if kind == LegKind.HOLD:
                     self._place(row)
-                elif "hold" in values or amount or kind != LegKind.CAPTURE:  # Otherwise it needed no hold (K63).
+                # Skip a capture that names no hold and is all excess: `beyond_hold` allows that without an open hold
+                # (K63).
+                elif "hold" in values or amount or kind != LegKind.CAPTURE:
                     self._change(row)
 
     def finish(self, holds: Iterable[OpenHold], placed: int) -> None:
@@ -88,12 +104,14 @@ class HoldCheck:
         require(placed == self._placed, f"a count of {self._placed} holds that were placed, not {placed}")
 
     def _place(self, row: _HoldRow) -> None:
-        values, held = row.values, row.values.get("held", 0)
+        values = row.values
+        held = row.values.get("held", 0)
         if row.amount or not 0 <= held <= values.get("asked", 0) <= BALANCE_MAX:
             raise _fault(row.tx_id, "to move nothing, and to reserve at most what it asked for")
         if not 0 <= values.get("expires_in_ms", 0) <= EXPIRES_IN_MS_MAX:
             raise _fault(row.tx_id, f"to expire within {EXPIRES_IN_MS_MAX} ms, or never")
-        if held:  # otherwise it had `up_to` or `continues`, and nothing to reserve
+        # A hold for "as much as is available" (`up_to`, `continues`) may reserve nothing, and then never opens.
+        if held:
             expires_ns = expiry_ns(row.time_ns, values)
             hold = _HoldFigures(
                 row.source,
@@ -110,7 +128,8 @@ class HoldCheck:
             self._placed += 1
 
     def _change(self, row: _HoldRow) -> None:
-        hold_id, left = row.values.get("hold", ""), row.values.get("held", 0)
+        hold_id = row.values.get("hold", "")
+        left = row.values.get("held", 0)
         packed = self._open.pop(hold_id, None)
         if packed is None:
             raise _fault(hold_id, f"to be open for {_name(row)}")
@@ -126,7 +145,9 @@ class HoldCheck:
 
 
 def _check_change(hold_id: str, hold: _HoldFigures, row: _HoldRow) -> None:
-    was_due, is_expiry = is_due(hold.expires_ns, row.time_ns), row.kind == LegKind.EXPIRE
+    """Check that the row has the hold's accounts, and is an expiry exactly if the hold's time had run out."""
+    was_due = is_due(hold.expires_ns, row.time_ns)
+    is_expiry = row.kind == LegKind.EXPIRE
     if (row.source, row.target) != (hold.source, hold.target):
         raise _fault(hold_id, f"to have the accounts of {_name(row)}")
     if was_due != is_expiry:
@@ -142,6 +163,7 @@ def _extended(hold_id: str, hold: _HoldFigures, row: _HoldRow) -> _HoldFigures:
 
 
 def _check_reduction(hold_id: str, hold: _HoldFigures, row: _HoldRow) -> None:
+    """Check the amounts of a capture, a release or an expiry."""
     left, released = row.values.get("held", 0), row.values.get("released", 0)
     if min(row.amount, released, left) < 0 or row.amount + released + left != hold.held:
         parts = f"moves {row.amount}, releases {released} and leaves {left}"

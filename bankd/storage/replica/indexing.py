@@ -1,5 +1,9 @@
 """Maintain a node's id index (storage/history/id_index.py): add files, merge segments, and rebuild damaged ones.
 
+The index finds an old transfer in the history files by its id. Like an LSM tree, it consists of immutable files, called
+*segments*. Each covers some consecutive history files, and has a Bloom filter in memory. The methods are background
+jobs (jobs.py): `io_step` runs a blocking call, and `yield None` lets other tasks run.
+
 Two kinds of work run concurrently, so that a merge that takes a minute delays no snapshot. `add` appends segments when
 a snapshot is taken, received or restored at startup; its calls are serialized. `compact` replaces existing segments.
 
@@ -36,11 +40,11 @@ from bankd.storage.replica.segment_drafts import SegmentDraft
 from bankd.types import Report, no_report
 
 BLOCKS_STEP: Final = 32  # read from a history file at once: less than a megabyte
-HASHED_BLOCKS_STEP: Final = 8  # some 5 ms
+HASHED_BLOCKS_STEP: Final = 8  # the blocks whose ids are hashed between two pauses: some 5 ms
 LONG_MERGE_FILES_MIN: Final = 32  # Merging this many files takes more than a second.
-SHARE_FILES_MIN: Final = 3
+SHARE_FILES_MIN: Final = 3  # A long merge advances by at least this many files' ids for each new history file.
 
-_ADDING: Final = "indexing"  # temporary names
+_ADDING: Final = "indexing"  # This and the next two are the temporary names of segments being written.
 _TIDYING: Final = "merging"
 _MERGING_LONG: Final = "merging-long"
 
@@ -99,13 +103,16 @@ class Indexer:
     def _add(
         self, kind: RowKind, files: Sequence[HistoryFile], report: Report, collected: Mapping[HistoryFile, TableBuilder]
     ) -> Work[None]:
+        """Extend the index of one kind to all `files`. Reuse segments on disk, and build the missing ones."""
         index = self._indexes[kind]
         if not _fits(index.files, files):
             # The snapshot's files differ from the indexed ones, so one of the two states is wrong and will be replaced.
             # Until then the current ledger keeps the old index, whose lookups may fail.
             fitting = takewhile(lambda segment: _fits(segment.contents.files, files), index.segments)
             index = self._indexes[kind] = IdIndex(tuple(fitting))
-        number, end_row, added = len(index.files), index.end_row, list[Segment]()
+        number = len(index.files)
+        end_row = index.end_row
+        added = list[Segment]()
         if number >= len(files):
             return
         names = yield from io_step(self._store.segment_names)
@@ -116,7 +123,8 @@ class Indexer:
                 segment = yield from self._make(file, end_row, _ADDING, collected.get(file))
                 self.files_read += file not in collected
             added.append(segment)
-            number, end_row = segment.contents.files[-1].number + 1, segment.contents.end_row
+            number = segment.contents.files[-1].number + 1
+            end_row = segment.contents.end_row
             if not collected:
                 report("history files indexed", min(number, len(files)), len(files))
         loaded = yield from self._merge_and_load(added, _ADDING)
@@ -151,10 +159,12 @@ class Indexer:
         with suppress(DiskFull, SegmentUnusable):
             draft = yield from SegmentDraft.begin(self._store, contents, [table], draft_name)
             return (yield from draft.finish())
+        # The segment could not be stored, so keep it in memory.
         data = yield from io_step(lambda: b"".join(encode_segment(contents, [table], filter_bits([file]))))
         return Segment(partial(BytesFile, data), file.kind, file.number)
 
     def _collect(self, file: HistoryFile, first_row: int) -> Work[TableBuilder]:
+        """Read the ids of a history file, which must begin at `first_row`."""
         reader = yield from io_step(lambda: self._readers.reader(file))
         if reader.first_row != first_row:
             raise damaged(reader.path, 0, f"rows from {first_row} on, not {reader.first_row}")
@@ -177,8 +187,9 @@ class Indexer:
         The filters of single files would take three times the memory.
         """
         merged = list[Segment]()
-        for is_new, following in groupby(segments, lambda segment: segment.filter is None):
-            for group in merges([*following]):
+        # A segment that was found on disk has its filter loaded already, and a newly built one has not.
+        for is_new, adjacent in groupby(segments, lambda segment: segment.filter is None):
+            for group in merges([*adjacent]):
                 if is_new and len(group) > 1:
                     with suppress(DiskFull, SegmentUnusable):
                         draft = yield from self._begin_merge(group, draft_name)
@@ -206,6 +217,7 @@ class Indexer:
 
         Raises SegmentUnusable if a merge finds a damaged segment. The next call rebuilds it.
         """
+        # A long merge gets one share of work for each file that is new since the last call, and at least one.
         shares = max(len(listed) - self._files_compacted, 1) if self._files_compacted else 1
         self._files_compacted = len(listed)
         for kind, index in [*self._indexes.items()]:
@@ -272,14 +284,15 @@ class Indexer:
     def _repair(self, index: IdIndex, segment: Segment) -> Work[None]:
         """Rebuild a failed segment, unless the error was transient, such as too many open files."""
         contents = segment.contents
-        segment.has_failed = False
+        segment.has_failed = False  # Read all of it again. A read that fails sets the flag again.
         with suppress(SegmentUnusable):
             for number in range(len(contents.files)):
                 yield from io_step(partial(segment.part, number, len(contents.files)))
             yield from io_step(partial(_load_filters, [segment]))
         if not segment.has_failed:
             return
-        made, end_row = list[Segment](), contents.first_row
+        made = list[Segment]()
+        end_row = contents.first_row
         for file in contents.files:
             made.append((yield from self._make(file, end_row, _TIDYING)))
             end_row = made[-1].contents.end_row

@@ -19,7 +19,7 @@ from typing import Final, TypeVar
 
 T = TypeVar("T")
 
-SLICES_IN_A_ROW_MAX: Final = 64  # some 30 ms, as long as a turn that applies batches
+SLICES_IN_A_ROW_MAX: Final = 64  # some 30 ms, about as long as the node's loop takes to apply large batches
 
 Step = Callable[[], None] | None
 Work = Generator[Step, None, T]
@@ -77,7 +77,8 @@ def keeping_pace(work: Work[T], slices_due: Callable[[], int]) -> Work[T]:
             return result
         error = None
         if step is None:
-            done, in_a_row = done + 1, in_a_row + 1
+            done = done + 1
+            in_a_row = in_a_row + 1
             if done < slices_due() and in_a_row < SLICES_IN_A_ROW_MAX:
                 continue
         in_a_row = 0
@@ -127,11 +128,12 @@ class JobQueue:
         return True
 
     def in_round_robin(self, work: Work[None]) -> Work[None]:
-        """Run `work` as a job of this queue. After each of its steps, the jobs that wait run."""
+        """Run `work` as a job that goes to the back of this queue after each step, so that other jobs can run."""
         with suppress(StopIteration):
             yield from self._run_step(work, next(work))
 
     def _run_step(self, work: Work[None], step: Step) -> Work[None]:
+        """Yield one step of `work`, and queue its next step as a new job."""
         error: Exception | None = None
         try:
             yield step

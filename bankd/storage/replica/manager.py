@@ -1,5 +1,9 @@
 """Take snapshots of this node, send them to followers, and receive those of the leader.
 
+The work runs as background jobs (jobs.py), which are generators. Their *driver*, a real node or the simulator, runs
+each `io_step`, and lets other tasks run after each *slice* of CPU work. To *seal* a snapshot is to make it durable
+under its final name. Rows are *spilled* once they have moved from memory to history files.
+
 Each kind of work has its own queue, so that none waits for another. `taking` has one long job for each snapshot.
 `sending` and `receiving` have one short job for each chunk; the job of the last received chunk restores the whole
 snapshot. All of them use the same store, so the driver makes one blocking call at a time, across all queues.
@@ -69,9 +73,11 @@ from bankd.wire.operator_calls import (
 )
 from bankd.wire.snapshots.rows import encode_block
 
-SENT_BYTES: Final = 512 << 10  # of a file in one message: a follower writes and syncs that in some milliseconds
-SPILLED_ROWS_OF_ONE: Final = 80  # so many in history files take the memory of one that is not
-# A snapshot with a history file has some 1,400 slices, so it is done after a sixth of the next file.
+# The snapshot bytes in one message; a follower writes and syncs them in some milliseconds.
+SENT_BYTES: Final = 512 << 10
+SPILLED_ROWS_PER_MEMORY_ROW: Final = 80  # This many spilled rows take as much memory as one row in memory.
+# A snapshot in progress must do one slice for every this many new rows. With a history file it has some 1,400 slices,
+# so it is done before new rows fill a sixth of the next file.
 ROWS_PER_SLICE: Final = 32
 CHUNKS_WAITING_MAX: Final = 16  # one for each follower, and one from the leader; the rest are repeated requests
 READERS_MAX: Final = 4  # open snapshots; one that is deleted meanwhile stays readable
@@ -106,11 +112,12 @@ class SnapshotManager:
     _log_event: Callable[[SnapshotEvent, LogIndex, str], None]
     _sent_bytes: int = attrs.field(kw_only=True, default=SENT_BYTES)
     _file_rows: int = attrs.field(kw_only=True, default=FILE_ROWS)  # of a history file
-    _indexer: Indexer = attrs.field(  # that the start has used
+    _indexer: Indexer = attrs.field(  # Pass the one that loaded the id index at startup.
         kw_only=True, default=attrs.Factory(lambda own: Indexer(own._store.history), takes_self=True)
     )
     _report: Report = attrs.field(kw_only=True, default=no_report)  # gets the progress of long steps
-    _fit: Callable[[int], Fit] = attrs.field(kw_only=True, default=lambda rows: Fit.BESIDE)  # for so many rows
+    # Tells whether the node has memory for a state with the given number of rows.
+    _fit: Callable[[int], Fit] = attrs.field(kw_only=True, default=lambda rows: Fit.BESIDE)
     _keep_open_s: float = attrs.field(kw_only=True, default=0.0)
     _clock: Callable[[], float] = attrs.field(kw_only=True, default=lambda: 0.0)
     history: HistoryJobs = attrs.field(init=False)
@@ -121,8 +128,8 @@ class SnapshotManager:
     # The time of the last entry in the newest snapshot, or 0 if there is no snapshot.
     newest_time_ns: int = attrs.field(init=False, default=0)
     _readers: dict[SnapshotRef, SnapshotReader] = attrs.field(init=False, factory=dict)
-    _received_index: LogIndex = attrs.field(init=False, default=LogIndex(0))
-    _lately_read: set[SnapshotRef] = attrs.field(init=False, factory=set)  # since the last one was sealed
+    _received_index: LogIndex = attrs.field(init=False, default=LogIndex(0))  # of the last installed snapshot
+    _read_since_seal: set[SnapshotRef] = attrs.field(init=False, factory=set)
     _open_until_s: dict[SnapshotRef, float] = attrs.field(init=False, factory=dict)
     _ignored_content_id: bytes = attrs.field(init=False, default=b"")  # of a snapshot that cannot be restored here
 
@@ -137,8 +144,7 @@ class SnapshotManager:
         return self.taking, self.sending, self.receiving, *self.history.job_queues
 
     def due_history_bytes(self, ledger: Ledger) -> int:
-        """Estimate the room for the next file of transfers, with its ids, if the ledger has all of them;
-        otherwise 0.
+        """Estimate the disk space for the next history file and its index. Return 0 until enough rows are in memory.
 
         In a bank that has had holds, every row may be one that changes a hold, as when many expire together.
         """
@@ -150,9 +156,9 @@ class SnapshotManager:
         return max(sizes) + (LINK_BYTES * self._file_rows if ledger.holds_placed else 0)
 
     def handle_effects(self, effects: Effects) -> None:
-        """Put the snapshot work that a turn asks for into the queues."""
+        """Queue the snapshot work and the history reads that the replica asks for."""
         if effects.snapshot_due is not None:
-            self.taking.put(partial(self._take_in_time, effects.snapshot_due))
+            self.taking.put(partial(self._take_paced, effects.snapshot_due))
         for wanted in effects.chunks_wanted:
             self.sending.put(partial(self._send, wanted))
         for asked in effects.wanted:
@@ -186,10 +192,10 @@ class SnapshotManager:
 
     # Taking
 
-    def _take_in_time(self, due: SnapshotDue) -> Work[None]:
-        """Rows that come meanwhile stay in memory.
+    def _take_paced(self, due: SnapshotDue) -> Work[None]:
+        """Take a snapshot, at a pace that keeps up with new writes.
 
-        So the faster they come, the more of the event loop a snapshot takes.
+        Rows that arrive meanwhile stay in memory. So the faster they arrive, the fewer pauses the snapshot makes.
         """
         return keeping_pace(self._take(due), lambda: due.state.later_rows // ROWS_PER_SLICE)
 
@@ -201,7 +207,8 @@ class SnapshotManager:
                     self._store.history, self._indexer, due.state, self._file_rows, self._report, due.version
                 )
         except (DiskFull, SnapshotDamaged, HistoryUnreadable) as error:
-            # What cannot be read was just written, and is in no snapshot. The next one writes it again.
+            # An unreadable history file needs no repair here: it was just written, and no snapshot lists it. The next
+            # snapshot writes it again.
             self._give_up(due, error)
             return
         yield from self._write(due, spilled)
@@ -258,11 +265,15 @@ class SnapshotManager:
             self._post(ChunkRead(wanted, data))
 
     def read(self, asked: ReadSnapshot, answer: Callable[[SnapshotPart | Refusal], None]) -> bool:
-        """Read a part of a snapshot's file for an operator; `answer` is called with it later. False: too much waits."""
+        """Queue a read of a part of a snapshot for an operator, and call `answer` with the result later.
+
+        Return False if the queue is full.
+        """
         return self.sending.put(partial(self._read, asked, answer))
 
     def _read(self, asked: ReadSnapshot, answer: Callable[[SnapshotPart | Refusal], None]) -> Work[None]:
-        offset, snapshot = asked.offset, self._named(asked)
+        offset = asked.offset
+        snapshot = self._requested_snapshot(asked)
         if snapshot is None:
             answer(snapshot_not_found(asked.index, asked.term))
         elif offset > snapshot.size_bytes:
@@ -282,8 +293,8 @@ class SnapshotManager:
                     SnapshotPart(snapshot.index, snapshot.term, snapshot.size_bytes, snapshot.content_id, offset, data)
                 )
 
-    def _named(self, asked: ReadSnapshot) -> SnapshotRef | None:
-        """The snapshot that was asked for: one that is still being read may have been deleted since."""
+    def _requested_snapshot(self, asked: ReadSnapshot) -> SnapshotRef | None:
+        """Find the requested snapshot, which may be deleted but still open. The index 0 means the newest one."""
         if not asked.index:
             return next(iter(self._store.snapshots), None)
         known = (*self._store.snapshots, *self._readers)
@@ -297,7 +308,7 @@ class SnapshotManager:
         Raises:
           SnapshotDamaged: it is marked as damaged now.
           SnapshotGone: it was deleted.
-          _HistoryUnusable: the history file that has this part is noted now.
+          _HistoryUnusable: the history file that has this part cannot be read, and is now marked for repair.
         """
         try:
             reader = yield from self._reader(snapshot)
@@ -309,22 +320,25 @@ class SnapshotManager:
             why = str(error)
             self._log_event(SnapshotEvent.DAMAGED, snapshot.index, why)
             yield from io_step(lambda: self._store.mark_damaged(snapshot, why))
-            yield from self._forget(snapshot)
+            yield from self._close_reader(snapshot)
             raise
 
     def _read_history_part(
         self, snapshot: SnapshotRef, files: tuple[HistoryFile, ...], number: int, size: int, offset: int
     ) -> Work[bytes]:
-        """Verify all of a history file once before any of it is sent."""
+        """Read from history file `number`, after verifying the whole file once.
+
+        `offset` counts through the snapshot's own file and then all of `files`.
+        """
         file = files[number]
         known = self.history.unusable.get(file_name(file))
-        if isinstance(known, SnapshotDamaged):  # a follower asks again and again
+        if isinstance(known, SnapshotDamaged):  # A follower keeps retrying, so do not verify the file each time.
             raise _HistoryUnusable(str(known))
         try:
             if not self._store.history.is_checked(file):
                 yield from self.history.check(file)
             begin = offset - (snapshot.size_bytes - sum(file.size_bytes for file in files[number:]))
-            # Not by the snapshot's reader: that may still have a file open that was replaced.
+            # Read through the store. The snapshot's reader may still have a file open that was replaced since.
             return (yield from io_step(lambda: self._store.history.reader(file).pread(size, begin)))
         except (SnapshotDamaged, HistoryUnreadable) as error:
             self.history.note_unusable(error)
@@ -332,7 +346,7 @@ class SnapshotManager:
 
     def _reader(self, snapshot: SnapshotRef) -> Work[SnapshotReader]:
         """Open a snapshot, and verify all of it once before any of it is sent."""
-        self._lately_read.add(snapshot)
+        self._read_since_seal.add(snapshot)
         self._open_until_s[snapshot] = self._clock() + self._keep_open_s
         if (reader := self._readers.pop(snapshot, None)) is not None:
             self._readers[snapshot] = reader  # Move it to the end: the least recently used one is closed first.
@@ -344,7 +358,7 @@ class SnapshotManager:
             yield from io_step(reader.close)
             raise
         if len(self._readers) >= READERS_MAX:
-            yield from self._forget(next(iter(self._readers)))
+            yield from self._close_reader(next(iter(self._readers)))
         self._readers[snapshot] = reader
         return reader
 
@@ -359,14 +373,14 @@ class SnapshotManager:
         now_s = self._clock()
         self._open_until_s = {snapshot: until_s for snapshot, until_s in self._open_until_s.items() if until_s > now_s}
         for snapshot in [*self._readers]:
-            if snapshot not in (*self._store.snapshots, *self._lately_read, *self._open_until_s):
-                yield from self._forget(snapshot)
-        self._lately_read.clear()
+            if snapshot not in (*self._store.snapshots, *self._read_since_seal, *self._open_until_s):
+                yield from self._close_reader(snapshot)
+        self._read_since_seal.clear()
         deleted = [reader for snapshot, reader in self._readers.items() if snapshot not in self._store.snapshots]
         self.sealed_bytes = self._store.size_bytes + sum(reader.own_bytes for reader in deleted)
         return pruned
 
-    def _forget(self, snapshot: SnapshotRef) -> Work[None]:
+    def _close_reader(self, snapshot: SnapshotRef) -> Work[None]:
         if (reader := self._readers.pop(snapshot, None)) is not None:
             yield from io_step(reader.close)
 
@@ -388,19 +402,23 @@ class SnapshotManager:
             if incoming.is_complete:
                 yield from self._install(incoming)
         except (DiskFull, SnapshotDamaged, HistoryUnreadable, DataDirForeign) as error:
-            # Valid bytes that contain no valid state will fail again.
-            is_no_state = isinstance(error, SnapshotDamaged) and error.offset is None
+            # Damage without an offset means that the checksums are right, but the content is no valid ledger. Receiving
+            # the same bytes again would not help.
+            has_invalid_content = isinstance(error, SnapshotDamaged) and error.offset is None
             self._log_event(
-                SnapshotEvent.DAMAGED if is_no_state else SnapshotEvent.NOT_RECEIVED, snapshot.index, str(error)
+                SnapshotEvent.DAMAGED if has_invalid_content else SnapshotEvent.NOT_RECEIVED, snapshot.index, str(error)
             )
-            if is_no_state or isinstance(error, DataDirForeign):
+            if has_invalid_content or isinstance(error, DataDirForeign):
                 self._ignored_content_id = snapshot.content_id
             path = error.path if isinstance(error, SnapshotDamaged) else None
-            if path is not None:  # of a history file that was here already: otherwise it would be skipped again
+            # If the damage is in a history file that was here already, rename it. Otherwise the next transfer would
+            # skip that file again.
+            if path is not None:
                 yield from io_step(lambda: self._store.history.set_aside(path))
             yield from io_step(incoming.abandon)
 
     def _install(self, incoming: IncomingSnapshot) -> Work[None]:
+        """Restore the ledger from a fully received snapshot, seal the snapshot, and hand the ledger to the replica."""
         snapshot = incoming.snapshot
         rows = yield from _count_rows(incoming, sum(file.kind.file_rows(self._file_rows) for file in incoming.files))
         fit = self._fit(rows)
@@ -443,23 +461,28 @@ def _verify(chunks: Iterator[bytes]) -> Work[None]:
 
 
 def _count_rows(incoming: IncomingSnapshot, spilled_rows: int) -> Work[int]:
-    """How many rows the snapshot has, by its head.
+    """Estimate the memory that a snapshot needs, in rows, from the counts in its first block.
 
-    Those in history files count less, because only their ids take memory.
+    Rows in history files count less, because only their ids take memory.
     """
     chunks = incoming.chunks()
     chunk = yield from io_step(lambda: next(chunks, b""))
     head = next(blocks_of(chunk, f"snapshot {incoming.snapshot.index}"), None)
-    return max(0, head.rows - spilled_rows) + spilled_rows // SPILLED_ROWS_OF_ONE if isinstance(head, StateHead) else 0
+    return (
+        max(0, head.rows - spilled_rows) + spilled_rows // SPILLED_ROWS_PER_MEMORY_ROW
+        if isinstance(head, StateHead)
+        else 0
+    )
 
 
 def _write(due: SnapshotDue, spilled: Spilled | None, writer: SnapshotWriter, report: Report) -> Work[None]:
     """Encode the state block by block, a slice each, and write it in chunks.
 
-    Joining a chunk takes longer than a slice.
+    Joining the blocks of a chunk takes longer than a slice may, so it is part of the blocking step.
     """
     blocks: list[bytes] = []
-    size, rows = 0, due.state.head.rows - (0 if spilled is None else spilled.rows + spilled.requests)
+    size = 0
+    rows = due.state.head.rows - (0 if spilled is None else spilled.rows + spilled.requests)
     for number, block in enumerate(due.state.blocks(spilled)):
         encoded = encode_block(block)
         if size + len(encoded) > CHUNK_BYTES:

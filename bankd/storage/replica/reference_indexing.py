@@ -1,5 +1,8 @@
 """Maintain a node's index of references and labels (storage/history/reference_index.py) in the background.
 
+The index lets a search by reference or label skip most of the history files, which hold the old transfers. It consists
+of immutable files, called *segments*. The methods are generators that yield their blocking steps (jobs.py).
+
 No start, snapshot or log entry waits for this work. `update` compares the index with the history files, and builds what
 is missing. This covers new files, data from a version that had no such index, and segments that were deleted or
 damaged. A segment that an older program wrote without labels serves searches by reference until it is replaced.
@@ -51,7 +54,7 @@ class ReferenceIndexer:
           DiskFailed: also DiskFull, if a segment would take the room that writes need.
         """
         groups = [tuple(files[first : first + MERGED_FILES]) for first in range(0, len(files), MERGED_FILES)]
-        yield from io_step(partial(self._match_folder, groups))
+        yield from io_step(partial(self._reconcile_with_disk, groups))
         files_read = 0
         for group in reversed(groups):
             for file in reversed(group):
@@ -70,7 +73,7 @@ class ReferenceIndexer:
         if (segment := self.index.segment_of(file)) is not None:
             segment.part(segment.contents.files.index(file), len(segment.contents.files))
 
-    def _match_folder(self, groups: Sequence[tuple[HistoryFile, ...]]) -> None:
+    def _reconcile_with_disk(self, groups: Sequence[tuple[HistoryFile, ...]]) -> None:
         """Forget the segments that are damaged, gone or outdated, open those that fit, and delete all others."""
         names, listed = (
             set(self._store.segment_names(of_references=True)),
@@ -84,6 +87,7 @@ class ReferenceIndexer:
         sound = names - {segment.contents.name for segment in unusable}
         self.index.remove(unusable)
         for group in groups:
+            # Prefer the merged segment of the whole group, and fall back to the segments of single files.
             for files in (group, *[(file,) for file in group]):
                 if files[0] not in self.index:
                     self._open(files, sound)
@@ -91,7 +95,8 @@ class ReferenceIndexer:
 
     def _open(self, files: tuple[HistoryFile, ...], names: Collection[str]) -> None:
         """Add the stored segment of exactly these files, if there is one. A bucket is checked when it is read."""
-        name, first = segment_name(files, of_references=True), files[0]
+        name = segment_name(files, of_references=True)
+        first = files[0]
         if name in names:
             with suppress(SegmentUnusable):
                 segment = Segment(partial(self._store.open_segment, name), first.kind, first.number, of_references=True)
@@ -99,8 +104,10 @@ class ReferenceIndexer:
                     self.index.add(segment)
 
     def _index_file(self, file: HistoryFile) -> Work[None]:
+        """Build the segment of one history file. Skip its blocks if it is known to have no reference or label."""
         reader = yield from io_step(partial(self._store.reader, file))
-        records, rows = list[Records](), range(reader.first_row, reader.end_row)
+        records = list[Records]()
+        rows = range(reader.first_row, reader.end_row)
         for row in () if file in self._store.without_references else rows[:: BLOCKS_STEP * ROWS_MAX]:
             for block in (yield from io_step(partial(reader.blocks_from, row, BLOCKS_STEP))):
                 if isinstance(block, HistoryBlock) and not block.optional.keys().isdisjoint(KEY_COLUMNS):

@@ -5,7 +5,7 @@
         for _ in builder.take(chunk): ...
     state = builder.finish(header)
 
-A snapshot is sound if its bytes are those that were sealed, its rows form a valid ledger, and its header matches that
+A snapshot is sound if its bytes are those that were written, its rows form a valid ledger, and its header matches that
 ledger. The reader of the chunks checks the bytes (storage/). This module checks the rest, for every caller that starts
 from a snapshot, receives, verifies, shows, saves or restores one. Index, time and digest of the header are compared
 with the rows, so a file whose parts belong to different states is refused.
@@ -33,7 +33,7 @@ from bankd.types import NodeId, Report, no_report
 from bankd.wire.entries import decode_configuration
 from bankd.wire.snapshots.rows import decode_blocks
 
-_ROWS: Final = "the rows of a ledger"
+_ROWS: Final = "the rows of a ledger"  # what an error message says was expected
 
 
 @attrs.frozen(eq=False)
@@ -75,10 +75,10 @@ class StateBuilder:
         """Check the ledger against the header, and return the state. Every `take` must have run to its end."""
         with _as_damage(self._name, _ROWS):
             ledger = self._ledger.finish()
-        said = (header.index, header.time_ns, header.digest)
+        in_header = (header.index, header.time_ns, header.digest)
         actual = (ledger.applied_index, ledger.last_time_ns, ledger.digest)
-        if said != actual:
-            raise _damaged(self._name, f"rows of index, time and digest {_shown(*said)}, not {_shown(*actual)}")
+        if in_header != actual:
+            raise _damaged(self._name, f"rows of index, time and digest {_shown(*in_header)}, not {_shown(*actual)}")
         with _as_damage(self._name, "a configuration"):
             configuration, addresses = decode_configuration(header.configuration)
         return State(header, ledger, configuration, addresses)
@@ -92,6 +92,7 @@ def blocks_of(chunk: bytes, name: str) -> Iterator[Block]:
 
 @contextmanager
 def _as_damage(name: str, expected: str) -> Iterator[None]:
+    """Turn decoding errors into SnapshotDamaged, or into DataDirForeign if a newer release wrote the data."""
     try:
         yield
     except StateNewer as error:
@@ -110,7 +111,7 @@ def _shown(index: int, time_ns: int, digest: bytes) -> str:
 
 @attrs.frozen(eq=False)
 class Restored:
-    """A state and its place in the log."""
+    """A restored state, and the snapshot that it came from."""
 
     snapshot: SnapshotRef
     state: State
@@ -136,7 +137,8 @@ def restore(
       SnapshotDamaged: the file is damaged, holds no valid ledger, or its header does not match it.
       DataDirForeign: a newer program wrote it.
     """
-    builder, chunks = StateBuilder(f"snapshot {snapshot.index}", spilled), source.chunks()
+    builder = StateBuilder(f"snapshot {snapshot.index}", spilled)
+    chunks = source.chunks()
     while (chunk := (yield from io_step(lambda: next(chunks, None)))) is not None:
         yield from builder.take(chunk)
         report(f"rows of snapshot {snapshot.index} read", *builder.rows)

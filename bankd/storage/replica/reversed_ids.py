@@ -30,19 +30,23 @@ class ReversedIds:
         return bytearray(MARKS)
 
     def knows(self, file: HistoryFile, file_rows: int) -> bool:
+        """Whether all `file_rows` rows of the file have been scanned."""
         return self._rows_known.get(file.content_id, 0) >= file_rows
 
-    def learn_some(self, file: HistoryFile, reader: HistoryReader, file_rows: int) -> int:
+    def scan_next_blocks(self, file: HistoryFile, reader: HistoryReader, file_rows: int) -> int:
         """Read the next blocks of a file, and return how many. This blocks."""
-        known = self._rows_known.get(file.content_id, 0)
-        blocks = reader.transfer_blocks(reader.end_row - file_rows + known, STEP_BLOCKS)
+        scanned_rows = self._rows_known.get(file.content_id, 0)
+        blocks = reader.transfer_blocks(reader.end_row - file_rows + scanned_rows, STEP_BLOCKS)
         for block in blocks:
             for original in block.values("reverses").values():
                 self._marks[crc32(original.encode()) % MARKS] = 1
-        self._rows_known[file.content_id] = known + sum(map(len, blocks))
+        self._rows_known[file.content_id] = scanned_rows + sum(map(len, blocks))
         return len(blocks)
 
     def may_have(self, in_memory: frozenset[str], ids: Sequence[str]) -> Iterable[int]:
-        """Return for each id whether it may be reversed, according to the scanned files or to `in_memory`."""
+        """Return for each id whether it may be reversed, according to the scanned files or to `in_memory`.
+
+        `in_memory` has the ids whose reversals are too recent to be in a history file.
+        """
         marks = self._marks
         return [marks[crc32(id_.encode()) % MARKS] or id_ in in_memory for id_ in ids]

@@ -1,5 +1,9 @@
 """Verify a ledger's invariants by replaying all rows of its history in order.
 
+This runs when a snapshot or a backup is verified. A *row* is one record of the history. A transaction of several legs
+has a header row, followed by a row for each leg, with the ids `<id>#1`, `<id>#2` and so on. The codes in this list are
+those of docs/reference/guarantees.md:
+
 - The opening balances and the transfers give the balances (M4).
 - Each transaction is whole (M5). Its rows may lie in two history files, or in a file and the snapshot.
 - Money moved only between accounts of one currency (M6).
@@ -34,7 +38,7 @@ class _Transaction:
 
     tx_id: str
     legs: int
-    index: int
+    index: int  # the log index, which all its legs must share
     took_effect: bool
     leg: int = 1
 
@@ -49,13 +53,18 @@ class RowCheck:
     """
 
     def __init__(self, state: FrozenState) -> None:
-        self.other_rows, self._state, self._holds = Counter[str](), state, HoldCheck()
-        self._balances, self._final_balances, self._currencies = array("q", [0]), array("q", [0]), array("H", [0])
+        self.other_rows = Counter[str]()
+        self._state = state
+        self._holds = HoldCheck()
+        # These three are indexed by account number. Real accounts start at 1.
+        self._balances = array("q", [0])
+        self._final_balances = array("q", [0])
+        self._currencies = array("H", [0])
         for rows, settings in account_blocks(state):
             self._balances.extend(rows.initial_balances)
             self._final_balances.extend(rows.balances)
             self._currencies.extend(settings.currencies)
-        self._unfinished: _Transaction | None = None
+        self._unfinished: _Transaction | None = None  # the transaction whose legs must come next
 
     def add_spilled(self, block: HistoryBlock) -> None:
         """Check the next block of a history file. The ids of plain transfers are not decoded."""
@@ -65,7 +74,7 @@ class RowCheck:
             self._move(block.sources.values(), block.targets.values(), block.amounts.values(), block.statuses)
 
     def add(self, entries: EntryRows, rows: TransferRows) -> None:
-        """Check the next rows. The first run of `entries` begins with the first of them."""
+        """Check the next rows. `entries` has the log index of each run of rows, starting with the first of `rows`."""
         self._move(rows.sources, rows.targets, rows.amounts, rows.statuses)
         kinds, leg_of, legs_of = (rows.optional.get(name, {}) for name in ("kind", "leg", "legs"))
         self.other_rows.update([kind for kind in kinds.values() if kind not in PAYMENT_KINDS])
@@ -99,6 +108,7 @@ class RowCheck:
         transaction.leg += 1
 
     def _move(self, sources: Sequence[int], targets: Sequence[int], amounts: Sequence[int], statuses: bytes) -> None:
+        """Apply the successful rows to the replayed balances."""
         balances, currencies = self._balances, self._currencies
         try:
             for source, target, amount, status in zip(sources, targets, amounts, statuses, strict=True):
@@ -112,12 +122,12 @@ class RowCheck:
 
 
 def rows_in_memory(state: FrozenState) -> Iterator[tuple[EntryRows, TransferRows]]:
-    """Yield the rows that are in no history file, in blocks. The first run of each begins with its first row."""
+    """Yield the rows that are in no history file, in blocks, each with its log indexes and times."""
     for begin in range(state.first_row, state.head.transfers, ROWS_MAX):
         end = min(begin + ROWS_MAX, state.head.transfers)
         yield state.entry_rows(begin, end), state.transfer_rows(begin, end)
 
 
 def _index_of(row: int, entries: EntryRows) -> int:
-    """Return the log index of a row, which is counted from the first one of these runs."""
+    """Return the log index of a row. `row` counts from the start of the block that `entries` describes."""
     return entries.indexes[bisect_right(entries.first_rows, entries.first_rows[0] + row) - 1]

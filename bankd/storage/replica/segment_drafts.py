@@ -1,4 +1,8 @@
-"""Write an index segment (storage/history/id_segment.py) incrementally, as a background job that can pause."""
+"""Write an index segment (storage/history/id_segment.py) incrementally, as a background job that can pause.
+
+A *segment* is one file of an index over the history files. It is encoded in *parts*, each for one range of hashes, so a
+large merge can be spread over time. Call `begin`, then `write` any number of times, and then `finish` or `abandon`.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -23,10 +27,10 @@ class SegmentDraft:
     Any step may raise DiskFailed, DiskFull or SegmentUnusable. The draft is then deleted, and must not be used again.
     """
 
-    contents: Contents
+    contents: Contents  # which history files the segment covers
     _store: HistoryStore
     _file: PendingFile
-    _parts: Iterator[bytes]
+    _parts: Iterator[bytes]  # encodes each part on demand, and finally the segment's table of contents
     _parts_left: int
 
     @classmethod
@@ -47,6 +51,7 @@ class SegmentDraft:
 
         All nodes merge at the same time. Without pauses, that would raise the latency of calls.
         """
+        # The same fraction of all parts as `files` is of all files, rounded up.
         parts = -(-parts_of(self.contents.records) * files // len(self.contents.files))
         for _ in range(min(parts, self._parts_left)):
             yield from self._write_part()
@@ -66,6 +71,7 @@ class SegmentDraft:
         self._parts_left -= 1
 
     def _attempt(self, call: Callable[[], T]) -> Work[T]:
+        """Run a blocking call, and delete the draft if it fails."""
         try:
             return (yield from io_step(call))
         except (DiskFailed, SegmentUnusable):
@@ -76,8 +82,9 @@ class SegmentDraft:
         self._file.append_in_pieces(next(self._parts))
 
     def _publish(self) -> Segment:
-        name, first = self.contents.name, self.contents.files[0]
-        self._append_next()  # the directory
+        name = self.contents.name
+        first = self.contents.files[0]
+        self._append_next()  # the table of contents, which follows the last part
         self._file.publish(name)
         open_file = partial(self._store.open_segment, name)
         return Segment(open_file, first.kind, first.number, of_references=self.contents.of_references)

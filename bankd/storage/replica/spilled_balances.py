@@ -1,5 +1,8 @@
 """Compute past balances of all accounts by applying or undoing the rows of a history file.
 
+A history file holds old transfers, one in each *row*, in *blocks* of ROWS_MAX rows. Balances are arrays that are
+indexed by account number.
+
 The rows are summed with numpy, several blocks at a time, without creating a Python object for each.
 """
 
@@ -27,12 +30,13 @@ _OK: Final = int(TransferStatus.COMMITTED_OK)
 
 def balances_before(reader: HistoryReader, goal: int, balances: array[int], row: int) -> Work[array[int]]:
     """Return the balances before row `goal`, given those before `row`. The rows between them are in this file."""
-    moved = balances[:]
+    new_balances = balances[:]
     begin, end = sorted((row, goal))
+    # Start at a block boundary, so that no block is read by two steps.
     for first in range(begin - (begin - reader.first_row) % ROWS_MAX, end, BLOCKS_STEP * ROWS_MAX):
         rows = range(max(first, begin), min(first + BLOCKS_STEP * ROWS_MAX, end))
-        yield from io_step(partial(_move, reader, rows, moved, 1 if row < goal else -1))
-    return moved
+        yield from io_step(partial(_move, reader, rows, new_balances, 1 if row < goal else -1))
+    return new_balances
 
 
 def _move(reader: HistoryReader, rows: range, balances: array[int], sign: int) -> None:
@@ -45,16 +49,20 @@ def _move(reader: HistoryReader, rows: range, balances: array[int], sign: int) -
     part = slice(rows.start - first, rows.stop - first)
     has_moved = np.frombuffer(b"".join([block.statuses for block in blocks]), np.uint8) == _OK
     amounts = (joined([block.amounts for block in blocks]) * has_moved * sign)[part]
+    # This view changes `balances` in place. Unlike `+=`, `at` counts an account that occurs several times.
     column = np.frombuffer(balances, np.int64)
     np.subtract.at(column, joined([block.sources for block in blocks])[part], amounts)
     np.add.at(column, joined([block.targets for block in blocks])[part], amounts)
 
 
 def joined(columns: Sequence[Numbers], kind: npt.DTypeLike = "int64") -> npt.NDArray[Any]:
-    """Return the values of these columns as one array."""
+    """Decode and concatenate columns into one array of the dtype `kind`.
+
+    A column stores its least value, and each value's difference from it in `steps`, which is None if all are 0.
+    """
     steps = [
         np.zeros(len(column), np.uint8) if column.steps is None else np.asarray(column.steps) for column in columns
     ]
-    leasts = np.repeat(np.array([column.least for column in columns], kind), list(map(len, columns)))
-    leasts += np.concatenate(steps, dtype=kind, casting="unsafe")
-    return leasts
+    values = np.repeat(np.array([column.least for column in columns], kind), list(map(len, columns)))
+    values += np.concatenate(steps, dtype=kind, casting="unsafe")
+    return values

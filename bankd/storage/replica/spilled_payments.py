@@ -3,6 +3,8 @@
 These are the rows that were recorded in the period. A report by value date also needs rows from outside it, and each
 file's directory says which blocks may have matching dates. So a report for one month reads little more than that month,
 however long the history is. The rows are returned as numpy columns.
+
+A *row* is one old transfer. Files store rows in *blocks* of ROWS_MAX, and the code names a block by its first row.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ if TYPE_CHECKING:
 
 
 def read_payments(reader: HistoryReader, wanted: PaymentsWanted, period: range, end: int) -> PaymentsRead:
-    """Read some blocks of one file.
+    """Read up to BLOCKS_STEP relevant blocks of one file, from `wanted.row` on. The result says where to continue.
 
     `period` is the range of rows recorded in the period. Rows from `end` on are ignored.
     """
@@ -33,24 +35,31 @@ def read_payments(reader: HistoryReader, wanted: PaymentsWanted, period: range, 
     def may_count(first: int) -> bool:
         if first + ROWS_MAX > period.start and first < period.stop:
             return True
+        # A block from before the period counts only if it has a value date from the period's start on, and a later
+        # block only if it has one up to the period's end. "" means no bound.
         dates = (wanted.since.date, "") if first < period.start else ("", wanted.until.date)
         return wanted.by_value_date and reader.may_have_value_date(first, *dates)
 
     stop = min(reader.end_row, end)
-    firsts = list(islice(filter(may_count, range(reader.block_rows(wanted.row).start, stop, ROWS_MAX)), BLOCKS_STEP))
-    if len(firsts) == BLOCKS_STEP:
-        stop = min(firsts[-1] + ROWS_MAX, stop)
-    dated = reader.with_value_dates(firsts, "", "") if wanted.by_value_date else ()
-    blocks = [reader.block(first) if first in dated else reader.bare_blocks(first, 1)[0] for first in firsts]
+    block_starts = list(
+        islice(filter(may_count, range(reader.block_rows(wanted.row).start, stop, ROWS_MAX)), BLOCKS_STEP)
+    )
+    if len(block_starts) == BLOCKS_STEP:
+        stop = min(block_starts[-1] + ROWS_MAX, stop)
+    # Optional columns are slow to decode, so read them only for the blocks that have any value date.
+    dated = reader.with_value_dates(block_starts, "", "") if wanted.by_value_date else ()
+    blocks = [reader.block(first) if first in dated else reader.bare_blocks(first, 1)[0] for first in block_starts]
     return PaymentsRead(wanted, _payments(blocks, wanted, stop) if blocks else None, stop)
 
 
 def _payments(blocks: Sequence[HistoryBlock], wanted: PaymentsWanted, stop: int) -> Payments:
     """Join the blocks. Their rows before `wanted.row` and from `stop` on get the amount 0."""
-    offsets = [0, *accumulate(map(len, blocks))]
+    offsets = [0, *accumulate(map(len, blocks))]  # where each block starts in the joined columns
     amounts = joined([block.amounts for block in blocks])
     amounts[: max(wanted.row - blocks[0].first_row, 0)] = 0
     amounts[offsets[-2] + stop - blocks[-1].first_row :] = 0
+    # A time is stored once for each run of rows, with the run's first row. Convert those rows to offsets in the joined
+    # columns. The blocks need not be adjacent, so each has its own shift.
     shifts = [offset - block.first_row for offset, block in zip(offsets, blocks, strict=False)]
     run_counts = [len(block.first_rows) for block in blocks]
     dated = {
@@ -70,17 +79,24 @@ def _payments(blocks: Sequence[HistoryBlock], wanted: PaymentsWanted, stop: int)
 
 
 def _value_dates(columns: Mapping[int, SparseColumn]) -> dict[str, npt.NDArray[Any]]:
-    """Return the `dated_rows` and their `days`. `columns` has the value dates of blocks, by the offset of each."""
-    bits, days, offsets, first_days = 0, list[int](), list[Numbers](), list[int]()
+    """Return the `dated_rows` and their `days`. `columns` has the value dates of blocks, by the offset of each.
+
+    Each block has a bitmap of its rows with a date, a dictionary of its distinct dates, and an index into that
+    dictionary for each such row. This concatenates the bitmaps and the dictionaries, and shifts the indexes to match.
+    """
+    bits = 0
+    days = list[int]()
+    date_indexes = list[Numbers]()
+    dictionary_starts = list[int]()
     for offset, column in columns.items():
         assert isinstance(column.places, Bitmap), "value dates are a numbered column"
         assert isinstance(column.values, RepeatedTexts), "value dates are texts"
         bits |= column.places.bits << offset
-        offsets.append(column.values.places)
-        first_days.append(len(days))
+        date_indexes.append(column.values.places)
+        dictionary_starts.append(len(days))
         days += map(day_number, column.values.distinct.values())
     is_dated = np.unpackbits(
         np.frombuffer(bits.to_bytes(bits.bit_length() // 8 + 1, "little"), np.uint8), bitorder="little"
     )
-    day_of_row = joined(offsets) + np.repeat(first_days, list(map(len, offsets)))
+    day_of_row = joined(date_indexes) + np.repeat(dictionary_starts, list(map(len, date_indexes)))
     return {"dated_rows": np.flatnonzero(is_dated), "days": np.array(days)[day_of_row]}

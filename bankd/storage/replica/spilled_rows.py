@@ -19,38 +19,44 @@ if TYPE_CHECKING:
 
 
 class SpilledRows:
+    """Some consecutive blocks of one file. The methods take row numbers that count from the bank's first row."""
+
     def __init__(self, reader: HistoryReader, first: int, last: int) -> None:
         """Read the blocks that contain the rows from `first` to `last`, inclusive."""
         self._first = reader.block_rows(first).start
         self.blocks = reader.transfer_blocks(first, (last - self._first) // ROWS_MAX + 1)
 
     def amounts_and_statuses(self, rows: range) -> tuple[npt.NDArray[np.int64], bytes]:
-        part, blocks = self._places(rows), self.blocks
-        return joined([one.amounts for one in blocks])[part], b"".join([one.statuses for one in blocks])[part]
+        part, blocks = self._slice_of(rows), self.blocks
+        return joined([block.amounts for block in blocks])[part], b"".join([block.statuses for block in blocks])[part]
 
     def sources_and_targets(self, rows: range) -> tuple[npt.ArrayLike, npt.ArrayLike]:
-        part, blocks = self._places(rows), self.blocks
-        return joined([one.sources for one in blocks])[part], joined([one.targets for one in blocks])[part]
+        part, blocks = self._slice_of(rows), self.blocks
+        return joined([block.sources for block in blocks])[part], joined([block.targets for block in blocks])[part]
 
     def ids_of(self, rows: range) -> list[str]:
-        return [id_ for block in self.blocks for id_ in block.ids.values()][self._places(rows)]
+        return [id_ for block in self.blocks for id_ in block.ids.values()][self._slice_of(rows)]
 
-    def _places(self, rows: range) -> slice:
+    def _slice_of(self, rows: range) -> slice:
         return slice(rows.start - self._first, rows.stop - self._first)
 
     def numbers(self, name: str, rows: range) -> tuple[npt.ArrayLike, npt.ArrayLike]:
-        columns = {one.first_row - self._first: one.optional[name] for one in self.blocks if name in one.optional}
+        """Return those of `rows` that have a value in the optional numeric column `name`, and their values."""
+        columns = {
+            block.first_row - self._first: block.optional[name] for block in self.blocks if name in block.optional
+        }
         if not columns:
             return (), ()
+        # Each block has a bitmap of its rows with a value. Concatenate the bitmaps, and turn the set bits into rows.
         bits = sum([cast("Bitmap", column.places).bits << offset for offset, column in columns.items()])
         packed = np.frombuffer(bits.to_bytes(bits.bit_length() // 8 + 1, "little"), np.uint8)
-        own = np.flatnonzero(np.unpackbits(packed, bitorder="little").view(bool)) + self._first
-        part = slice(*own.searchsorted([rows.start, rows.stop]))
-        return own[part], joined([cast("Numbers", column.values) for column in columns.values()])[part]
+        rows_with_value = np.flatnonzero(np.unpackbits(packed, bitorder="little").view(bool)) + self._first
+        part = slice(*rows_with_value.searchsorted([rows.start, rows.stop]))
+        return rows_with_value[part], joined([cast("Numbers", column.values) for column in columns.values()])[part]
 
     def value(self, row: int, name: str) -> Any:
         return self.blocks[(row - self._first) // ROWS_MAX].value(row, name)
 
     def id_at(self, row: int) -> str:
-        number, place = divmod(row - self._first, ROWS_MAX)
-        return self.blocks[number].ids[place]
+        number, offset_in_block = divmod(row - self._first, ROWS_MAX)
+        return self.blocks[number].ids[offset_in_block]

@@ -2,7 +2,8 @@
 
 Startup (start.py) calls `decide_start` before each step that changes the directory. `bankd verify`
 (recovery/start_forecast.py) calls it once, to predict what a start would do. A node that replaces its log must be
-"refilled": a leader sends it the lost data again (log/damaged_log.py). The first row that applies decides:
+"refilled": a leader sends it the lost data again (log/damaged_log.py), and until then it has the marker file REFILL.
+The first row that applies decides:
 
     found                                                     the start
     the node, or a peer, noticed that it lost data            replaces the log *
