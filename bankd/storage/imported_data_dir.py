@@ -8,8 +8,9 @@ For speed, the bank is built without fsync in a draft subdirectory. It moves int
     4. move them up, META last
     5. remove the draft
 
-Invariant: until META has moved, the directory has the draft and no META. No node starts on such a directory, not even
-as a new bank. So a failed import never takes payments, and the next import knows that it may delete what it finds.
+META is the file with the node's identity, which marks a data directory as complete. Invariant: until META has moved,
+the directory has the draft and no META. No node starts on such a directory, not even as a new bank. So a failed import
+never takes payments, and the next import knows that it may delete what it finds.
 """
 
 import os
@@ -61,6 +62,7 @@ def require_no_import(path: Path, names: list[str]) -> None:
 
 def _leftovers_in(disk: Disk, path: Path) -> list[Path]:
     """Return what an interrupted step 4 has moved up. Raises DataDirUnusable if the directory has anything else."""
+    # NOTHING lists the names that even an empty data directory may have, such as its lock file.
     names = {name for name in disk.listdir(path) if name not in NOTHING and not name.startswith(".")}
     if META in names:
         raise DataDirUnusable(

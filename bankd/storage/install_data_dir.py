@@ -1,5 +1,7 @@
 """Create a complete data directory from a backup, either in an empty place or to replace an older one.
 
+META is the file with the node's identity. A directory counts as complete once it has META, so META always comes last.
+
 **In an empty place** (`create_data_dir`). No node starts on the directory until it is complete:
 
     1. write META.restoring, which becomes META, durably
@@ -85,6 +87,7 @@ def require_unused(disk: Disk, path: Path) -> None:
 
 
 def _mark_as_restoring(disk: Disk, path: Path, identity: Identity) -> None:
+    """Write META.restoring, and remove what an interrupted attempt has left (steps 1 and 2)."""
     require_unused(disk, path)
     names = disk.listdir(path)
     with closing(disk.create(path / META_RESTORING)) as file:
@@ -97,7 +100,8 @@ def _mark_as_restoring(disk: Disk, path: Path, identity: Identity) -> None:
         if directory in names:
             _remove_all(disk, path / directory)
     for name in names:
-        if name.startswith(SHIPPER):  # The earlier attempt may have restored another moment, or another archive.
+        # These files record what the earlier attempt restored, which may have been another time or archive.
+        if name.startswith(SHIPPER):
             disk.unlink(path / name)
 
 
@@ -176,12 +180,14 @@ def finish_replacement(disk: Disk, path: Path) -> None:
     # so that after a crash a file may have two names, but always has one.
     for directory in (*(path / name for name in names if name.startswith(FORMER)), path, path / NEXT):
         disk.fsync_dir(directory)
-    successor, present = read_identity(disk, path / NEXT), read_identity(disk, path)
+    successor = read_identity(disk, path / NEXT)
+    present = read_identity(disk, path)
+    # Without a META in next/, either step 1 was interrupted or step 3 is done, and only the removal is left.
     if successor is not None:
-        if present is not None and present != successor:
+        if present is not None and present != successor:  # step 2
             move_data_dir(disk, path, replaced_path(path, present))
             present = None
-        if present is None:
+        if present is None:  # step 3
             move_data_dir(disk, path / NEXT, path)
     remove_data_dir(disk, path / NEXT)
 

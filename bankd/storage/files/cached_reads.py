@@ -54,7 +54,8 @@ class CachedFile:
     """A file whose reads go through `CachedReads`."""
 
     def __init__(self, reads: CachedReads, path: Path) -> None:
-        self._reads, self._path = reads, path
+        self._reads = reads
+        self._path = path
 
     def pread(self, size: int, offset: int) -> bytes:
         return self._reads.pread(self._path, size, offset)
@@ -69,4 +70,5 @@ class CachedFile:
         """Do nothing, because the `with` block closes the file."""
 
 
+# The active `with CachedReads()` block, or None if reads may block. history/store.py checks it before each read.
 CURRENT: Final[ContextVar[CachedReads | None]] = ContextVar("cached reads", default=None)

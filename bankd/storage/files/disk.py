@@ -239,11 +239,12 @@ class LockedFile(OsFile):
         self._opened = os.fstat(descriptor)
         self._last: bytes | bytearray = b""  # the end of the last write
         self._last_offset = 0
-        self._folder_stamp = (0, 0, 0)  # its device, inode and ctime
-        self._stamp_since_s = 0.0
+        self._folder_stamp = (0, 0, 0)  # the folder's device, inode and ctime; zeros if unknown
+        self._stamp_since_s = 0.0  # when this stamp was first seen
         self._is_stamp_checked = False  # whether the name was verified after the stamp had been stable for SETTLED_S
 
     def pwrite(self, data: bytes | bytearray, offset: int) -> None:
+        """Write, unless the directory's lock is lost or another program has overwritten the previous write."""
         self._lock.check()
         if self._last and self.pread(len(self._last), self._last_offset) != self._last:
             raise changed_meanwhile(self.path, "overwritten")
@@ -253,6 +254,7 @@ class LockedFile(OsFile):
         self._last_offset = offset + len(data) - len(self._last)
 
     def sync(self) -> None:
+        """Sync, and raise DiskFailed if the file was deleted or moved, because a restart would not find the data."""
         super().sync()
         try:
             folder = os.stat(self._folder)
@@ -274,7 +276,9 @@ class LockedFile(OsFile):
         self._is_stamp_checked = False
         if not self._is_listed():
             require_same_file(os.fsencode(self.path), self._opened)
-        has_fine_clock = stamp[-1] % 10**7 != 0  # FAT and HFS+ count in steps of 10 ms to 2 s
+        # FAT and HFS+ count time in steps of 10 ms to 2 s, too coarse to reveal every change. So a ctime that is a
+        # multiple of 10 ms is not trusted.
+        has_fine_clock = stamp[-1] % 10**7 != 0
         self._is_stamp_checked = has_fine_clock and now_s - self._stamp_since_s >= SETTLED_S
 
     def _is_listed(self) -> bool:

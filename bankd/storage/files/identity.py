@@ -33,10 +33,12 @@ class Identity:
     `directory_id` is chosen at random when the directory is created. A node that lost its disk and returns empty has a
     new one, which keeps it from voting as if it remembered its earlier votes.
 
-    `origin` is the content id of the backup that the cluster was restored from. It is empty if the cluster began empty.
+    `origin` is the content hash of the backup that the cluster was restored from. It is empty if the cluster began
+    empty.
 
-    `id_given` means that the cluster id came from a seed or was chosen at random. Otherwise it is derived from the
-    first members in the configuration file, which then must not change.
+    `id_given` means that the cluster id came from a seed (the running node that this one has joined through) or was
+    chosen at random. Otherwise it is derived from the first members in the configuration file, which then must not
+    change.
     """
 
     cluster: str

@@ -26,6 +26,7 @@ from bankd.base.system.os_files import O_BINARY, lock_file, open_directory, prea
 from bankd.errors import DataDirLocked, DataDirUnusable, DiskFailed
 from bankd.storage.files.file_names import LOCK
 
+# Advice that ends an error message.
 CHECK_ALL: Final = "check the path, its owner and its mode"
 STOP_THE_OTHER: Final = ": stop that one, or use another directory"
 
@@ -61,9 +62,9 @@ class OsLock:
         try:
             self._file = os.fstat(descriptor)
             _flock(descriptor, directory, advice, shared=False)
-            if (of_directory := open_directory(directory)) is not None:
-                self._descriptors.append(of_directory)
-                _flock_directory(of_directory, directory, advice, shared=False)
+            if (directory_descriptor := open_directory(directory)) is not None:
+                self._descriptors.append(directory_descriptor)
+                _flock_directory(directory_descriptor, directory, advice, shared=False)
             os.ftruncate(descriptor, 0)
             pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
         except BaseException as error:

@@ -49,7 +49,7 @@ class PendingFile:
         self._disk = disk
         self._reserve_bytes = reserve_bytes
         self._unsynced_bytes = 0
-        self._sound = True  # nothing has failed
+        self._is_usable = True  # False during an operation, and after one has failed
         self._file = disk.create(path)
         self._is_closed = False
         try:
@@ -68,7 +68,7 @@ class PendingFile:
         if self._unsynced_bytes >= SYNC_BYTES:
             self._file.sync()
             self._unsynced_bytes = 0
-        self._sound = True
+        self._is_usable = True
 
     def append_in_pieces(self, data: bytes) -> None:
         """Append data of any size in pieces of SYNC_BYTES, so that no sync takes long."""
@@ -91,7 +91,7 @@ class PendingFile:
         """
         if not self.is_open:
             return
-        self.is_open = self._sound = False
+        self.is_open = self._is_usable = False
         self._close()
         if self.path.name in self._disk.listdir(self.path.parent):
             self._disk.unlink(self.path)
@@ -102,6 +102,7 @@ class PendingFile:
             self._file.close()
 
     def _begin_step(self) -> None:
+        """Mark the file as unusable until the operation succeeds, so that an exception leaves it marked."""
         assert self.is_open, f"{self.path.name} is closed"
-        assert self._sound, f"{self.path.name} is used after a failure"
-        self._sound = False
+        assert self._is_usable, f"{self.path.name} is used after a failure"
+        self._is_usable = False
