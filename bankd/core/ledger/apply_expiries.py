@@ -1,10 +1,15 @@
 """End the holds that are due, at the beginning of a log entry (K40).
 
+A hold reserves money, and is *due* once its expiry time has come. `Ledger.apply` calls this module before it runs the
+entry's commands. Each expiry releases the reserved money, and adds a row without an id to the history.
+
 No command triggers an expiry, and no node looks at a clock: which holds expire follows from the state and the time of
 the entry. So each hold expires once, in the same row on every node, also after a change of the leader or a restore.
 
 An entry ends at most EXPIRIES_MAX holds, which takes about 10 ms. The others wait for the next entries, and `rules`
 lets nothing else change them meanwhile.
+
+See docs/reference/rules.md for K40.
 """
 
 from array import array
@@ -26,6 +31,7 @@ def apply_expiries(recorder: Recorder) -> None:
     rows = range(len(due))
     sources, targets = [hold.source for hold in due], [hold.target for hold in due]
     currency_of = accounts.settings.currencies
+    # A row stores a currency code only if the currency is not the default one.
     codes = {
         row: accounts.currency(source).code
         for row, source in enumerate(sources)
@@ -48,4 +54,4 @@ def apply_expiries(recorder: Recorder) -> None:
         },
     )
     recorder.record(recorded, sources, targets)
-    recorder.leg_work += len(due)
+    recorder.leg_work += len(due)  # for the estimate of how long this entry took

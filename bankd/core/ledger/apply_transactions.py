@@ -1,5 +1,9 @@
 """Apply transactions: run their legs, keep all of them or none, and record their rows (K23 to K25).
 
+`Ledger.apply` calls this module. Each leg becomes one *row* of the history, and a transaction with several legs has a
+*header* row before them. A row's optional fields are its *values* (core/columns.py). A *chain* is a sequence of legs
+that together pay one amount (rules.py).
+
 For each transaction, the first rule that applies decides:
 
 1. Its id is recorded: the first outcome again, or an id conflict if a field of any row differs. Nothing changes.
@@ -15,6 +19,8 @@ other transaction is converted to one `_NewRow` per row for the rules, and the r
 
 A transaction begins and ends within one call of `Ledger.apply`. That is why no read and no snapshot can show half of
 it (M5).
+
+See docs/reference/rules.md for codes such as K23, and docs/reference/guarantees.md for M5 and M3.
 """
 
 from array import array
@@ -56,10 +62,10 @@ _HOLD: Final = LegKind.HOLD
 _CAPTURE: Final = LegKind.CAPTURE
 _RELEASE: Final = LegKind.RELEASE
 _HEADER: Final = Leg(LegKind.TRANSACTION)
-_UNDECIDED: Final = TransactionDone(None, LogIndex(0), TimeNs(0))
+_UNDECIDED: Final = TransactionDone(None, LogIndex(0), TimeNs(0))  # a placeholder until a retry is answered
 _CHANGE_SETTINGS: Final = (LegKind.OPEN, LegKind.UPDATE)
 # The ledger decides the amount of a leg with one of these flags, so the answer reports that amount.
-_OPEN_AMOUNT: Final = frozenset({"up_to", "to_ceiling", "rest"})
+_AMOUNT_FLAGS: Final = frozenset({"up_to", "to_ceiling", "rest"})
 
 
 @attrs.define(eq=False)
@@ -69,23 +75,25 @@ class _NewRow:
     leg: Leg
     values: dict[str, Any]
     amount: int
-    source: int = NO_ACCOUNT
+    source: int = NO_ACCOUNT  # account numbers
     target: int = NO_ACCOUNT
     reason: Reason = _OK
-    available: int = 0
+    available: int = 0  # the figure that explains a refusal, such as the available funds
     is_in_chain: bool = False
 
 
 class _Moment(NamedTuple):
     """The state right after a transaction. Its answer is made later, and must not depend on later transactions."""
 
-    rows: int
-    default_code: str
+    rows: int  # the length of the history; later rows did not exist yet
+    default_code: str  # the code of the default currency, which a later transaction may set
 
 
 def _rows_of(transaction: Transaction) -> list[_NewRow]:
     """Return the rows of a transaction as it was sent: the header, if there are several legs, and then each leg."""
-    legs, common, count = transaction.legs, transaction.values, len(transaction.legs)
+    legs = transaction.legs
+    common = transaction.values
+    count = len(transaction.legs)
     if count == 1:
         rows = [_NewRow(legs[0], {**common, **legs[0].values}, legs[0].amount)]
     else:
@@ -118,7 +126,8 @@ def apply_transactions(recorder: Recorder, commands: Sequence[SubmitTransactions
     is_new = recorder.transfers.add_whole(sent.row_ids, sent.row_counts)
     outcomes = _Applier(recorder, commands, sent, is_new).apply()
     recorder.trace.append(bytes([outcome.reason or ROW_ID_CONFLICT for outcome in outcomes]))
-    answers, begin = [], 0
+    answers = []
+    begin = 0
     for command in commands:
         codes = [values["currency"] for values in command.transactions.values if "currency" in values]
         end = begin + len(command.transactions.tx_ids)
@@ -144,15 +153,15 @@ class _Applier:
         self._transfers = recorder.transfers
         self._sent = sent
         self._is_new = is_new or [True] * len(sent.tx_ids)
-        # From here on, `at` is the place of a transaction among the new ones.
+        # From here on, `at` is the index of a transaction among the new ones.
         self._commands = [command for command in commands for _ in command.transactions.tx_ids]
         if is_new is not None:
             sent = in_columns(list(compress(sent, is_new)))
             self._commands = list(compress(self._commands, is_new))
         self._rows = NewRows(recorder, sent, [command.caller for command in self._commands])
-        # The rows of the current transaction that the rules have decided.
-        self._first = 0
-        self._present: list[_NewRow] = []
+        # Where the current transaction starts in `_rows`, and those of its rows that the rules have accepted so far.
+        self._current_start = 0
+        self._current_rows: list[_NewRow] = []
         self._refused: dict[int, _NewRow] = {}  # by row
 
     @cached_property
@@ -178,7 +187,7 @@ class _Applier:
     # Deciding
 
     def _decide_all(self) -> dict[int, _Moment]:
-        """Decide the new transactions. Return the `_Moment` of each retry and refusal, by its place in the run."""
+        """Decide the new transactions. Return the `_Moment` of each retry and refusal, by its position."""
         fast_path = FastPath(self._recorder, self._rows)
         moments = {}
         position = 0  # counts all transactions, retries included
@@ -187,6 +196,7 @@ class _Applier:
             count = len(list(group))
             if is_new:
                 new = range(decided, decided + count)
+                # `accept` applies the simple transactions itself, and yields only those that need the rules.
                 for at in fast_path.accept(new) if self._recorder.uses_fast_path else new:
                     if not self._decide(at):
                         moments[position + at - decided] = self._moment(at + 1)
@@ -203,14 +213,14 @@ class _Applier:
         first = self._rows.starts[at]
         ids = self._rows.ids[first : first + len(rows)]
         took_effect = True
-        self._first, self._present = first, []
+        self._current_start, self._current_rows = first, []
         for row, tx_id in zip(rows, ids, strict=True):
             if row.leg is not _HEADER and not self._run(row, tx_id, command):
                 self._refuse(rows, row, ids)
                 self._refused.update(enumerate(rows, first))
                 took_effect = False
                 break
-            self._present.append(row)
+            self._current_rows.append(row)
         self._rules.keep()
         for row in rows:
             if row.leg.values or row.leg.kind is _HOLD:
@@ -220,7 +230,8 @@ class _Applier:
 
     def _run(self, row: _NewRow, tx_id: TxId, command: SubmitTransactions) -> bool:
         """Let the rules decide one leg. Return whether it took effect."""
-        leg, numbers = row.leg, self._accounts.numbers
+        leg = row.leg
+        numbers = self._accounts.numbers
         row.source, row.target = numbers.get(leg.source, NO_ACCOUNT), numbers.get(leg.target, NO_ACCOUNT)
         is_dated_back = "value_date" in row.values and row.values["value_date"] <= self._recorder.periods.last_day
         if row.is_in_chain:
@@ -258,6 +269,7 @@ class _Applier:
     def _settle_values(self, row: _NewRow) -> None:
         """Change the values that depend on how the whole transaction ended."""
         values = row.values
+        # If the row's amount may differ from the request, store the requested amount, to compare a retry with it.
         if row.leg.amount and ("up_to" in values or row.is_in_chain or row.leg.kind not in PAYMENT_KINDS):
             values["asked"] = row.leg.amount
             if row.amount == 0 and row.leg.kind is _TRANSFER:
@@ -284,13 +296,15 @@ class _Applier:
             if row is not cause:
                 row.reason = Reason.OTHER_LEG_REFUSED
                 row.values.pop("beyond", None)
+        # One account is unknown, and the other lost its number only in the rollback. Record that side (1: source, 2:
+        # target), so that it is not reported as missing, too.
         if cause.reason is Reason.INVALID_ACCOUNT and account_numbers != (cause.source, cause.target):
             cause.values["undone"] = 1 if account_numbers[0] != cause.source else 2
 
     def _store(self, decided: Sequence[_NewRow]) -> None:
         """Write rows of the present transaction into the columns."""
         rows = self._rows
-        for row_number, row in enumerate(decided, self._first):
+        for row_number, row in enumerate(decided, self._current_start):
             rows.sources[row_number], rows.targets[row_number], rows.amounts[row_number] = (
                 row.source,
                 row.target,
@@ -301,10 +315,10 @@ class _Applier:
 
     def _new_original(self, offset: int) -> Original | None:
         """Return a new row as the original of a reversal, or None if it is undecided or cannot be reversed."""
-        if offset >= self._first + len(self._present):
+        if offset >= self._current_start + len(self._current_rows):
             return None
-        if offset >= self._first:
-            self._store(self._present)
+        if offset >= self._current_start:
+            self._store(self._current_rows)
         rows = self._rows
         if rows.statuses[offset] != _OK or rows.amounts[offset] == 0 or "reverses" in rows.values[offset]:
             return None
@@ -316,7 +330,9 @@ class _Applier:
         """Record the new rows. Return their optional columns."""
         rows, refused = self._rows, self._refused
         sources, targets, statuses = rows.sources, rows.targets, bytes(rows.statuses)
-        available, unknown_pairs, optional = array("q"), [], _optional_columns(rows)
+        available = array("q")
+        unknown_pairs = []
+        optional = _optional_columns(rows)
         if refused:
             available.extend([refused[offset].available for offset in places(statuses, *WITH_AVAILABLE)])
             named = [refused[offset].leg for offset in named_rows(statuses, sources, targets)]
@@ -336,9 +352,9 @@ class _Applier:
         """Return the answer that each new transaction gets if it took effect."""
         rows, index, time_ns = self._rows, self._recorder.index, self._recorder.time_ns
         answers = [TransactionDone(_OK, index, time_ns)] * len(self._commands)
-        if _OPEN_AMOUNT.isdisjoint(optional) and "beyond" not in optional:
+        if _AMOUNT_FLAGS.isdisjoint(optional) and "beyond" not in optional:
             return answers
-        for at, legs in self._transactions_with([row for name in _OPEN_AMOUNT for row in optional.get(name, ())]):
+        for at, legs in self._transactions_with([row for name in _AMOUNT_FLAGS for row in optional.get(name, ())]):
             amounts = tuple(map(effective_amount, rows.amounts[legs], rows.values[legs]))
             answers[at] = TransactionDone(_OK, index, time_ns, amounts=amounts)
         for at, legs in self._transactions_with(optional.get("beyond", ())):
@@ -375,7 +391,9 @@ class _Applier:
                 return TransactionDone(None, record.index, record.time_ns, leg=leg_number, differs=differs)
             records.append(record)
         legs = records[-len(transaction.legs) :]
-        index, time_ns, repeated = legs[0].index, legs[0].time_ns, not is_new
+        index = legs[0].index
+        time_ns = legs[0].time_ns
+        repeated = not is_new
         beyond = _beyond([leg.optional for leg in legs])
         for leg_number, leg in enumerate(legs, 1):
             if leg.reason is not _OK and leg.reason is not Reason.OTHER_LEG_REFUSED:
@@ -383,13 +401,13 @@ class _Applier:
                     leg.reason, index, time_ns, leg_number, leg.available, leg.missing,
                     repeated=repeated, exceeded=exceeded_limit(leg.optional), beyond=beyond,
                 )  # fmt: skip
-        has_open_amount = any(_OPEN_AMOUNT.intersection(leg.optional) for leg in legs)
-        amounts = [effective_amount(leg.amount, leg.optional) for leg in legs] if has_open_amount else ()
+        has_variable_amount = any(_AMOUNT_FLAGS.intersection(leg.optional) for leg in legs)
+        amounts = [effective_amount(leg.amount, leg.optional) for leg in legs] if has_variable_amount else ()
         return TransactionDone(_OK, index, time_ns, repeated=repeated, amounts=tuple(amounts), beyond=beyond)
 
 
 def _beyond(legs: Iterable[Values]) -> tuple[int, ...]:
-    """Return the `beyond` of an answer, from the recorded values of the legs."""
+    """Return how much each leg captured in excess of its hold, or () if no leg did."""
     parts = tuple([values.get("beyond", 0) for values in legs])
     return parts if any(parts) else ()
 
@@ -397,7 +415,9 @@ def _beyond(legs: Iterable[Values]) -> tuple[int, ...]:
 def _optional_columns(rows: NewRows) -> dict[str, dict[int, Any]]:
     """Return the values of the rows by column, as they are recorded."""
     optional: defaultdict[str, dict[int, Any]] = defaultdict(dict)
-    kinds, values, offset = rows.kinds, rows.values, 0
+    kinds = rows.kinds
+    values = rows.values
+    offset = 0
     for count, caller in zip(rows.sent.row_counts, rows.callers, strict=True):
         for leg in range(count):
             if values[offset]:

@@ -5,7 +5,7 @@ For each transfer, the first rule that applies decides (docs/reference/rules.md)
 1. The row is malformed (K1, K2, K4, K5): ROW_MALFORMED. Nothing is recorded, and the id stays free. Nodes refuse such
    rows before they enter the log (`validation.py`). If one is in the log nevertheless, all nodes decide the same (K14).
 2. The id is recorded: the first outcome again, or ROW_ID_CONFLICT if a field differs (K3). No money moves.
-3. Otherwise `rules` decides, and the outcome is recorded. So a refused id stays refused.
+3. Otherwise rules.py decides, and the outcome is recorded. So a refused id stays refused.
 
 All transfers of an entry are decided together, one step after the other, column by column. This is much faster than row
 by row, and gives the same outcomes. Step 1 reads no state. A retry changes nothing, and its answer never changes, so it
@@ -95,6 +95,7 @@ def apply_transfers(recorder: Recorder, batches: Sequence[SubmitTransfers]) -> l
 def _decide_well_formed(recorder: Recorder, rows: SubmitTransfers, batches: Sequence[SubmitTransfers] = ()) -> Answers:
     """Decide rows that are well formed. `batches` are the batches that make up `rows`, if no row was left out."""
     large = recorder.accounts.large_batch_rows
+    # The ids of one large batch usually ascend, and are then cheaper to index. Joining batches would lose that order.
     if len(batches) > 1 and len(rows) >= large and max(map(len, batches)) >= large:
         is_new = recorder.transfers.add_each([batch.tx_ids for batch in batches])
     else:
@@ -123,17 +124,17 @@ def _decide_new(recorder: Recorder, rows: SubmitTransfers) -> Answers:
         if optional or len(accounts.currencies.by_number) > 1
         else sources
     )
-    rules = None
+    slow_path = None
     if not (is_large and accounts.arrays.move_by_sums(fast_sources, targets, amounts)):
         for row in move(accounts.balances, accounts.lowest, accounts.highest, fast_sources, targets, rows.amounts):
-            rules = rules or _SlowPath(recorder, rows, sources, targets, answers)
-            rules.decide(row)
+            slow_path = slow_path or _SlowPath(recorder, rows, sources, targets, answers)
+            slow_path.decide(row)
     if "currency" in optional:
         optional = {**optional, "currency": list(map(accounts.currencies.stored, optional["currency"]))}
     details = answers.details
     by_column = by_row(optional) if optional else NO_VALUES
-    if rules is not None and rules.exceeded:
-        by_column = {**by_column, "exceeded": rules.exceeded}
+    if slow_path is not None and slow_path.exceeded:
+        by_column = {**by_column, "exceeded": slow_path.exceeded}
     recorded = TransferRows(
         ids=rows.tx_ids,
         sources=array("I", sources),
@@ -185,7 +186,8 @@ def _fast_path_sources(
         named = map(currencies.numbers.get, rows.optional.get("currency", repeat("")))
         sides = zip(sources, targets, named, strict=False)
         sources = [
-            source if currency_of[source] == currency_of[other] == own else NO_ACCOUNT for source, other, own in sides
+            source if currency_of[source] == currency_of[target] == currency else NO_ACCOUNT
+            for source, target, currency in sides
         ]
     if "reverses" in rows.optional:
         sources = [

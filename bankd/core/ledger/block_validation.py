@@ -1,4 +1,7 @@
-"""Check the blocks of a frozen state, so that a ledger made of them has all invariants of the bank.
+"""Validate the blocks of a snapshot, so that a ledger restored from them has all invariants of the bank.
+
+restore.py calls one `verify_...` function for each block. state/blocks.py describes the blocks, and core/columns.py the
+optional columns of their rows. The `head` is the first block, with the snapshot's log index and row counts.
 
 A snapshot has checksums. So a block that fails here was written wrongly, and not damaged later. Each function
 raises `StateInvalid` with the first fault that it finds. It relies on no length and no value in the columns, only on
@@ -7,6 +10,8 @@ the block having at least one row.
 `restore` checks the rest: ids that occur twice, reversals, the kinds and numbers of the blocks, and the sums over the
 whole state (M1, K7). None of the checks can show whether the state's balances follow from the transfers, or whether its
 digest is right.
+
+See docs/reference/rules.md for codes such as K7, and docs/reference/guarantees.md for codes such as M1.
 """
 
 from collections.abc import Mapping, Sequence, Sized
@@ -68,9 +73,9 @@ _CHANGE_A_HOLD: Final = (LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE, LegKi
 _ANSWERS: Final = bytes(RequestAnswer)
 
 
-def require(holds: bool, fault: str) -> None:
-    """Raise StateInvalid unless `holds`."""
-    if not holds:
+def require(condition: bool, fault: str) -> None:
+    """Raise StateInvalid unless `condition`."""
+    if not condition:
         raise StateInvalid(fault)
 
 
@@ -180,6 +185,7 @@ def verify_requests(rows: RequestRows, head: StateHead, last_index: int, account
     for account, initial_balance, index, answer in decided:
         if answer != RequestAnswer.LIMIT_EXCEEDED:  # then the account may exist or not
             opened = accounts.opening(account) or _NEVER_OPENED
+            # OPENED: this very request must have opened the account. EXISTED: the account must not be newer.
             fits = opened == (index, initial_balance) if answer == RequestAnswer.OPENED else opened[0] <= index
             require(fits, f"answer {answer} to a request, which does not fit the accounts")
 
@@ -248,12 +254,17 @@ def _verify_rows_of_holds(rows: TransferRows, kinds: Mapping[int, str]) -> None:
     placed = _rows_of(kinds, LegKind.HOLD)
     done = {row for row in changes | placed if rows.statuses[row] == _OK}
     released = done & _rows_of(kinds, LegKind.RELEASE, LegKind.EXPIRE)
+    # A release or an expiry must have a `released` amount. A capture may have one, and a new hold has none.
     hold, held, freed = [set(rows.optional.get(name, ())) for name in ("hold", "held", "released")]
     require(hold == changes and held == done and released <= freed <= done - placed, "a malformed row of a hold")
 
 
 def _verify_captures_beyond(rows: TransferRows, kinds: Mapping[int, str]) -> None:
-    """Check that a capture with `beyond_hold` is linked to its hold exactly if it took money from it (K63)."""
+    """Check that a capture with `beyond_hold` is linked to its hold exactly if it took money from it (K63).
+
+    `beyond` is the part of the amount that the hold did not cover. A capture that took nothing from the hold has the
+    hold's id in `named_hold` instead of `hold`.
+    """
     flagged, beyond, unlinked = [rows.optional.get(name, {}) for name in ("beyond_hold", "beyond", "named_hold")]
     took_nothing = {row for row in flagged if rows.statuses[row] != _OK or beyond.get(row) == rows.amounts[row]}
     require(
@@ -289,8 +300,8 @@ def verify_holds(rows: HoldRows, head: StateHead, last_id: str, accounts: Accoun
     )
     require(
         all(
-            source != other and currencies[source] == currencies[other]
-            for source, other in zip(sources, targets, strict=True)
+            source != target and currencies[source] == currencies[target]
+            for source, target in zip(sources, targets, strict=True)
         ),
         "a hold whose accounts do not fit",
     )
@@ -322,17 +333,19 @@ def _verify_unknown_accounts(rows: TransferRows, account_ids: Sequence[AccountId
     require(len(named) == len(pairs), f"{len(pairs)} pairs of ids for {len(named)} unknown accounts")
     names = dict(zip(named, pairs, strict=True))
     require(all(row in names for row in unknown), "account numbers that do not fit the statuses")
-    is_regular = not kinds and NO_ACCOUNT not in rows.sources + rows.targets
+    has_only_plain_transfers = not kinds and NO_ACCOUNT not in rows.sources + rows.targets
     require(
-        not is_regular or True not in map(eq, rows.sources, rows.targets),
+        not has_only_plain_transfers or True not in map(eq, rows.sources, rows.targets),
         "account numbers that do not fit the statuses",
     )
-    for row in () if is_regular else _rows_to_check(rows, kinds, names):
+    for row in () if has_only_plain_transfers else _rows_to_check(rows, kinds, names):
         numbers = (rows.sources[row], rows.targets[row])
         count = _ACCOUNTS_NAMED[kinds.get(row, LegKind.TRANSFER)]
+        # A plain transfer lacks a number only if it was refused for that. Other rows may be refused for another reason.
         may_lack = row in names and (
             rows.statuses[row] == Reason.INVALID_ACCOUNT or row in rows.optional.get("leg", ()) or row in kinds
         )
+        # The unused sides are 0, the used sides have numbers, and the source differs from the target.
         fits = (
             not any(numbers[count:])
             and (may_lack or all(numbers[:count]))
@@ -395,4 +408,5 @@ def _require_moments(indexes: Sequence[int], times: Sequence[int], head: StateHe
 
 
 def _ascends(column: Sequence[int], least: int, most: int) -> bool:
+    """Whether the values never decrease, and are all from `least` to `most`."""
     return least <= column[0] and column[-1] <= most and sorted(column) == list(column)

@@ -1,13 +1,15 @@
 """Join several calls into one request, a bundle, and split its result into the result of each call.
 
-A request costs a node many times as much as one row of a request, so calls that arrive together share one.
+A request costs a node many times as much as one row of a request, so the node merges the client calls that arrive
+together (server/node/tasks/bundles.py).
 
 - Transfers become the rows of one batch. The ledger decides rows one after the other, exactly as it decides calls.
 - Transactions become the transactions of one request, which the ledger decides one after the other, too.
-- Linearizable balances share one linearizable read, `SHARED_READ`. It begins after all of them have arrived, so in the
-  turn that answers it, `Ledger.balances` is fresh enough for all of them.
+- Linearizable reads of balances share one dummy read, `SHARED_READ`, which begins after all of them have arrived. Once
+  it is answered, the ledger is fresh enough for all of them, and the node takes their results from `Ledger.balances`.
 
-Each call gets the result that it would get alone. A call for which the bundle has no such result is sent alone.
+Each call gets the result that it would get alone. If one call may have caused the refusal of the whole bundle, each
+call is sent again alone.
 """
 
 from collections.abc import Iterable, Sequence
@@ -49,8 +51,10 @@ def split_transfers(batch: SubmitTransfers, done: TransfersDone) -> list[Transfe
     if not done.details and len(set(done.outcomes)) == 1 and len(set(codes)) <= 1:
         return [TransfersDone(done.index, done.time_ns, done.outcomes[:1], done.details, done.currencies)] * rows
     return [
-        TransfersDone(own.index, own.time_ns, own.outcomes, own.details, _named(done.currencies, codes[row : row + 1]))
-        for row, own in enumerate(split_outcome(done, [1] * rows))
+        TransfersDone(
+            part.index, part.time_ns, part.outcomes, part.details, _named(done.currencies, codes[row : row + 1])
+        )
+        for row, part in enumerate(split_outcome(done, [1] * rows))
     ]
 
 

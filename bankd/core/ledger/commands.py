@@ -2,6 +2,11 @@
 
 A batch of transfers has one column for each field, and no object for each transfer. `core.columns` lists the fields.
 The transactions of a request are kept in columns, too, which can be read as a sequence of objects.
+
+The ledger records each transfer or leg as a *row* of the history. A row's optional fields are its *values*, a mapping
+by column name. An `index` is a Raft log index. Ids are idempotency keys, so a retry gets the *first outcome* again.
+
+See docs/reference/rules.md for codes such as K23, and docs/reference/guarantees.md for M9.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -39,9 +44,11 @@ from bankd.values.classes import value_class
 
 @attrs.frozen
 class CreateAccount:
+    """Open an account. The system account `@opening` pays its initial balance."""
+
     account: AccountId
     initial_balance: int
-    request_id: TxId | None = None
+    request_id: TxId | None = None  # the idempotency key; None: the answer is not recorded
 
 
 TransferFields = tuple[TxId, AccountId, AccountId, int, Values]  # one row of SubmitTransfers
@@ -151,7 +158,7 @@ def row_ids(tx_id: TxId, legs: int) -> list[TxId]:
     return [tx_id, *[TxId(f"{tx_id}#{leg}") for leg in range(1, legs + 1)]] if legs > 1 else [tx_id]
 
 
-_ID_ENDINGS: Final = row_ids(TxId(""), LEGS_MAX)
+_ID_ENDINGS: Final = row_ids(TxId(""), LEGS_MAX)  # "", "#1", "#2", ...
 
 
 @attrs.define(eq=False, repr=False, slots=False)
@@ -210,8 +217,10 @@ class TransactionColumns(Sequence[Transaction]):
 
     def _object(self, at: int) -> Transaction:
         if at not in self._objects:
-            own = slice(self._first_legs[at], self._first_legs[at + 1])
-            legs = map(Leg, self.kinds[own], self.sources[own], self.targets[own], self.amounts[own], self.values[own])
+            span = slice(self._first_legs[at], self._first_legs[at + 1])
+            legs = map(
+                Leg, self.kinds[span], self.sources[span], self.targets[span], self.amounts[span], self.values[span]
+            )
             self._objects[at] = Transaction(self.tx_ids[at], list(legs), self.notes[at])
         return self._objects[at]
 
@@ -231,6 +240,7 @@ def in_columns(transactions: Sequence[Transaction]) -> TransactionColumns:
         return transactions
     headers = [(transaction.tx_id, len(transaction.legs), transaction.values) for transaction in transactions]
     legs = [_OF_LEG(leg) for transaction in transactions for leg in transaction.legs]
+    # Transpose into 3 columns per transaction and 5 per leg. `zip` would return no columns for an empty list.
     columns = [*(zip(*headers, strict=True) if headers else [()] * 3), *(zip(*legs, strict=True) if legs else [()] * 5)]
     return TransactionColumns(*columns, objects=dict(enumerate(transactions)))  # type: ignore[arg-type, misc]
 
@@ -243,7 +253,7 @@ class SubmitTransactions:
     """
 
     transactions: TransactionColumns = attrs.field(converter=in_columns)
-    caller: str = ""
+    caller: str = ""  # the name of the authenticated client, or ""
     unforced: frozenset[AccountId] = frozenset()  # `force` does not skip the rules of these accounts
 
     @property
@@ -286,7 +296,7 @@ class RowDetail:
 
     index: LogIndex
     time_ns: TimeNs
-    available: int | None = None  # for the reasons in `state.transfers.WITH_AVAILABLE`
+    available: int | None = None  # the figure behind a refusal (`state.transfers.WITH_AVAILABLE`)
     differs: tuple[str, ...] = ()  # id conflict: the fields that differ, such as "amount"
     missing: tuple[AccountId, ...] = ()  # invalid account: those that did not exist
     repeated: bool = False  # the outcome was recorded before, and nothing moved now
@@ -325,7 +335,7 @@ class TransactionDone:
     repeated: bool = False
     amounts: tuple[int, ...] = ()  # if it took effect and a leg has `up_to` or `rest`: each `effective_amount`
     exceeded: LimitUse | None = None  # as in RowDetail
-    beyond: tuple[int, ...] = ()  # the `beyond` of each leg (K62); empty if all are 0
+    beyond: tuple[int, ...] = ()  # what each leg captured in excess of its hold (K62); empty if all are 0
 
 
 @value_class
@@ -433,6 +443,7 @@ def effective_amount(amount: int, values: Values) -> int:
     """Return what a row that took effect has moved, or else what it has reserved or given back."""
     if amount:
         return amount
+    # `held` is the hold's total after the row, so for an extension only `asked` says what was added.
     reserved = "asked" if values.get("kind") == LegKind.EXTEND else "held"
     figure: int = values.get("released") or values.get(reserved, 0)
     return figure
@@ -470,8 +481,8 @@ class AccountRecord:
     state: AccountState = AccountState.OPEN
     labels: str = ""  # packed (`core.labels`)
     updated_index: LogIndex = LogIndex(0)  # of its last update; 0: never updated
-    held: int = 0
-    incoming: int = 0
+    held: int = 0  # reserved by its outgoing holds
+    incoming: int = 0  # reserved for it by incoming holds
     velocity: tuple[LimitUse, ...] = ()  # as of the time of the read (K41)
     spend_until: int = NO_END
     expired: bool = False  # `spend_until` has passed, as of the time of the read

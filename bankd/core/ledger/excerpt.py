@@ -3,6 +3,12 @@
 The outcome of a command depends only on the currencies, the time, the closed period and the number of open holds, on
 the accounts and holds that it names, and on what is recorded under its ids and under those of the transfers that it
 reverses. So a dry run can decide the command on a copy of just these parts, an *excerpt* (K37).
+
+reads/dry_runs.py makes the copy, and partial_ledger.py runs the commands on it. A long dry run takes several requests.
+The node keeps no state between them, so the client *carries* the changed parts from one request to the next. A *row* is
+one recorded transfer or leg, and a *request id* is the idempotency key of an account opening.
+
+See docs/reference/rules.md for codes such as K37.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -23,7 +29,7 @@ Write = CreateAccount | SubmitTransfers | SubmitTransactions
 # and incoming, and its velocity limits. Thousands are copied in one step, and a tuple is the fastest to make.
 AccountCopy = tuple[int, str, "Bounds", str, int, int, tuple["Usage", ...]]
 HoldCopy = tuple[AccountId, AccountId, "OpenHold"]  # source, target, hold; the hold's account numbers are ignored
-Opening = tuple[str, int, int, int]  # the fields of a `spilled.RecordedRequest`
+Opening = tuple[str, int, int, int]  # a recorded account opening: account, initial balance, answer, log index
 
 LEG_WEIGHT: Final = BATCH_TRANSFERS_MAX // BATCH_LEGS_MAX  # a leg counts as this many transfers (K16)
 
@@ -84,13 +90,14 @@ class Names:
             self.holds.update([leg.values["hold"] for leg in legs if "hold" in leg.values])
             for transaction in command.transactions:
                 self.rows.update(ids := transaction.row_ids)
+                # A new hold gets the id of its leg's row. The slice skips the transaction's header row, if any.
                 of_legs = zip(ids[-len(transaction.legs) :], transaction.legs, strict=True)
                 self.holds.update([id_ for id_, leg in of_legs if leg.kind is LegKind.HOLD])
 
 
 @value_class
 class RecordedRow:
-    """A row of the history, with the sum and the number of the transfers that returned money of it (K20)."""
+    """A row of the history, with the sum and the number of the transfers that reversed it (K20)."""
 
     record: TransferRecord
     returned: int = 0
@@ -105,7 +112,7 @@ class Totals:
     next_hold: int = FIRST_DRY_HOLD  # the number that the next hold gets
     open_holds: int = 0
     of_callers: Mapping[str, int] = attrs.field(factory=dict)  # the number of open holds of each caller
-    last_closed_day: str = ""
+    last_closed_day: str = ""  # such as 2026-11-30; empty: no period is closed
 
 
 @attrs.define

@@ -1,4 +1,9 @@
-"""The state of a ledger at one log index, as the blocks that a snapshot stores. `restore` makes a ledger of them."""
+"""The state of a ledger at one log index, as the blocks that a snapshot stores. `restore` makes a ledger of them.
+
+`Ledger.freeze` creates the view, and the node writes it to disk in the background. *Rows* are the recorded transfers,
+and *requests* the recorded requests to open an account. Both are numbered from 0, and the oldest ones are *spilled* to
+history files, which a snapshot only lists.
+"""
 
 from array import array
 from collections.abc import Iterable, Iterator, Mapping
@@ -32,8 +37,8 @@ class FrozenState:
     copy-on-write. All other columns only grow, so they are shared, and only the rows that `head` counts may be read.
     The cost does not depend on the number of transfers.
 
-    Before a snapshot is written, its driver writes new history files: of the rows from `first_row` on, as many as fill
-    whole files. So the ledger must not forget rows meanwhile.
+    Before the node writes a snapshot, it moves rows from `first_row` on to new history files, as many as fill whole
+    files. The ledger must not evict rows from memory meanwhile.
 
     Limits: while a frozen state exists, an account takes 8 bytes more.
     """
@@ -76,7 +81,7 @@ class FrozenState:
         return self._transfers.rows(begin, end)
 
     def entry_rows(self, begin: int, end: int) -> EntryRows:
-        """Return the runs of these rows. The first one begins with row `begin`."""
+        """Return the log indexes and timestamps of these rows, for a history file."""
         return self._transfers.runs.rows(begin, end, end - begin)[0]
 
     def first_balances(self) -> "array[int]":
@@ -89,9 +94,12 @@ class FrozenState:
         `spilled`: what is in history files, and so not in the blocks. The ledger may apply entries between any two
         blocks. Each call begins with the head again.
         """
-        begin, end = 0 if spilled is None else spilled.rows, self.head.transfers
+        begin = 0 if spilled is None else spilled.rows
+        end = self.head.transfers
         runs = self._transfers.runs
-        row = runs.first_row_of_entry(begin - 1) if begin else 0  # see the invariant of `EntryRuns`
+        # Start with the log entry of the last spilled row. That entry may continue in memory, and the restored ledger
+        # must know where it began.
+        row = runs.first_row_of_entry(begin - 1) if begin else 0
         yield attrs.evolve(self.head, entries=runs.count(row, end))
         for first, stop in _block_ranges(0, self.head.accounts):
             yield self._accounts.rows(first, stop, self._balances, self._settings, self._usages)

@@ -2,6 +2,13 @@
 
 The rules are K16, K23, K27 to K33, K38 to K45, K52 to K58, K61 and K62 in docs/reference/rules.md.
 
+Clients call this module before they send, nodes before they propose, and the ledger before it applies. The *fast path*
+functions are shortcuts that recognize common valid transactions; all others get the full check, `validate_transaction`.
+
+`values` are the optional fields of a leg, and `notes` those of a whole transaction. A leg with `continues` pays what
+the leg before it left unpaid, which forms a *chain*. A *waterfall* is a chain from one source to several targets.
+`rest` stands for all that a hold still reserves.
+
 A request with one invalid transaction is refused as a whole, and all its ids stay free. The refusal names the
 transaction in `metadata["row"]`, counted from 0, and the leg in `metadata["leg"]`, counted from 1.
 """
@@ -67,6 +74,7 @@ _OF_TRANSACTION: Final = _OF_EVERY_LEG | {"labels"}
 _SETTINGS: Final = frozenset({"floor", "ceiling", "state", "account_labels", "velocity", "spend_until"})
 _CONDITIONS: Final = frozenset({"balance_min", "balance_max", "available_min", "available_max"})
 _OF_CHAINS: Final = frozenset({"continues", "at_most"})
+# The optional fields that each kind of leg may have.
 _FIELDS: Final[Mapping[LegKind, Set[str]]] = {
     LegKind.TRANSFER: _OF_EVERY_LEG | _OF_CHAINS | {"currency", "reverses", "up_to", "sweep", "force", "to_ceiling"},
     LegKind.OPEN: _OF_EVERY_LEG | _SETTINGS | {"currency", "exist_ok"},
@@ -84,8 +92,8 @@ _FAST_PATH_LEGS_MAX: Final = 16
 # A shape is a leg's kind, followed by the names of its values. All orders are listed, so a lookup need not sort.
 _FAST_PATH_SHAPES: Final = frozenset(
     (kind, *names)
-    for kind, *own in ([_TRANSFER], [LegKind.HOLD], [LegKind.CAPTURE, "hold"], [LegKind.CAPTURE, "hold", "rest"])
-    for names in chain(permutations(own), permutations([*own, "currency"]))
+    for kind, *required in ([_TRANSFER], [LegKind.HOLD], [LegKind.CAPTURE, "hold"], [LegKind.CAPTURE, "hold", "rest"])
+    for names in chain(permutations(required), permutations([*required, "currency"]))
 )
 
 
@@ -100,7 +108,7 @@ def validate_transactions(command: SubmitTransactions, *, first_row: int = 0) ->
     for row, transaction in enumerate(command.transactions, first_row):
         if (refusal := validate_transaction(transaction)) is not None:
             prefix = f"transaction {row}: " if row > 0 or len(command.transactions) > 1 else ""
-            return _placed(refusal, prefix, row=str(row), client_tx_id=cut_id(transaction.tx_id))
+            return _with_position(refusal, prefix, row=str(row), client_tx_id=cut_id(transaction.tx_id))
     return None
 
 
@@ -143,15 +151,22 @@ def _columns_fit_fast_path(sent: TransactionColumns) -> bool:
         return True
     if not (1 <= min(sent.leg_counts) <= max(sent.leg_counts) <= LEGS_MAX):
         return False
-    notes, values, amounts = list(filter(None, sent.notes)), list(filter(None, sent.values)), sent.amounts
-    shapes = {(kind, *own) for kind, own in zip(sent.kinds, sent.values, strict=True) if own or kind is not _TRANSFER}
+    notes = list(filter(None, sent.notes))
+    values = list(filter(None, sent.values))
+    amounts = sent.amounts
+    shapes = {
+        (kind, *leg_values)
+        for kind, leg_values in zip(sent.kinds, sent.values, strict=True)
+        if leg_values or kind is not _TRANSFER
+    }
     if not (all(starmap(_shape_fits_fast_path, shapes)) and all(map(_OF_EVERY_LEG.issuperset, notes))):
         return False
     # A leg with `rest` must have the amount 0. `rows_well_formed` requires at least 1, so map that 0 to 1, and any
     # other amount to the invalid 0.
     if values and "rest" in chain(*shapes):
         amounts = [
-            int(amount == 0) if "rest" in own else amount for amount, own in zip(amounts, sent.values, strict=True)
+            int(amount == 0) if "rest" in leg_values else amount
+            for amount, leg_values in zip(amounts, sent.values, strict=True)
         ]
     sent.is_checked = (
         texts_well_formed(sent.tx_ids, HEADER_ID_BYTES_MAX)
@@ -230,9 +245,10 @@ def validate_transaction(transaction: Transaction) -> Refusal | None:
     for number, leg in enumerate(legs, 1):
         refusal = (None if has_valid_ids else _validate_accounts(leg)) or _validate_leg(leg)
         if refusal is None and "continues" in leg.values:
+            # `number` counts from 1, so `number - 2` is the index of the previous leg.
             refusal = _validate_link(legs[number - 2] if number > 1 else None, leg)
         if refusal is not None:
-            return _placed(refusal, f"leg {number}: " if len(legs) > 1 else "", leg=str(number))
+            return _with_position(refusal, f"leg {number}: " if len(legs) > 1 else "", leg=str(number))
     return None
 
 
@@ -293,6 +309,7 @@ def _validate_link(before: Leg | None, leg: Leg) -> Refusal | None:
 
 
 def _fault_in_waterfall(before: Leg, leg: Leg) -> str:
+    """Return why `leg` cannot follow `before` in a waterfall, or "" if it can."""
     earlier, values = before.values, leg.values
     if leg.kind is not _TRANSFER:
         return "the legs of a waterfall must be transfers"
@@ -308,10 +325,10 @@ def _fault_in_waterfall(before: Leg, leg: Leg) -> str:
     return ""
 
 
-def _validate_values(values: Values, allowed: Set[str], whose: str, *, may_remove: bool = False) -> Refusal | None:
+def _validate_values(values: Values, allowed: Set[str], owner: str, *, may_remove: bool = False) -> Refusal | None:
     for name, value in values.items():
         if name not in allowed:
-            return refuse(LEG_INVALID, f"{whose} has no field {name}")
+            return refuse(LEG_INVALID, f"{owner} has no field {name}")
         is_long = isinstance(value, str) and len(value) > _RECENT_CHARS_MAX
         if refusal := (_validate_value if is_long else _validate_recent_value)(name, value, may_remove):
             return refusal
@@ -323,6 +340,7 @@ def _validate_value(name: str, value: Any, may_remove: bool) -> Refusal | None:
         return refuse(LEG_INVALID, f"{name} is empty: leave it out")
     if (refusal := validate_value(STORED[name], value)) is not None:
         return refusal
+    # In packed labels, the two separators are adjacent exactly where a value is empty.
     if name in ("labels", "account_labels") and not may_remove and KEY_END + PAIR_END in value + PAIR_END:
         return refuse(f"{name.upper()}_INVALID", "a label needs a value; only in an update an empty one removes it")
     return None
@@ -367,6 +385,6 @@ def _contradiction(kind: LegKind, values: Values) -> str:
     return ""
 
 
-def _placed(refusal: Refusal, prefix: str, **metadata: str) -> Refusal:
+def _with_position(refusal: Refusal, prefix: str, **metadata: str) -> Refusal:
     """Return the refusal with the position of the invalid transaction or leg in its message and metadata."""
     return attrs.evolve(refusal, message=prefix + refusal.message, metadata={**refusal.metadata, **metadata})

@@ -1,8 +1,13 @@
 """Look up rows by id, and ask for those that may be in history files.
 
+A *row* is one recorded transfer or leg. Old rows are *spilled* from memory to history files, but `Ledger` still needs
+them to detect retries, to check reversals, and to answer reads.
+
 The ledger does no I/O. An id is *in doubt* if the index of the history files cannot rule out that they contain it. An
-entry or a read with such an id returns `RowsWanted`. The driver then reads the files, passes the result to `supply`,
-and repeats the entry or the read. Only the latest result is kept.
+entry or a read with such an id returns `RowsWanted`. The *driver*, the code around the ledger, then reads the files,
+passes the result to `supply`, and repeats the entry or the read. Only the latest result is kept.
+
+See docs/reference/guarantees.md for M5.
 """
 
 from collections.abc import Sequence
@@ -77,7 +82,9 @@ class Lookups:
     ) -> RowsWanted | None:
         """Return the rows that a read needs from history files, or None if it can be answered now.
 
-        `entries` and `listed` are as in `RowsWanted`.
+        `entries` is one of two sentinels. WITH_LINKED_ROWS also asks for the rows that reversed a row or changed its
+        hold, and WITHOUT_LINKED_ROWS only for the sum of the reversals. `listed` are ids whose rows the client already
+        has, so they are read only if they were reversed.
         """
         if (spilled := self._transfers.spilled) is None:
             return None
@@ -122,6 +129,7 @@ class Lookups:
         if (recorded := self._transfers.find_with_sum(tx_id)) is None:
             return NotFound()
         values = recorded.optional
+        # The id of a leg is `<transaction id>#<leg number>`.
         ids = row_ids(TxId(tx_id.rpartition("#")[0]) if "leg" in values else tx_id, values.get("legs", 1))
         if (wanted := self.wanted_by_read(ids, WITHOUT_LINKED_ROWS)) is not None:
             return wanted
@@ -131,11 +139,12 @@ class Lookups:
 
     def read_rows(self, query: GetRows, time_ns: TimeNs) -> RowsFound | RowsWanted:
         """Answer `GetRows` in two steps: the holds with their linked rows, and then the rows without reversals."""
+        # `progress` keeps the holds while the read is repeated for the second step.
         if "holds" not in query.progress:
             if (wanted := self.wanted_by_read(query.hold_ids, WITH_LINKED_ROWS)) is not None:
                 return wanted
             query.progress["holds"] = find_holds(self._transfers, query, time_ns)
-        # What a tenant sees of a row depends on the other legs, so all its rows are read.
+        # What a restricted reader (`query.within`) sees of a row depends on the other legs, so all its rows are read.
         listed = self._transfers.without_reversals_in_memory(() if query.within else query.listed)
         if (wanted := self.wanted_by_read(query.ids, WITHOUT_LINKED_ROWS, listed)) is not None:
             return wanted

@@ -1,5 +1,8 @@
 """Open accounts, and record the answers to requests that have a request id (K7, K8).
 
+`Ledger.apply` passes each `CreateAccount` to `Openings.decide`. The request id is an optional idempotency key. The
+system account `@opening` pays the opening balance, so that all balances still add up to 0.
+
 The first rule that applies decides:
 
 1. The request is malformed (K5, K6): `Malformed`. Nothing is recorded.
@@ -15,6 +18,8 @@ transfer id may be equal: they are separate namespaces.
 
 A client that opens an account "unless it exists" records a request each time. So the oldest requests leave the memory
 for history files, as transfers do.
+
+See docs/reference/rules.md for codes such as K7.
 """
 
 from array import array
@@ -43,10 +48,10 @@ class Openings:
     first_row: int = 0
     _row_by_id: dict[TxId, int] = attrs.field(factory=dict)
     _ids: list[TxId] = attrs.field(factory=list)
-    _named: list[AccountId] = attrs.field(factory=list)  # the account that was to be opened
+    _account_ids: list[AccountId] = attrs.field(factory=list)  # the account that was to be opened
     _initial_balances: "array[int]" = attrs.field(factory=lambda: array("q"))
-    _indexes: "array[int]" = attrs.field(factory=lambda: array("Q"))
-    _answers: bytearray = attrs.field(factory=bytearray)
+    _indexes: "array[int]" = attrs.field(factory=lambda: array("Q"))  # the log index of the first answer
+    _answers: bytearray = attrs.field(factory=bytearray)  # one `RequestAnswer` per row
 
     def __len__(self) -> int:
         """Return the number of requests that were ever recorded, history files included."""
@@ -76,18 +81,18 @@ class Openings:
         span = slice(begin - self.first_row, end - self.first_row)
         return RequestRows(
             ids=self._ids[span],
-            accounts=self._named[span],
+            accounts=self._account_ids[span],
             initial_balances=self._initial_balances[span],
             indexes=self._indexes[span],
             answers=bytes(self._answers[span]),
         )
 
     def extend(self, rows: RequestRows) -> bool:
-        """Append requests of a frozen state. Return whether all their ids are new."""
+        """Append requests from a snapshot. Return whether all their ids are new."""
         first = len(self)
         self._row_by_id.update(zip(rows.ids, range(first, first + len(rows.ids)), strict=True))
         self._ids += rows.ids
-        self._named += map(self._accounts.interned, rows.accounts)
+        self._account_ids += map(self._accounts.interned, rows.accounts)
         self._initial_balances += rows.initial_balances
         self._indexes += rows.indexes
         self._answers += rows.answers
@@ -99,7 +104,7 @@ class Openings:
         self.first_row = end
         for request_id in self._ids[:count]:
             del self._row_by_id[request_id]
-        for column in (self._ids, self._named, self._initial_balances, self._indexes, self._answers):
+        for column in (self._ids, self._account_ids, self._initial_balances, self._indexes, self._answers):
             del column[:count]
         if is_last:
             self._row_by_id = dict(self._row_by_id)  # A dict does not shrink when keys are deleted, so copy it.
@@ -109,8 +114,10 @@ class Openings:
         row = self._row_by_id.get(request_id)
         if row is None:
             return None
-        at = row - self.first_row
-        return RecordedRequest(self._named[at], self._initial_balances[at], self._answers[at], self._indexes[at])
+        offset = row - self.first_row
+        return RecordedRequest(
+            self._account_ids[offset], self._initial_balances[offset], self._answers[offset], self._indexes[offset]
+        )
 
     def find_write_index(self) -> int | None:
         """Return the log index of the newest request: 0 if there is none, and None if it has left the memory."""
@@ -140,7 +147,7 @@ class Openings:
     def _record(self, request_id: TxId, command: CreateAccount, answer: AccountCreated) -> None:
         self._row_by_id[request_id] = len(self)
         self._ids.append(request_id)
-        self._named.append(self._accounts.interned(command.account))
+        self._account_ids.append(self._accounts.interned(command.account))
         self._initial_balances.append(command.initial_balance)
         self._indexes.append(answer.index)
         self._answers.append(_answer_number(answer))
@@ -177,6 +184,7 @@ def _answer_number(answer: AccountCreated) -> RequestAnswer:
 
 
 def _answer(number: int, index: int) -> AccountCreated:
+    """Rebuild the answer for a retry from a stored `RequestAnswer`."""
     return AccountCreated(
         success=number == RequestAnswer.OPENED,
         index=LogIndex(index),

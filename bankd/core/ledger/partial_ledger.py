@@ -1,7 +1,9 @@
 """Decide the commands of a dry run on a small ledger that has only an excerpt of the whole one.
 
-It runs the same appliers on the same values, so no rule is written twice. The recorded rows of the excerpt are passed
-in as a `ReadBack`, like rows from history files, so they need no place in the ledger's columns.
+An *excerpt* (excerpt.py) is a copy of the accounts, holds and recorded transfers (rows) that the commands name. `State`
+makes such copies. `decide` builds a temporary `Ledger` from one, and applies the commands with the real code, so no
+rule is written twice. The recorded rows of the excerpt are passed in as a `ReadBack`, like rows from history files, so
+they need no place in the ledger's columns.
 
 The work is done in steps of a few milliseconds. A node does other things between them, and a client takes them all at
 once (`finish`).
@@ -141,6 +143,7 @@ def decide(
     work = 0
     for command in commands:
         parts: list[Outcome] = []
+        # Each slice is applied as the same log entry, so the applied index is reset each time.
         for part in slices(command, STEP_ROWS):
             ledger.applied_index = index
             decided = ledger.apply(LogIndex(index + 1), time_ns, [part])
@@ -173,12 +176,14 @@ def finish(steps: Steps[T]) -> T:
 
 
 def cut(items: Iterable[T], size: int) -> Iterator[list[T]]:
+    """Yield the items in lists of at most `size`."""
     iterator = iter(items)
     while chunk := list(islice(iterator, size)):
         yield chunk
 
 
 def _restore(excerpt: Excerpt) -> Steps[State]:
+    """Build the state of a ledger from an excerpt, except for its holds."""
     accounts = Accounts(large_batch_rows=2**63)  # no batch is large, because a client may have no numpy
     accounts.currencies.replace(excerpt.currencies)
     accounts.open(_OTHER_ACCOUNT, 0, LogIndex(0), TimeNs(0))
@@ -193,7 +198,8 @@ def _restore(excerpt: Excerpt) -> Steps[State]:
                     accounts.held[-1], accounts.incoming[-1] = held, incoming
                     accounts.set_usages(len(accounts.ids) - 1, usages)
         yield
-    number_of, other = accounts.numbers.get, accounts.numbers[_OTHER_ACCOUNT]
+    number_of = accounts.numbers.get
+    other = accounts.numbers[_OTHER_ACCOUNT]
     rows: list[SpilledTransfer] = []
     for records in cut([row.record for row in excerpt.rows.values()], STEP_ACCOUNTS):
         for record in records:
@@ -204,7 +210,7 @@ def _restore(excerpt: Excerpt) -> Steps[State]:
             rows.append(SpilledTransfer(source, target, record))
         yield
     transfers = Transfers(accounts)
-    transfers.index = TransferIndex(len(rows))
+    transfers.index = TransferIndex(len(rows))  # New rows are numbered after the copied ones.
     transfers.read_back = ReadBack(
         dict(enumerate(rows)),
         {tx_id: (row.returned, row.reversals) for tx_id, row in excerpt.rows.items() if row.reversals},
@@ -216,16 +222,21 @@ def _restore(excerpt: Excerpt) -> Steps[State]:
 
 
 def _restore_holds(state: State, excerpt: Excerpt) -> Steps[list[TxId]]:
-    """Add the holds that the accounts of the excerpt count already, and return their ids.
+    """Add the holds whose amounts the copied accounts already include, and return their ids.
 
     Other holds are left out, and so are not open. No command names both of their accounts, or they were placed after an
     account was copied for an earlier request of the same dry run.
     """
-    accounts, holds, totals, added = state.accounts, state.holds, excerpt.totals, list[TxId]()
+    accounts = state.accounts
+    holds = state.holds
+    totals = excerpt.totals
+    added = list[TxId]()
     held, incoming, usages = accounts.held[:], accounts.incoming[:], dict(accounts.usages)  # minus the holds added
     for chunk in cut(filter(None, excerpt.holds.values()), STEP_ROWS):
         for source_id, target_id, hold in chunk:
             source, target = [accounts.numbers.get(id_, NO_ACCOUNT) for id_ in (source_id, target_id)]
+            # The accounts can include this hold only if releasing it would make no reserved amount, and no usage of a
+            # velocity limit, negative. `left` has the usages after such a release.
             left = {
                 number: given_back(usages[number], direction, hold.number, hold.held, not hold.captured, totals.time_ns)
                 for number, direction, counts in ((source, "out", hold.counts_out), (target, "in", hold.counts_in))

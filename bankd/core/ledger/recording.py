@@ -1,4 +1,11 @@
-"""Record new rows, and compare a retry with the recorded row. Batches of transfers and transactions share both."""
+"""Record new rows, and compare a retry with the recorded row. Batches of transfers and transactions share both.
+
+A *row* is one transfer or leg in the history, and its *values* are its optional fields (core/columns.py).
+`Ledger.apply` makes one `Recorder` for each log entry. It then hashes the recorder's `trace` into the *state digest*,
+which nodes compare to detect that their states differ.
+
+See docs/reference/rules.md for codes such as K5.
+"""
 
 from collections.abc import Sequence
 from itertools import chain
@@ -17,7 +24,9 @@ from bankd.core.ledger.state.transfers import Transfers
 from bankd.core.ledger.state.usages import describe
 from bankd.types import AccountId, LegKind, LogIndex, TimeNs
 
-_PLACES: Final = {name: position for position, name in enumerate(STORED)}  # The digest has the columns in this order.
+_COLUMN_ORDER: Final = {
+    name: position for position, name in enumerate(STORED)
+}  # The digest has the columns in this order.
 
 
 @attrs.define(eq=False)  # not frozen, which would triple the cost: each log entry makes one
@@ -32,7 +41,7 @@ class Recorder:
     time_ns: TimeNs
     trace: list[bytes]
     uses_fast_path: bool = True  # for transactions
-    leg_work: int = 0  # counts the entry's legs and their values, which each take about the same time
+    leg_work: int = 0  # the count of the entry's legs and their values, to estimate the time that it took
 
     def record(self, rows: TransferRows, sources: Sequence[int], targets: Sequence[int]) -> None:
         """Record rows whose ids were just added. Add them to the digest, and what they changed in their accounts.
@@ -44,13 +53,13 @@ class Recorder:
         """
         self.transfers.record(rows, self.index, self.time_ns)
         accounts = self.accounts
-        column = f"{len(sources)}q"  # `pack` takes half the time of an array
+        column_format = f"{len(sources)}q"  # `pack` takes half the time of an array
         if len(sources) >= accounts.large_batch_rows:
             source_balances, target_balances = map(accounts.arrays.packed_balances, (rows.sources, rows.targets))
         else:
             balances = accounts.balances
-            source_balances = pack(column, *[balances[number] for number in sources])
-            target_balances = pack(column, *[balances[number] for number in targets])
+            source_balances = pack(column_format, *[balances[number] for number in sources])
+            target_balances = pack(column_format, *[balances[number] for number in targets])
         self.trace += (
             "\0".join(rows.ids).encode(),
             rows.sources.tobytes(),
@@ -61,7 +70,7 @@ class Recorder:
             target_balances,
         )
         # A column without values adds nothing, so that the digest equals that of releases without the column.
-        for name in sorted(rows.optional, key=_PLACES.__getitem__) if rows.optional else ():
+        for name in sorted(rows.optional, key=_COLUMN_ORDER.__getitem__) if rows.optional else ():
             label = STORED[name].digest_label
             values = rows.optional[name]
             # "<row> <value>" pairs, separated by NUL. A single `%` takes two thirds of the time of one per pair.
@@ -70,8 +79,8 @@ class Recorder:
         if rows.optional and "held" in rows.optional:
             held, incoming = accounts.held, accounts.incoming
             self.trace += (
-                pack(column, *[held[number] for number in sources]),
-                pack(column, *[incoming[number] for number in targets]),
+                pack(column_format, *[held[number] for number in sources]),
+                pack(column_format, *[incoming[number] for number in targets]),
                 pack("2q", self.holds.count, self.holds.placed),
             )
         if usages := accounts.usages:
@@ -84,6 +93,9 @@ def differing_fields(
     """Return the names of the compared columns in which a retry differs from the recorded row (K3, K25).
 
     `default_code` is the code that the default currency has when the retry is applied.
+
+    The retry's amount is compared with the amount that the first request named, which may differ from what moved. That
+    is the row's `asked` if it has one, and 0 for a leg that took the `rest` of a hold.
     """
     named = 0 if "rest" in first.optional else first.optional.get("asked", first.amount)
     recorded = (first.tx_id, first.source, first.target, named)
@@ -100,9 +112,9 @@ def differing_fields(
 def _comparable(values: Values, default_code: str) -> Values:
     """Return the values of a row as they were sent. The currency is normalized, so equal currencies compare equal."""
     comparable = {name: value for name, value in values.items() if STORED[name].compared}
-    if comparable.get("kind") == LegKind.EMPTY:
+    if comparable.get("kind") == LegKind.EMPTY:  # sent as a transfer, but there was nothing to move
         del comparable["kind"]
-    if "named_hold" in comparable:
+    if "named_hold" in comparable:  # sent as `hold`, but the capture took nothing from that hold
         comparable["hold"] = comparable.pop("named_hold")
     if comparable.get("currency") == default_code:
         del comparable["currency"]

@@ -1,4 +1,4 @@
-"""Make a ledger from the blocks of a frozen state.
+"""Rebuild a ledger from the blocks of a snapshot. The first block, the *head*, says how many rows follow.
 
 The restored ledger behaves exactly as the original: with the same answers, retries and digests (S3, C04).
 
@@ -7,7 +7,8 @@ The restored ledger behaves exactly as the original: with the same answers, retr
         builder.add(block)
     ledger = builder.finish()
 
-If the state has history files, `LedgerBuilder(spilled)` names them.
+If the oldest rows were *spilled* to history files, the blocks lack them, and `LedgerBuilder(spilled)` describes the
+files.
 
 Each block is checked before it is added. So the result is a ledger with all its invariants, or `StateInvalid`. Blocks
 may have any number of rows except 0. Memory is allocated for rows that arrive, not for those that the head announces.
@@ -15,6 +16,8 @@ may have any number of rows except 0. Memory is allocated for rows that arrive, 
 Adding a block of ROWS_MAX takes about 1 ms, or 10 ms when a dict grows.
 
 Invariant: the kinds of rows come in the order of `state.blocks`, and never more rows than the head announces.
+
+See docs/reference/rules.md for K7, and docs/reference/guarantees.md for S3 and M1, and tests/FAULTS.md for C04.
 """
 
 from array import array
@@ -69,7 +72,8 @@ class LedgerBuilder:
     _holds: Holds = attrs.field(init=False)
     _last_hold_id: str = attrs.field(init=False, default="")
     _sums: Counter[int] = attrs.field(init=False, factory=Counter)  # of the balances, by currency
-    _openings_sum: int = attrs.field(init=False, default=0)
+    _openings_sum: int = attrs.field(init=False, default=0)  # of the initial balances, which `@opening` has paid
+    # Where the previous block of each kind ended, to check the order across blocks. The defaults precede every row.
     _last_opened: Moment = attrs.field(init=False, default=NO_MOMENT)
     _last_request_index: int = attrs.field(init=False, default=0)
     _last_first_row: int = attrs.field(init=False, default=-1)
@@ -135,7 +139,7 @@ class LedgerBuilder:
         )
 
     def _find_write_index(self, head: StateHead) -> int:
-        """Return `Ledger.write_index`. If only a history file could show it, assume a write in the last entry."""
+        """Return the log index of the last client write. If only a history file could show it, use the last entry."""
         of_rows, of_requests = self._transfers.find_write_index(), self._openings.find_write_index()
         if of_rows is None or of_requests is None:
             return head.applied_index

@@ -3,6 +3,8 @@
 A reversal returns money of an earlier transfer, its *original*. The original, or other reversals of it, may be among
 the new rows of the same entry, which are not recorded yet. So the remaining amount of an original is looked up once,
 cached, and then updated row by row. The time for an entry thus does not depend on which originals it reverses.
+
+See docs/reference/rules.md for K20.
 """
 
 from collections.abc import Callable
@@ -17,7 +19,8 @@ from bankd.types import TxId
 class Reversals:
     """A cache of the originals that new rows reverse. The ids of the new rows must be in the index already.
 
-    `_new_original` returns the new row at an offset, or None if that row is not decided yet, or cannot be reversed.
+    Each transfer is a numbered *row* of the history. `_new_original` returns the new row at an offset, or None if that
+    row is not decided yet, or cannot be reversed.
     """
 
     _transfers: Transfers
@@ -28,7 +31,7 @@ class Reversals:
         """Return the transfer with this id, or None if there is none that can be reversed."""
         original = self._originals.get(tx_id)
         if original is None and (row := self._transfers.find_row(tx_id)) is not None:
-            offset = row - len(self._transfers)
+            offset = row - len(self._transfers)  # negative for a recorded row; otherwise its index among the new rows
             original = self._transfers.original(row) if offset < 0 else self._new_original(offset)
             if original is not None:
                 self._originals[tx_id] = original

@@ -2,6 +2,14 @@
 
 They are K26 to K32, K38 to K45, K52 to K58 and K61 to K63 in docs/reference/rules.md.
 
+apply_transfers.py and apply_transactions.py, the *appliers*, call `Rules`. A leg's `values` are its optional fields.
+These flags change how it is decided:
+- `up_to`: move as much of the amount as the source can pay. With `sweep`, do not take the source below 0.
+- `to_ceiling`: move as much as fits below the target's ceiling.
+- `continues`: pay what the previous leg left unpaid.
+- `force`: skip floors, ceilings, freezes, `spend_until` and velocity limits.
+- `beyond_hold`: let a capture exceed its hold. The excess is recorded as `beyond`.
+
 There is one method for each kind of leg. Each goes through its rules in order, and the first one that applies decides.
 A leg that is refused has changed nothing. A leg that takes effect writes to an undo log, so that the transaction can be
 rolled back if a later leg is refused (`undo`).
@@ -13,6 +21,8 @@ A *chain* is a sequence of legs that together pay one amount from several source
 from one source to several targets, and fills each target up to its ceiling.
 
 The legs must be well formed (`leg_validation`), and their ids new. The appliers decide what is recorded.
+
+See docs/reference/guarantees.md for M1.
 """
 
 from collections.abc import Callable, Container
@@ -73,7 +83,11 @@ def refusal(reason: Reason, figure: int = 0) -> Verdict:
 
 
 class Rules:
-    """Decides the legs of one log entry. Accounts are passed by number, and `force` skips none in `unforced`."""
+    """Decides the legs of one log entry.
+
+    `source` and `target` are account numbers, or NO_ACCOUNT for an unknown id. `unforced` has the accounts whose rules
+    apply even to a leg with `force`.
+    """
 
     def __init__(self, recorder: Recorder, reversals: Reversals | None = None) -> None:
         self.undo_log: UndoLog = []
@@ -82,7 +96,7 @@ class Rules:
         self._holds = recorder.holds
         self._time_ns = recorder.time_ns
         self._reversals = reversals
-        self._given = 0  # what the legs of the current chain have given so far
+        self._given = 0  # what the legs of the current chain have paid or reserved so far
         self._is_waterfall = False  # whether the current chain is a waterfall
 
     def keep(self) -> None:
@@ -157,7 +171,8 @@ class Rules:
 
     def link(self, leg: Leg, leg_id: TxId, caller: str, source: int, target: int) -> Verdict:
         """Decide a transfer or a hold of a chain, which asks for what the preceding legs have not covered (K53)."""
-        values, is_hold = leg.values, leg.kind is LegKind.HOLD
+        values = leg.values
+        is_hold = leg.kind is LegKind.HOLD
         if "continues" not in values:
             self._given = 0
             self._is_waterfall = "to_ceiling" in values
@@ -170,7 +185,7 @@ class Rules:
         can_pay = payer.state is not _CLOSED and not has_ended(payer.spend_until, self._time_ns)
         if "at_most" in values and values["at_most"] < wanted:
             wanted = values["at_most"]
-            if "up_to" not in values:  # No later source pays what the cap leaves open (K58).
+            if "up_to" not in values:  # No later source pays what exceeds the cap (K58).
                 could_give = min(wanted, self._can_give(source, payer, values)) if can_pay else 0
                 return refusal(Reason.INSUFFICIENT_FUNDS, self._given + could_give)
         if wanted and can_pay:
@@ -213,7 +228,10 @@ class Rules:
         return _OK, 0, {"held": extended.held}
 
     def capture(self, source: int, target: int, amount: int, values: Values, unforced: Container[AccountId]) -> Verdict:
-        """Move reserved money, and release what is left unless the hold is to stay open (K39)."""
+        """Move reserved money, and release what is left unless the hold is to stay open (K39).
+
+        An amount of 0 captures all that the hold still reserves.
+        """
         if (fault := self._fault_of_accounts(source, target, values)) is not None:
             return refusal(fault)
         hold = self._open_hold(source, target, values)
@@ -276,7 +294,7 @@ class Rules:
         return _OK, amount, {**of_hold, "beyond": beyond}
 
     def _pay_target(self, source: int, target: int, still_open: int, values: Values) -> Verdict:
-        """Decide a leg of a waterfall, which moves what its target can take of the open amount (K57)."""
+        """Decide a leg of a waterfall, which moves what its target can take of the unpaid `still_open` (K57)."""
         fault = self._fault_of_accounts(source, target, values, source_may_be_closed=True, target_may_be_closed=True)
         if fault is not None:
             return refusal(fault)
@@ -325,6 +343,7 @@ class Rules:
         source_may_be_closed: bool = False,
         target_may_be_closed: bool = False,
     ) -> Reason | None:
+        """Return why a leg cannot use these accounts (unknown, closed, or in another currency), or None."""
         if source == NO_ACCOUNT or target == NO_ACCOUNT:
             return Reason.INVALID_ACCOUNT
         settings = self._accounts.settings
@@ -362,6 +381,9 @@ class Rules:
         """Test a transfer or a hold against states, bounds and velocity limits. If it passes, the limits count it.
 
         The figure is then its amount, which `up_to` may have lowered. Nothing may fail after that (M1).
+
+        `amount_max` keeps reserved totals within 64 bits. `new_payments` is 0 if the amount adds to a hold that the
+        velocity limits have already counted as a payment.
         """
         accounts = self._accounts
         payer, payee, counts_out, counts_in = sides
@@ -391,7 +413,8 @@ class Rules:
 
     def _count(self, source: int, target: int, amount: int, new_payments: int) -> Verdict:
         """Count a payment in the velocity limits of both accounts, or in none (K43). NO_ACCOUNT has no limits."""
-        usages, changes = self._accounts.usages, list[tuple[int, Usages]]()
+        usages = self._accounts.usages
+        changes = list[tuple[int, Usages]]()
         for number, direction in ((source, "out"), (target, "in")):
             if number in usages:
                 after = counted(usages[number], direction, amount, new_payments, self._time_ns, self._holds.placed)
@@ -405,7 +428,7 @@ class Rules:
         return _OK, amount, NO_VALUES
 
     def _count_forced(self, source: int, target: int, amount: int, sides: _Sides, new_payments: int) -> None:
-        """Count an amount in the limits that `force` has skipped. Otherwise forced tips would never use up a limit."""
+        """Count an amount in the limits that `force` has skipped. Otherwise a forced excess would use up no limit."""
         usages, time_ns = self._accounts.usages, self._time_ns
         _, _, is_counted_out, is_counted_in = sides
         for number, direction, is_counted in ((source, "out", is_counted_out), (target, "in", is_counted_in)):
@@ -560,6 +583,7 @@ def _refusal_of_part(hold: OpenHold, amount: int, *, keeps_open: bool) -> Verdic
 
 
 def _is_one_part_too_many(hold: OpenHold, amount: int) -> bool:
+    """Whether taking this amount would leave the hold open after more than HOLD_PARTS_MAX captures and releases."""
     return 0 < amount < hold.held and hold.parts >= HOLD_PARTS_MAX
 
 

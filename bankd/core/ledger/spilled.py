@@ -1,5 +1,8 @@
 """What the ledger and its driver tell each other about *spilled* rows: those that are in history files.
 
+The ledger does no I/O, and the *driver* is the code around it that does. Each `...Wanted` class here is a request from
+the ledger, and each `...Read` class is a response from the driver.
+
 There are two kinds of rows: recorded transfers, and recorded requests to open an account. Each kind is numbered from 0
 since the bank's first one, and no row ever changes. The driver writes the oldest ones to history files of equal length,
 and the ledger then forgets them. Where it may need them again, `Ledger.apply` and `Ledger.read` return what is wanted
@@ -27,8 +30,8 @@ FILE_ROWS: Final = 262_144  # part of the file format: nodes could not use their
 # Also part of the format. Files of requests are this many times shorter, because a bank has far fewer requests than
 # transfers, and they must leave the memory, too.
 REQUEST_FILES_PER_FILE: Final = 8
-# `RowsWanted.entries` of a read. The rows *linked* to a row are its reversals, and those that changed or ended its
-# hold.
+# Two sentinels for `RowsWanted.entries`, if a read needs the rows and no log entry does. The rows *linked* to a row are
+# its reversals, and those that changed or ended its hold.
 WITH_LINKED_ROWS: Final = range(0)
 WITHOUT_LINKED_ROWS: Final = range(1)  # only the sums of reversals, as for an entry; no real entry has index 0
 
@@ -74,7 +77,7 @@ class Spilled:
 
     rows: int
     files: tuple[HistoryFile, ...]
-    ids: SpilledIds
+    ids: SpilledIds  # of the transfers
     requests: int
     request_ids: SpilledIds
 
@@ -135,11 +138,12 @@ class PageWanted:
     opening: int  # the account's opening balance, for a time before its first transfer
     wants_balance: bool  # for the first page: also return the account's balance at its start
     after: ChangePosition | None = None  # for a page of changes: it begins after this position
-    openings: int = 0  # how many changes of the entry at this position are no transfers; they come first
+    openings: int = 0  # how many accounts the entry at `after` opened; they precede its transfers in the list
     numbers: tuple[int, ...] | None = None  # of the accounts with the query's prefix, if they are few
     # The ids of all accounts, by number. This is the ledger's own list: those that files name never change.
     ids: Sequence[AccountId] = attrs.field(default=(), eq=False, repr=False)
-    step_end: LogIndex | None = None  # for a page of changes: also find the last row up to this log index
+    # For a page of changes: also find the last row up to this log index, to detect a rollback by a restore.
+    step_end: LogIndex | None = None
     opened_index: int = 0  # the log index at which the account was opened
     # For `only_refunded`: the ids that rows in memory reverse. None: the hint is not used.
     reversed_in_memory: frozenset[str] | None = attrs.field(default=None, eq=False, repr=False)
@@ -151,7 +155,7 @@ class PageWanted:
 
 @attrs.frozen
 class LastRow:
-    """The last row of the log entry at `index`, which has recorded so many `rows`."""
+    """The last row of the log entry at `index`, where `rows` is the number of rows that the entry recorded."""
 
     index: LogIndex
     rows: int
@@ -205,7 +209,7 @@ class PaymentsWanted:
 class PaymentsRead:
     wanted: PaymentsWanted
     payments: Payments | None  # it may also have rows outside the period
-    next_row: int
+    next_row: int  # the `row` for the next request
 
 
 @attrs.frozen
@@ -224,11 +228,11 @@ class PageRead:
     balances: tuple[int, ...]
     balance: int | None  # if it was wanted: before row `begin` if the oldest come first, otherwise before row `end`
     end: PartEnd
-    # For a page of changes: how many transfers of the same log entry come before each row. `behind` has the log index
-    # of the last row before the next page, and how many transfers of that entry come up to and including that row.
+    # For a page of changes: how many transfers of the same log entry come before each row.
     places: tuple[int, ...] = ()
+    # Where a page of changes ends: a log index, and how many transfers of that entry come before the next page.
     behind: tuple[LogIndex, int] | None = None
-    blocks: tuple[bytes, ...] = ()
+    blocks: tuple[bytes, ...] = ()  # only for `BlocksWanted`
     first_row: int = 0  # of `blocks`
     last_of_step: LastRow | None = None  # up to `PageWanted.step_end`, if there is such a row
     rows: tuple[int, ...] = ()  # the row numbers of `transfers`

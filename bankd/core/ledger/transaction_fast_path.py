@@ -1,5 +1,8 @@
 """The fast path for transactions: accept those that need no rule, and leave all others to the rules.
 
+apply_transactions.py tries this path first, because the full rules (rules.py) are slower. Each leg is a *row*, and a
+transaction with several legs has a *header* row before them. A row's *values* are its optional fields.
+
 It accepts a transaction if each of its legs is a transfer, a hold or a final capture that keeps its accounts within the
 bounds `lowest` and `highest` (`state/accounts.py`), and has no value that needs a rule, such as `up_to` or `reverses`.
 
@@ -58,9 +61,10 @@ class NewRows:
         for start, legs in zip(self.starts, sent.leg_counts, strict=False):
             if legs > 1:
                 self._insert_header(start)
+        # Each row inherits its transaction's values (`notes`), unless the leg overrides them.
         for at, notes in compress(enumerate(sent.notes), sent.notes):
             for row in range(self.starts[at], self.starts[at + 1]):
-                self.values[row] = {**notes, **own} if (own := self.values[row]) else notes
+                self.values[row] = {**notes, **leg_values} if (leg_values := self.values[row]) else notes
 
     def _insert_header(self, row: int) -> None:
         self.kinds.insert(row, _HEADER)
@@ -78,7 +82,8 @@ class FastPath:
         self._accounts = recorder.accounts
         self._holds = recorder.holds
         self._rows = rows
-        self._undo_holds: list[tuple[int, Callable[[OpenHold], None], OpenHold]] = []  # each with its row
+        # The undo log for holds: the row, the function that undoes its change, and that function's argument.
+        self._undo_holds: list[tuple[int, Callable[[OpenHold], None], OpenHold]] = []
 
     def accept(self, transactions: range) -> Iterator[int]:
         """Let these transactions take effect, in order. Yield each one that needs the rules, before going on."""
@@ -130,6 +135,7 @@ class FastPath:
         amount, values = rows.amounts[row], rows.values[row]
         if not holds.has_room(caller) or max(accounts.held[source], accounts.incoming[target]) + amount > BALANCE_MAX:
             return False
+        # `counts` says that velocity limits apply to the hold on both sides, because it is not forced.
         held, captured, parts, counts = amount, 0, 0, True
         hold = OpenHold(
             rows.ids[row], caller, expiry_ns(time_ns, values), holds.placed, source, target, amount, held, captured,
@@ -147,7 +153,7 @@ class FastPath:
         hold = holds.find(values["hold"])
         if hold is None or hold.source != source or hold.target != target:
             return False
-        amount = rows.amounts[row] or hold.held
+        amount = rows.amounts[row] or hold.held  # An amount of 0 captures all that is left.
         if amount > hold.held or is_due(hold.expires_ns, self._recorder.time_ns):
             return False
         holds.remove(hold)

@@ -1,4 +1,7 @@
-"""Check requests without any state (K1-K6, K16). A request that is refused here enters no log, and its id stays free.
+"""Validate account openings and batches of transfers, without reading any state (K1-K6, K16).
+
+A request that is refused here enters no log, and its id stays free. A `validate_...` function returns a `Refusal` or
+None, and a `..._well_formed` function is a quick test of many values. A *row* is one transfer of a batch.
 
 The same rules are used by clients before they send, by nodes before they propose, and by the ledger when it applies an
 entry. The ledger needs them because a row in the log must get the same outcome on every node, even if the node that
@@ -14,6 +17,8 @@ An id has 1 to 128 bytes of UTF-8 and no control characters (K5). These are Unic
 U+0000-001F and U+007F-009F. Ids are not normalised, so ids that look alike may be different ones.
 
 An optional text follows the same rules, with the limit of its column (K19). An empty text means no value.
+
+See docs/reference/rules.md for codes such as K1.
 """
 
 import re
@@ -211,6 +216,7 @@ def many_labels_well_formed(texts: Sequence[str]) -> bool:
 
 
 def _are_labels(packed: str) -> bool:
+    """Whether packed labels (core/labels.py) are within the limits, well formed, and sorted by distinct keys."""
     if not labels_fit(packed) or _LABELS.fullmatch(packed) is None:
         return False
     keys = _LABEL_KEY.findall(packed)

@@ -97,7 +97,7 @@ def test_a_part_of_the_accounts_need_not_add_up_to_0(ask, part):
 
 @pytest.mark.parametrize("flags", ["", "--sum", "--limit 3"])
 def test_all_accounts_that_do_not_add_up_to_0_are_a_failed_check(ask, monkeypatch, flags):
-    monkeypatch.setattr(PastBalances, "_opening_balance", lambda self, past: -1249)
+    monkeypatch.setattr(PastBalances, "_balance_of_opening_account", lambda self, past: -1249)
     ran = ask(f"account list --at 2025-12-01 {flags}")
     assert (ran.exit, bool(ran.lines)) == (Exit.UNHEALTHY, True)
     assert "NOT_BALANCED: the balances before 2025-12-01T00:00:00.000Z add up to 0.01, not to 0" in ran.err

@@ -1,5 +1,8 @@
 """Export all accounts or all rows of the history in blocks, for bulk readers.
 
+`Ledger.read` calls `find_blocks` for a `ReadBlocks` query. A *row* is one recorded transfer or leg of a transaction,
+and a *block* has up to ROWS_MAX rows or accounts, as columns.
+
 The blocks have the format of snapshots and history files. So the node builds no record per row, and does not even
 decode the rows that are in files. It keeps no cursor either, because accounts and rows have the same numbers on every
 node.
@@ -19,15 +22,21 @@ BLOCKS_MAX: Final = 4  # from memory, for one answer: about a millisecond, or se
 def find_blocks(
     accounts: Accounts, transfers: Transfers, query: ReadBlocks, head: StateHead
 ) -> BlocksFound | BlocksWanted:
-    """Answer from the state that has this head, or return what is needed from history files."""
+    """Return the blocks from `query.first` on, or a request to read them from history files.
+
+    `head` describes the current state, and has its counts of accounts and rows.
+    """
     if query.of_accounts:
-        now = (accounts.balances, accounts.settings, accounts.usages)
-        parts = tuple([(accounts.rows(begin, end, *now),) for begin, end in _block_ranges(query.first, head.accounts)])
+        live_columns = (accounts.balances, accounts.settings, accounts.usages)
+        parts = tuple(
+            [(accounts.rows(begin, end, *live_columns),) for begin, end in _block_ranges(query.first, head.accounts)]
+        )
         return BlocksFound(head, query.first, parts)
     if query.first < transfers.first_row:
         return BlocksWanted(head, query.first)
-    cuts = _block_ranges(query.first, head.transfers)
-    pairs = tuple([(transfers.runs.rows(begin, end, ROWS_MAX)[0], transfers.rows(begin, end)) for begin, end in cuts])
+    ranges = _block_ranges(query.first, head.transfers)
+    # Each block of rows comes with a block that has their log indexes and timestamps.
+    pairs = tuple([(transfers.runs.rows(begin, end, ROWS_MAX)[0], transfers.rows(begin, end)) for begin, end in ranges])
     return BlocksFound(head, query.first, pairs)
 
 

@@ -1,12 +1,13 @@
-"""List the changes of the bank in log order: accounts that were opened, and transfers that were decided.
+"""Serve the change feed (`ListChanges`): the accounts that were opened and the recorded transfers, in log order.
 
 A position is a log index and a *place*, which is an offset among that entry's changes (`ChangePosition`). It depends
 only on the log, so it means the same on every node, and after a restart, a snapshot or an upgrade. The list of changes
 is append-only. Places count rows of every kind, so a position does not depend on the `kinds` that a query selects
 (K35).
 
-Transfers that have left the memory are read by the driver, as for `history`. The changes of one page are all from
-memory, or their transfers all from files.
+A *row* is one recorded transfer or leg, and a `number` identifies an account. Both count up in log order, so a page
+merges two ranges. Old rows are *spilled* to history files, which the *driver* (the I/O code around the ledger) reads on
+request. The rows of one page are all from memory, or all from files.
 
 Within an entry, account openings are listed first. A transaction may really have opened an account after other rows of
 the entry, but the ledger does not record that order.
@@ -15,6 +16,8 @@ A restore continues the log at a later multiple of INDEX_STEP, which divides the
 a reader's position is in an earlier step, and after the last surviving change of that step, the restore has discarded
 that part of the log. The reader's next page then has a `Rollback`. That page ends in a later step, so the rollback is
 reported only once.
+
+See docs/reference/rules.md for K35.
 """
 
 from bisect import bisect_right
@@ -85,19 +88,20 @@ class Changes:
             return attrs.evolve(wanted, step_end=step_end) if step_end < last_spilled_index else wanted
         rollback = self._rollback(query.after, self._last_row(step_end)) if step_end < applied_index else None
         first_number, first_row = self._next_after(query.after)
+        # One opening more than the limit shows whether another page follows.
         openings = range(first_number, len(self._accounts.ids))[: limit + 1] if number is None else (number,)
         position = Position(applied_index, len(self._transfers), first_row)
         rows_wanted = ListTransfers(query.account, limit=limit, position=position, kinds=query.kinds)
         transfers = self._history.page(rows_wanted, applied_index)
         assert isinstance(transfers, TransfersPage), f"{query.account} exists"
-        found = [self._opening(opened, number) for opened in openings if opened >= first_number]
-        found = sorted([*found, *self._transfer_changes(transfers)], key=_order)
-        behind = latest if transfers.next is None else self._position_after(transfers.next.row - 1)
+        changes = [self._opening(opened, number) for opened in openings if opened >= first_number]
+        changes = sorted([*changes, *self._transfer_changes(transfers)], key=_order)
+        page_end = latest if transfers.next is None else self._position_after(transfers.next.row - 1)
         # Drop the openings after the last row that was read, because unread rows may come before them.
-        del found[bisect_right(found, (behind.index, behind.place), key=_order) :]
-        if len(found) > limit:
-            return ChangesPage(tuple(found[:limit]), found[limit - 1].position, more=True, rollback=rollback)
-        return ChangesPage(tuple(found), behind, more=transfers.next is not None, rollback=rollback)
+        del changes[bisect_right(changes, (page_end.index, page_end.place), key=_order) :]
+        if len(changes) > limit:
+            return ChangesPage(tuple(changes[:limit]), changes[limit - 1].position, more=True, rollback=rollback)
+        return ChangesPage(tuple(changes), page_end, more=transfers.next is not None, rollback=rollback)
 
     def spilled_page(
         self, wanted: PageWanted, after: ChangePosition, read: PageRead, applied_index: LogIndex
@@ -107,38 +111,43 @@ class Changes:
         page = self._spilled_changes(wanted, after, read, applied_index)
         # A scan that stopped inside the files ends the page. Another part would restart the count of scanned rows, and
         # so defeat the scan's limit.
-        goes_on = read.end.next_row is None or not wanted.plan.is_scan
-        return attrs.evolve(page, rollback=rollback, is_unfinished=page.more and goes_on)
+        may_continue = read.end.next_row is None or not wanted.plan.is_scan
+        return attrs.evolve(page, rollback=rollback, is_unfinished=page.more and may_continue)
 
     def _spilled_changes(
         self, wanted: PageWanted, after: ChangePosition, read: PageRead, applied_index: LogIndex
     ) -> ChangesPage:
         assert read.behind is not None, f"{read} says not where it ends"
-        index, decided_there = read.behind
-        limit, number = wanted.query.limit, wanted.number
-        first_number, end_number = self._next_after(after)[0], self._accounts.first_opened_at(LogIndex(index + 1))
+        # The read ended in the entry at `index`, after this many of its rows.
+        index, rows_of_entry = read.behind
+        limit = wanted.query.limit
+        number = wanted.number
+        first_number = self._next_after(after)[0]
+        end_number = self._accounts.first_opened_at(LogIndex(index + 1))
         openings = range(first_number, end_number)[: limit + 1] if number is None else (number,)
-        found = [self._opening(opened, number) for opened in openings if first_number <= opened < end_number]
+        changes = [self._opening(opened, number) for opened in openings if first_number <= opened < end_number]
         balances = read.balances or repeat(None)
         opened = {entry: self._openings_at(entry) for entry in {transfer.record.index for transfer in read.transfers}}
         for transfer, place, balance in zip(read.transfers, read.places, balances, strict=False):
             record = self._transfers.complete(transfer)
+            # The files count only an entry's rows. Add its openings, and 1 for the position after this row.
             place += opened[record.index] + 1
-            found.append(ChangeRecord(ChangePosition(record.index, place), record, balance))
-        found.sort(key=_order)
-        if len(found) > limit:
-            return ChangesPage(tuple(found[:limit]), found[limit - 1].position, more=True)
+            changes.append(ChangeRecord(ChangePosition(record.index, place), record, balance))
+        changes.sort(key=_order)
+        if len(changes) > limit:
+            return ChangesPage(tuple(changes[:limit]), changes[limit - 1].position, more=True)
         has_more = wanted.end < len(self._transfers) or end_number < len(self._accounts.ids)
         if read.end.next_row is None and not has_more:
-            return ChangesPage(tuple(found), ChangePosition(LogIndex(applied_index + 1), 0), more=False)
-        return ChangesPage(tuple(found), ChangePosition(index, self._openings_at(index) + decided_there), more=True)
+            return ChangesPage(tuple(changes), ChangePosition(LogIndex(applied_index + 1), 0), more=False)
+        return ChangesPage(tuple(changes), ChangePosition(index, self._openings_at(index) + rows_of_entry), more=True)
 
-    def accounts_behind(self, position: ChangePosition) -> set[AccountId] | None:
+    def accounts_changed_after(self, position: ChangePosition) -> set[AccountId] | None:
         """Return the accounts of the changes after a position, or None if that needs history files."""
         if self._is_spilled(position):
             return None
         first_number, first_row = self._next_after(position)
-        ids, pairs = self._accounts.ids, self._transfers.accounts_of(first_row, len(self._transfers))
+        ids = self._accounts.ids
+        pairs = self._transfers.accounts_of(first_row, len(self._transfers))
         return {*ids[first_number:], *map(ids.__getitem__, set(chain.from_iterable(pairs)))}
 
     def newest_stamp(self, index: int) -> Stamp | None:
@@ -168,6 +177,7 @@ class Changes:
 
         `row` is the last row up to the end of that step.
         """
+        # The last surviving change is `row`, or the last account opening up to the end of the step.
         opened_index, opened_ns = self._accounts.created(self._accounts.first_opened_at(_step_end(after) + 1) - 1)
         if row is not None and row.index >= opened_index:
             last, time_ns = ChangePosition(row.index, self._openings_at(row.index) + row.rows), row.time_ns
@@ -219,10 +229,11 @@ class Changes:
         next_number = max(first_number + min(place, openings), OPENING_NUMBER + 1)
         return next_number, min(row, self._first_row_after(index))
 
-    def _opening(self, number: int, asked: int | None) -> ChangeRecord:
+    def _opening(self, number: int, queried_number: int | None) -> ChangeRecord:
+        """Return the change that opened an account. It has a balance only if the query names an account."""
         account = self._accounts.as_opened(number)
         place = number - self._accounts.first_opened_at(account.created_index) + 1
-        balance = None if asked is None else account.balance
+        balance = None if queried_number is None else account.balance
         return ChangeRecord(ChangePosition(account.created_index, place), account, balance)
 
     def _transfer_changes(self, page: TransfersPage) -> list[ChangeRecord]:

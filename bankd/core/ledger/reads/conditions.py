@@ -1,6 +1,12 @@
 """Decide whether a row belongs on a page of the history. Rows in memory and in history files get the same test.
 
-The account and the times of a query are not tested here: they choose which rows are read at all.
+A *row* is one recorded transfer or leg. It has accounts, an amount and a status, and optional *values* such as a memo,
+which are stored by column name. history.py and the readers of history files apply the filters of a `ListTransfers`
+query with these functions. Each `tests_...` function says whether a query needs a group of filters at all, so that the
+caller can skip the group.
+
+The account and the times of a query are not tested here: they choose which rows are read at all. `query.within` has the
+account prefixes that a restricted caller may read, and is empty for other callers.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -10,7 +16,7 @@ from typing import Any, Final
 from bankd.core.columns import SEARCHED
 from bankd.core.labels import PAIR_END, has_labels
 from bankd.core.ledger.queries import ListTransfers, selected_prefixes
-from bankd.core.ledger.state.account_arrays import places_between
+from bankd.core.ledger.state.account_arrays import indexes_between
 from bankd.types import BALANCE_MAX, PAYMENT_KINDS, AccountId, LegKind, Reason
 
 KEY_COLUMNS: Final = ("reference", "labels")  # These have an index.
@@ -59,8 +65,9 @@ def tests_moved(query: ListTransfers) -> bool:
 def places_by_moved(query: ListTransfers, amounts: Any, statuses: bytes) -> list[int]:
     """Return the offsets in the columns `amounts` and `statuses` that pass the query's amount and status filters."""
     least, most = query.amount_min or 0, BALANCE_MAX if query.amount_max is None else query.amount_max
+    # A table for `translate`, which maps each status byte to 1 if the query accepts it, and otherwise to 0.
     is_wanted = bytes(map(reasons_of(query.statuses).__contains__, range(256))) if query.statuses else b"\1" * 256
-    return places_between(amounts, least, most, statuses.translate(is_wanted))
+    return indexes_between(amounts, least, most, statuses.translate(is_wanted))
 
 
 def row_matches(query: ListTransfers, reason: int, value_of: ValueOf) -> bool:
@@ -106,6 +113,7 @@ def kinds_of(query: ListTransfers) -> Collection[LegKind]:
 
 
 def values_match(query: ListTransfers, value_of: ValueOf) -> bool:
+    """Whether a row passes the filters on kind, reference, labels, caller, value date and text."""
     if (value_of("kind") or LegKind.TRANSFER) not in kinds_of(query):
         return False
     if (query.reference or query.labels) and not keys_match(query, value_of):
@@ -130,4 +138,5 @@ def has_value_date(query: ListTransfers, value_of: ValueOf) -> bool:
 
 
 def has_text(value: str, folded: str) -> bool:
+    """Whether `value` contains the search text `folded`, which must be casefolded already."""
     return folded in value.casefold()

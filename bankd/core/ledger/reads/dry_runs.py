@@ -1,17 +1,23 @@
 """Answer dry runs: copy the state that their commands refer to, and apply the commands to that copy (K37).
 
+A dry run tells a client what its commands would do, and changes nothing. The copy is called an *excerpt*. The work is a
+generator, which the ledger advances in short steps so that it never blocks the node:
+
 1. Look up the ids that may be in history files.
 2. Copy the currencies, accounts and holds in one atomic step. This pins the log index and the time.
 3. Copy the recorded rows and requests, in several steps. They are immutable, so it is enough to skip those that were
    recorded after the pinned index.
 4. Expire the holds that are due, as the next real entry would. This uses a separate copy, and may free funds.
 5. Apply the commands (`partial_ledger`). A long dry run takes several requests, so the copy is first overwritten with
-   the changes that the client *carries* over from the earlier ones. For a tenant, what it may not see is removed.
+   the changes that the client *carries* over from the earlier ones. For a *tenant*, a caller that may read only the
+   account prefixes in `query.within`, other accounts' data is removed.
 
 The ledger keeps applying entries between steps. If it writes a history file during steps 1 to 3, rows that step 1 did
 not look up may have left the memory, so these steps start over.
 
 A dry run keeps all its state in `query.progress`, so an abandoned call needs no cleanup.
+
+See docs/reference/rules.md for K37.
 """
 
 from collections import defaultdict
@@ -45,7 +51,7 @@ class _Run:
 
     owner: "DryRuns"
     steps: Steps[DryRunDone]
-    result: DryRunDone | RowsWanted | None = None
+    result: DryRunDone | RowsWanted | None = None  # the last value from `steps`; None: ready for the next step
 
 
 @attrs.frozen
@@ -54,7 +60,7 @@ class _Copy:
 
     excerpt: Excerpt  # without the holds that are due, since no leg can use them
     due: Excerpt  # the holds that the next entry would end, with their accounts
-    index: LogIndex
+    index: LogIndex  # the pinned log index
     end: int  # the first row after that index
 
 
@@ -80,6 +86,7 @@ class DryRuns:
         if run is None or run.owner is not self:  # a snapshot may have replaced the ledger
             # The steps get a copy of the query. Otherwise a reference cycle would delay freeing their memory.
             run = query.progress["run"] = _Run(self, self._steps(attrs.evolve(query), clock_ns))
+        # Resume unless the run is done, or waits for rows that have not been supplied.
         if run.result is None or run.result == supplied:
             self._index, self._time_ns = index, time_ns
             try:
@@ -97,6 +104,7 @@ class DryRuns:
             pass
         excerpt, index = copy.excerpt, copy.index
         if copy.due.holds:
+            # An entry without commands only expires the due holds.
             _, freed = yield from decide(self._make_ledger, copy.due, index, [], Names(set(excerpt.accounts)))
             excerpt.overwrite(freed, names)
         retried = retried_rows(query.within, excerpt, query.commands) if query.within else []
@@ -131,17 +139,24 @@ class DryRuns:
 
     def _copy_mutable(self, query: DryRun, names: Names, clock_ns: int) -> _Copy:
         """Copy the mutable state: currencies, accounts, holds and totals. Rewind it to `query.at_index` if possible."""
-        state, gains, at_index = self._state, defaultdict[int, int](int), query.at_index
+        state = self._state
+        gains = defaultdict[int, int](int)  # what the rewind adds to each balance, by account number
+        at_index = query.at_index
         accounts, transfers = state.accounts, state.transfers
-        numbers, index, end = state.numbers(names.accounts), self._index, len(transfers)
+        numbers = state.numbers(names.accounts)
+        index = self._index
+        end = len(transfers)
         # Only a tenant's own accounts may prevent the rewind. Otherwise the index in the response would reveal that
         # another account has changed.
-        seen = [one for one in numbers if accounts.ids[one].startswith(query.within)] if query.within else numbers
-        if 0 < at_index < index and self._can_rewind(at_index, seen):
-            index, end, count = at_index, transfers.first_row_behind(at_index), accounts.first_opened_at(at_index + 1)
-            numbers = [number for number in numbers if number < count]
+        visible = [one for one in numbers if accounts.ids[one].startswith(query.within)] if query.within else numbers
+        if 0 < at_index < index and self._can_rewind(at_index, visible):
+            index = at_index
+            end = transfers.first_row_behind(at_index)
+            account_count = accounts.first_opened_at(at_index + 1)
+            numbers = [number for number in numbers if number < account_count]
             transfers.undo(gains, end)
-            gains[OPENING_NUMBER] = sum(accounts.initial_balances(count))
+            # `@opening` gets back the initial balances of the accounts that were opened later.
+            gains[OPENING_NUMBER] = sum(accounts.initial_balances(account_count))
         # A run keeps the time of its first request, unless it had to move on to a newer state.
         kept_ns = query.carried.totals.time_ns if index == at_index else 0
         time_ns = kept_ns or max(clock_ns, self._time_ns)
@@ -158,7 +173,11 @@ class DryRuns:
         )
 
     def _can_rewind(self, index: LogIndex, numbers: Sequence[int]) -> bool:
-        """Whether these accounts can be rebuilt as of this log index. Past settings, holds and usages are not kept."""
+        """Whether these accounts can be rebuilt as of this log index.
+
+        The later rows must be few, and in memory. Only balances can be rewound, so the accounts' settings, holds and
+        usage of velocity limits must not have changed since.
+        """
         accounts, transfers = self._state.accounts, self._state.transfers
         row, count = transfers.first_row_behind(index), accounts.first_opened_at(index + 1)
         existing = {number for number in numbers if number < count}
@@ -173,6 +192,7 @@ class DryRuns:
         """Whether a row from `begin` on has changed a hold of one of these accounts, or may have counted in a limit."""
         transfers = self._state.transfers
         limited = numbers & self._state.accounts.usages.keys()
+        # The rows that changed a hold, as offsets from `begin`.
         of_holds = transfers.block("held", begin, len(transfers))
         pairs = list(transfers.accounts_of(begin, len(transfers))) if limited or of_holds else []
         is_counted = not limited.isdisjoint(chain.from_iterable(pairs))
@@ -182,8 +202,8 @@ class DryRuns:
 def _read_files(spilled: Spilled, names: Names) -> Steps[ReadBack]:
     """Look up these row ids and request ids in the history files."""
     ids: list[str] = []
-    for some in cut(sorted(names.rows), STEP_ACCOUNTS):
-        ids += spilled.ids.in_doubt(some)
+    for chunk in cut(sorted(names.rows), STEP_ACCOUNTS):
+        ids += spilled.ids.in_doubt(chunk)
         yield None
     request_ids = spilled.request_ids.in_doubt(sorted(names.requests))
     if not ids and not request_ids:

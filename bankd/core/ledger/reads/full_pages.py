@@ -1,4 +1,4 @@
-"""Make a full page out of parts.
+"""Join the ledger's partial results into a full page of a list. replica/reads.py calls this after each part.
 
 The ledger answers a list query with a *part* of a page, so that no query blocks the node for more than a few
 milliseconds. A part has rows from memory or from history files, never from both, so it may be short or empty. The
@@ -34,20 +34,23 @@ MANY_PARTS: Final = 8  # Only a page that passes over tens of thousands of rows 
 def rest_of(query: Query, part: Answer, index: LogIndex) -> Query | None:
     """Return the query for the rest of a page, or None if this part ends it. The part was read at `index`."""
     match query, part:
-        # A query with hints gets only one part. The rows that sieve.py drops may not count against the scan's limit, so
-        # nothing would bound the work for a full page.
+        # A query with hints (the optional prefilters of sieve.py) gets only one part. The rows that a prefilter drops
+        # may not count against the limit on scanned rows, so nothing would bound the work for a full page.
         case ListTransfers(has_hints=False), TransfersPage(is_unfinished=True):
             found = query.found + len(part.records)
             return evolve(query, position=part.next, mark=None, found=found, scanned=part.scanned)
         case ListChanges(), ChangesPage(is_unfinished=True):
-            room = page_limit(query.limit) - len(part.changes)
-            return attrs.evolve(query, after=part.position, mark=None, limit=room) if room else None
+            remaining = page_limit(query.limit) - len(part.changes)
+            return attrs.evolve(query, after=part.position, mark=None, limit=remaining) if remaining else None
         case ListAccounts(), AccountsPage(more=True):
-            room, at_index = page_limit(query.limit) - len(part.records), part.index or query.at_index or index
-            return attrs.evolve(query, after=part.next_after, limit=room, at_index=at_index) if room else None
+            remaining = page_limit(query.limit) - len(part.records)
+            at_index = part.index or query.at_index or index
+            return attrs.evolve(query, after=part.next_after, limit=remaining, at_index=at_index) if remaining else None
         case GetTurnover(lists_groups=False), TurnoverPage() if part.next_after:
-            room = page_limit(query.limit) - len(part.lines)
-            return attrs.evolve(query, after=part.next_after, limit=room, at_index=part.index) if room else None
+            remaining = page_limit(query.limit) - len(part.lines)
+            return (
+                attrs.evolve(query, after=part.next_after, limit=remaining, at_index=part.index) if remaining else None
+            )
         case _:
             return None
 
@@ -64,17 +67,17 @@ def may_stop_early(query: Query, parts: int) -> bool:
     return parts >= MANY_PARTS and isinstance(query, ListChanges)
 
 
-def joined(begun: Answer, part: Answer) -> Answer:
+def joined(so_far: Answer, part: Answer) -> Answer:
     """Return the beginning of a page together with its next part."""
-    match begun, part:
+    match so_far, part:
         case TransfersPage(), TransfersPage():
-            records, balances = begun.records + part.records, begun.balances + part.balances
-            return evolve(part, records=records, balances=balances, balance=begun.balance, rows=())
+            records, balances = so_far.records + part.records, so_far.balances + part.balances
+            return evolve(part, records=records, balances=balances, balance=so_far.balance, rows=())
         case ChangesPage(), ChangesPage():
-            return attrs.evolve(part, changes=begun.changes + part.changes, rollback=begun.rollback)
+            return attrs.evolve(part, changes=so_far.changes + part.changes, rollback=so_far.rollback)
         case AccountsPage(), AccountsPage():
-            return attrs.evolve(part, records=begun.records + part.records, provisional=begun.provisional)
+            return attrs.evolve(part, records=so_far.records + part.records, provisional=so_far.provisional)
         case TurnoverPage(), TurnoverPage():
-            return attrs.evolve(begun, lines=begun.lines + part.lines, next_after=part.next_after)
+            return attrs.evolve(so_far, lines=so_far.lines + part.lines, next_after=part.next_after)
         case _:
-            raise AssertionError(f"{part} does not continue {begun}")
+            raise AssertionError(f"{part} does not continue {so_far}")

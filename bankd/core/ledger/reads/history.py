@@ -1,4 +1,8 @@
-"""Find recorded transfers, by page.
+"""Answer `ListTransfers` for the ledger: find one page of the recorded transfers that match a query.
+
+A *row* is the sequence number of a recorded transfer or leg, and a `number` identifies an account (None: the query
+names no account). A range of rows is in page order, with a step of 1 or -1, so `rows[:: rows.step]` always ascends. A
+*tenant* is a caller that may read only the account prefixes in `query.within`.
 
 Each call returns a part of a page (full_pages.py), which takes some milliseconds at most, however many transfers there
 are. plan.py decides which rows it looks at, and where the page ends.
@@ -6,10 +10,12 @@ are. plan.py decides which rows it looks at, and where the page ends.
 All pages show the transfers that were recorded before the first page was made (`Position`). Rows never change, so any
 node that has applied as much as the first one can answer the next page.
 
-Transfers that have left the memory are read by the driver (`PageWanted`). A part has rows from memory or from files,
-never from both.
+Old rows are *spilled* from memory to history files. The ledger does no I/O, so it returns a `PageWanted` for them, and
+the *driver* around it reads the files. A part has rows from memory or from files, never from both.
 
 The rows of a prefix are merged from the index by account, if few accounts have the prefix. Otherwise all rows are read.
+
+See docs/reference/rules.md for K49.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -115,29 +121,33 @@ class History:
             pass
         position = query.position or Position(applied_index, len(self._transfers), 0)
         begin, end = self._bounds(query, position)
-        first = self._transfers.first_row
-        in_files = first > 0 and not self._is_newer_than_files(number)
+        first_in_memory = self._transfers.first_row
+        in_files = first_in_memory > 0 and not self._is_newer_than_files(number)
         has_work = begin < end or query.position is None  # the first page has a balance, even if no transfer matches
-        if in_files and has_work and (end <= first if query.newest_first else begin < first):
-            return self._wanted(evolve(query, position=position), number, begin, min(end, first), query.position)
+        # Ask the driver if this part starts in the files: at `end` for newest first, and otherwise at `begin`.
+        if in_files and has_work and (end <= first_in_memory if query.newest_first else begin < first_in_memory):
+            return self._wanted(
+                evolve(query, position=position), number, begin, min(end, first_in_memory), query.position
+            )
         plan = Plan.of(query, self._accounts_to_merge(query) if number is None else (number,))
-        found, ended, rows_read = self._select(plan, in_page_order(query, max(begin, first), end))
-        next_row = ended.next_row
-        if next_row is None and in_files and begin < min(end, first):
-            next_row = first  # newest first: files have the rest
+        matching_rows, part_end, rows_read = self._select(plan, in_page_order(query, max(begin, first_in_memory), end))
+        next_row = part_end.next_row
+        if next_row is None and in_files and begin < min(end, first_in_memory):
+            next_row = first_in_memory  # newest first: files have the rest
         return TransfersPage(
-            records=self._transfers.records_at(found),
+            records=self._transfers.records_at(matching_rows),
             next=None if next_row is None else Position(position.index, position.rows, next_row),
-            balances=() if number is None else self._balances(number, found, newest_first=query.newest_first),
+            balances=() if number is None else self._balances(number, matching_rows, newest_first=query.newest_first),
             balance=None if number is None or query.position else self._first_balance(query, number, begin, end),
             rows_read=rows_read,
-            rows=tuple(found),
-            is_unfinished=next_row is not None and not ended.ends_page,
-            scanned=ended.scanned,
-            starts=_starts(query, position, found),
+            rows=tuple(matching_rows),
+            is_unfinished=next_row is not None and not part_end.ends_page,
+            scanned=part_end.scanned,
+            starts=_starts(query, position, matching_rows),
         )
 
     def _is_newer_than_files(self, number: int | None) -> bool:
+        """Whether the account was opened after the last spilled row, so that no file has a row of it."""
         last_spilled_index, _ = self._transfers.runs.moment(self._transfers.first_row - 1)
         return number is not None and self._accounts.created(number)[0] > last_spilled_index
 
@@ -160,10 +170,11 @@ class History:
 
     def spilled_page(self, wanted: PageWanted, read: PageRead) -> TransfersPage:
         """Return the page that the driver has read from history files."""
-        query, next_row = wanted.query, read.end.next_row
+        query = wanted.query
+        next_row = read.end.next_row
         assert query.position is not None, f"{wanted} has no position"
         if next_row is None and not query.newest_first and self._bounds(query, query.position)[1] > wanted.end:
-            next_row = wanted.end
+            next_row = wanted.end  # The files are exhausted, and the page continues in memory.
         return TransfersPage(
             records=tuple([self._transfers.complete(transfer) for transfer in read.transfers]),
             next=None if next_row is None else evolve(query.position, row=next_row),
@@ -201,9 +212,12 @@ class History:
 
         Testing a row by itself is slower than searching a column, so each tested row counts as several.
         """
-        part, found, tested = Part(plan, rows), list[int](), 0
+        part = Part(plan, rows)
+        found = list[int]()
+        tested = 0
         candidates, covered, searched = self._candidates(plan, part.window)
-        matches, selects_values = self._predicate_for(plan.query), plan.selects_values
+        matches = self._predicate_for(plan.query)
+        selects_values = plan.selects_values
         for tested, row in enumerate(candidates, 1):
             if selects_values and not self._is_selected(plan, row):
                 part.pass_over(row)
@@ -224,37 +238,45 @@ class History:
         is searched for in its column, unless the query's accounts have so few rows that each can be tested.
         """
         query = plan.query
-        if plan.sifts and self._is_worth_sifting(plan, first := rows[:SIFTED_ROWS_MAX]):
+        if plan.sifts and self._is_worth_sifting(plan, batch := rows[:SIFTED_ROWS_MAX]):
             sieve = Sieve(query, self._accounts.ids, partial(map, self._transfers.reversed_ids.__contains__))
-            kept, numbers = sieve.keep(self._transfers, first), set(plan.accounts or ())
+            kept = sieve.keep(self._transfers, batch)
+            numbers = set(plan.accounts or ())
             if numbers:
                 kept = [row for row, *pair, _ in self._transfers.payments_in(kept) if not numbers.isdisjoint(pair)]
-            return kept, first, len(first)
+            return kept, batch, len(batch)
         if plan.accounts is not None:
-            own = self._rows_of(plan.accounts, rows)
-            if not plan.selects_values or len(own := list(islice(own, VALUES_READ_MAX))) < VALUES_READ_MAX:
-                return own, rows, 0
+            account_rows = self._rows_of(plan.accounts, rows)
+            if (
+                not plan.selects_values
+                or len(account_rows := list(islice(account_rows, VALUES_READ_MAX))) < VALUES_READ_MAX
+            ):
+                return account_rows, rows, 0
         is_slow = not plan.selects_values and (query.text or tests_payments(query))
         rows = rows[: PAYMENTS_READ_MAX if is_slow else ROWS_READ_MAX]
         found = self._search(plan, rows)
         return (rows, rows, 0) if found is None else (found, rows, len(rows))
 
     def _is_worth_sifting(self, plan: Plan, rows: range) -> bool:
-        own = rows if plan.accounts is None else self._rows_of(plan.accounts, rows)
-        return len([*islice(own, SIFTED_ROWS_MIN)]) == SIFTED_ROWS_MIN
+        """Whether there are enough candidate rows to pay for the numpy prefilter of sieve.py."""
+        account_rows = rows if plan.accounts is None else self._rows_of(plan.accounts, rows)
+        return len([*islice(account_rows, SIFTED_ROWS_MIN)]) == SIFTED_ROWS_MIN
 
     def _rows_of(self, numbers: Sequence[int], rows: range) -> Iterable[int]:
         """Return those of these rows that name one of the accounts. Only the first VALUES_READ_MAX may be used."""
         ascending, newest_first = rows[:: rows.step], rows.step < 0
-        of_each = [
-            self._index.rows_between(one, ascending.start, ascending.stop, VALUES_READ_MAX, newest_first=newest_first)
-            for one in numbers
+        row_lists = [
+            self._index.rows_between(
+                number, ascending.start, ascending.stop, VALUES_READ_MAX, newest_first=newest_first
+            )
+            for number in numbers
         ]
-        return of_each[0] if len(of_each) == 1 else _merge_rows(of_each, newest_first=newest_first)
+        return row_lists[0] if len(row_lists) == 1 else _merge_rows(row_lists, newest_first=newest_first)
 
     def _search(self, plan: Plan, rows: range) -> Iterable[int] | None:
         """Filter `rows` by one condition that can be tested on a whole column. Return None if the query has none."""
-        query, rows_with = plan.query, self._transfers.rows_with
+        query = plan.query
+        rows_with = self._transfers.rows_with
         if plan.keys:
             chunks = self._keys.chunks_with([key for _, key in plan.keys], rows[:: rows.step])[:: rows.step]
             return chain.from_iterable(rows_with(*plan.keys[0], contains, chunk[:: rows.step]) for chunk in chunks)
@@ -264,17 +286,18 @@ class History:
         if query.caller and not query.within:
             return rows_with("caller", query.caller, eq, rows)
         if query.text and not query.within:
-            of_each = [rows_with(name, query.text.casefold(), has_text, rows) for name in SEARCHED]
-            return _merge_rows(of_each, newest_first=query.newest_first)
+            row_lists = [rows_with(name, query.text.casefold(), has_text, rows) for name in SEARCHED]
+            return _merge_rows(row_lists, newest_first=query.newest_first)
         if tests_moved(query) and len(rows) >= COLUMN_ROWS_MIN:
             first = min(rows[0], rows[-1])
-            places = places_by_moved(query, *self._transfers.amounts_and_statuses(rows[:: rows.step]))
-            return self._matching_payments(query, map(first.__add__, places[:: rows.step]))
+            offsets = places_by_moved(query, *self._transfers.amounts_and_statuses(rows[:: rows.step]))
+            return self._matching_payments(query, map(first.__add__, offsets[:: rows.step]))
         if tests_payments(query):
             return self._matching_payments(query, rows)
         return self._transfers.with_status(rows, reasons_of(query.statuses)) if query.statuses else None
 
     def _is_selected(self, plan: Plan, row: int) -> bool:
+        """Whether a candidate really has the plan's indexed values and accounts. Indexes have false positives."""
         if not plan.selects(partial(self._transfers.value, row)):
             return False
         [(source, target)] = self._transfers.accounts_of(row, row + 1)
@@ -285,7 +308,8 @@ class History:
 
     def _predicate_for(self, query: ListTransfers) -> Callable[[int], bool]:
         """Return a predicate for the matching rows. It skips the checks that no row in memory can fail."""
-        transfers, reasons = self._transfers, reasons_of(query.statuses)
+        transfers = self._transfers
+        reasons = reasons_of(query.statuses)
         by_payment, by_values = tests_payments(query), tests_values(query, transfers.columns)
         if by_values and (kinds := deciding_kinds(query)):
             return lambda row: transfers.value(row, "kind") in kinds
@@ -318,15 +342,20 @@ class History:
         """Whether the account existed where the first page begins."""
         created_index, created_ns = self._accounts.created(number)
         moment_ns = query.until_ns if query.newest_first else query.since_ns
+        # A time of 0 means the bank's beginning in `since_ns`, but "no end" in `until_ns`.
         if (moment_ns or not query.newest_first) and created_ns >= moment_ns:
             return False
         return not (query.newest_first and query.until_index and created_index > query.until_index)
 
 
 def _starts(query: ListTransfers, position: Position, rows: Iterable[int]) -> tuple[Position, ...]:
-    """Return the position at which to resume from each row. Only a query with hints needs these."""
+    """Return the position at which to resume from each row. Only a query with hints needs these.
+
+    With the newest row first, a page begins before `Position.row`, so 1 is added.
+    """
     return tuple([evolve(position, row=row + query.newest_first) for row in rows]) if query.has_hints else ()
 
 
 def _merge_rows(lists: Sequence[Iterable[int]], *, newest_first: bool) -> Iterable[int]:
+    """Merge sorted lists of rows, without duplicates."""
     return (row for row, _ in groupby(merge(*lists, reverse=newest_first)))

@@ -1,7 +1,12 @@
 """Read the state of a hold, and list the open holds (K41).
 
+A hold reserves money for a later capture. It is *open* until nothing is reserved any more, and *due* if it is still
+open after its expiry time. `Ledger.read` calls this module for `GetHold` and `ListHolds`.
+
 A single hold is rebuilt from its rows in the history, which works for both open and ended holds. A list uses only the
 table of open holds, so it never needs a history file.
+
+See docs/reference/rules.md for K41.
 """
 
 from collections.abc import Mapping, Sequence
@@ -16,6 +21,7 @@ from bankd.core.ledger.state.holds import Holds
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import HoldState, LegKind, Reason, TimeNs, TxId
 
+# The state of an ended hold, by the kind of its last row. If that row placed the hold, it has reserved nothing.
 _ENDED_BY: Final[Mapping[LegKind, HoldState]] = {
     LegKind.HOLD: HoldState.EMPTY,
     LegKind.CAPTURE: HoldState.CAPTURED,
@@ -27,9 +33,9 @@ _ENDED_BY: Final[Mapping[LegKind, HoldState]] = {
 def find_hold(transfers: Transfers, hold_id: TxId, time_ns: TimeNs) -> HoldFound | NotFound:
     """Return the state of a hold at `time_ns`. Any of its rows in history files must have been loaded already."""
     row = transfers.find_row(hold_id)
-    if row is None or (own := transfers.record_at(row)).kind is not LegKind.HOLD:
+    if row is None or (placing := transfers.record_at(row)).kind is not LegKind.HOLD:
         return NotFound()
-    rows = (own, *map(transfers.record_at, transfers.rows_of_hold(hold_id)))
+    rows = (placing, *map(transfers.record_at, transfers.rows_of_hold(hold_id)))
     return HoldFound(_from_rows(rows, time_ns), rows)
 
 
@@ -46,9 +52,9 @@ def holds_page(holds: Holds, accounts: Accounts, query: ListHolds, time_ns: Time
         return NotFound()
     if number is not None and not _has_holds(accounts, number):
         return HoldsPage((), "")
-    following = holds.after(query.after, number)
-    records = tuple([_from_open(hold, accounts, time_ns) for hold in islice(following, page_limit(query.limit))])
-    return HoldsPage(records, "" if next(following, None) is None else records[-1].hold_id)
+    remaining = holds.after(query.after, number)
+    records = tuple([_from_open(hold, accounts, time_ns) for hold in islice(remaining, page_limit(query.limit))])
+    return HoldsPage(records, "" if next(remaining, None) is None else records[-1].hold_id)
 
 
 def _has_holds(accounts: Accounts, number: int) -> bool:
@@ -56,28 +62,34 @@ def _has_holds(accounts: Accounts, number: int) -> bool:
 
 
 def _from_rows(rows: Sequence[TransferRecord], time_ns: TimeNs) -> HoldRecord:
-    own, last = rows[0], rows[-1]
-    expires_ns, held = expiry_ns(own.time_ns, own.optional), last.optional.get("held", 0)
-    reserved = own.optional.get("held", 0)
+    """Rebuild a hold from the row that placed it, followed by the rows that changed it.
+
+    The optional fields of a row say what was still reserved after it (`held`), what an extension added (`asked`), what
+    went back to the source (`released`), and what a capture paid in excess of the hold (`beyond`).
+    """
+    placing, last = rows[0], rows[-1]
+    expires_ns = expiry_ns(placing.time_ns, placing.optional)
+    held = last.optional.get("held", 0)
+    reserved = placing.optional.get("held", 0)
     for extension in [row for row in rows if row.kind is LegKind.EXTEND]:
         reserved += extension.optional.get("asked", 0)
         expires_ns = extended_expiry_ns(expires_ns, extension.time_ns, extension.optional)
     expired = last.optional["released"] if last.kind is LegKind.EXPIRE else 0
     state = _state_if_open(expires_ns, time_ns) if held else _ENDED_BY[last.kind]
     return HoldRecord(
-        hold_id=own.tx_id,
-        source=own.source,
-        target=own.target,
-        state=state if own.reason is Reason.OK else HoldState.REFUSED,
+        hold_id=placing.tx_id,
+        source=placing.source,
+        target=placing.target,
+        state=state if placing.reason is Reason.OK else HoldState.REFUSED,
         amount=reserved,
         held=held,
         captured=sum([row.amount - row.optional.get("beyond", 0) for row in rows]),
         released=sum([row.optional.get("released", 0) for row in rows]) - expired,
         expired=expired,
-        created_ns=own.time_ns,
+        created_ns=placing.time_ns,
         expires_ns=expires_ns,
-        currency=own.currency,
-        caller=own.optional.get("caller", ""),
+        currency=placing.currency,
+        caller=placing.optional.get("caller", ""),
     )
 
 

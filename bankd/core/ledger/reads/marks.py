@@ -1,9 +1,12 @@
 """Tell whether a position, or a page token, belongs to the history of this ledger.
 
-A position alone is a log index, and every bank has those. So it comes with a `Mark`, which says two things:
+A client resumes a list of changes or transfers from a *position*. That is based on a log index, which would also be
+valid in any other bank. So the ledger returns a `Mark` with each position, and checks the mark when the client sends it
+back. A mark says two things:
 
-- Which bank it is from: a hash of the id, log index and time of the bank's first account. The cluster's id would not
-  do, because a restore changes it, and a cluster that is set up again with the same members gets the same one.
+- Which bank the position is from: a hash of the id, log index and time of the bank's first account. The cluster's id
+  would not do, because a restore changes it, and a cluster that is set up again with the same members gets the same
+  one.
 - A time that is at least that of the newest change before the position. Two clusters that were restored from backups of
   one bank have the same first account, and may use the same log indexes. If this ledger has a newer change before the
   position, the reader has never seen that change, and would skip it.
@@ -25,7 +28,7 @@ from bankd.core.ledger.state.accounts import OPENING_NUMBER, Accounts
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import LogIndex
 
-# Programs store marks, so these numbers and the hash never change.
+# Applications store marks, encoded as letters, so these numbers and the hash never change.
 BANK_UNKNOWN: Final = 0
 BANK_MAX: Final = 26**6 - 1  # six letters
 TIME_MS_MAX: Final = 26**9 - 1  # nine letters, enough until the year 2142; no change is newer than this
@@ -38,13 +41,15 @@ def mark_at(bank: int, time_ns: int) -> Mark:
 
 @attrs.define(eq=False)
 class Marks:
+    """Computes the identity of one ledger, and checks marks against it."""
+
     _accounts: Accounts
     _transfers: Transfers
-    _bank: int = BANK_UNKNOWN
+    _bank: int = BANK_UNKNOWN  # caches `bank`
 
     @property
     def first_account(self) -> FirstAccount | None:
-        first = OPENING_NUMBER + 1
+        first = OPENING_NUMBER + 1  # Skip the system account `@opening`, which every bank has.
         if len(self._accounts.ids) <= first:
             return None
         return FirstAccount(self._accounts.ids[first], *self._accounts.created(first))
@@ -72,6 +77,7 @@ class Marks:
             return 0 if query.position is None else self._time_before_row_ns(query.position.rows)
         if query.after is None:
             return 0
+        # `place` counts the changes of its entry that the client has seen. With 0, it has seen only earlier entries.
         index = LogIndex(query.after.index if query.after.place else max(query.after.index - 1, 0))
         _, opened_ns = self._accounts.created(self._accounts.first_opened_at(index + 1) - 1)
         return max(opened_ns, self._time_before_row_ns(self._transfers.first_row_behind(index)))

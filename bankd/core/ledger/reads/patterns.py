@@ -6,6 +6,8 @@ other patterns. Among those, the one with the most characters besides its stars 
 Matching uses dictionary lookups instead of trying each pattern. Wildcards are grouped by the positions of their stars.
 For each such set, the same parts of the id are replaced by stars, and the result is looked up: `loan:17:principal`
 becomes `loan:*:principal`.
+
+See docs/reference/rules.md for K51.
 """
 
 from collections.abc import Iterator, Sequence
@@ -32,12 +34,12 @@ def is_wildcard(pattern: str) -> bool:
 
 
 def specificity(pattern: str) -> int:
-    """Return the number of characters besides the stars of a wildcard, or of a prefix in a chart."""
+    """Return the number of characters besides the stars of a pattern. The more specific pattern wins."""
     return len(pattern) - pattern.count("*")
 
 
 def overlap(one: str, other: str) -> bool:
-    """Return whether some id matches both patterns of a chart."""
+    """Return whether some id matches both patterns. books/chart.py checks a chart of accounts with this."""
     shorter, longer = sorted((one.split(":"), other.split(":")), key=len)
     if len(shorter) < len(longer) and not shorter[-1].endswith("*"):
         return False
@@ -51,6 +53,7 @@ def _parts_overlap(one: str, other: str) -> bool:
 
 
 def _starred_parts(pattern: str) -> tuple[int, ...]:
+    """Return the indexes of the inner parts that are a star: (1,) for `loan:*:principal`."""
     inner_parts = pattern.split(":")[1:-1]
     return tuple([number for number, part in enumerate(inner_parts, start=1) if part == "*"])
 
@@ -58,10 +61,14 @@ def _starred_parts(pattern: str) -> tuple[int, ...]:
 class _Table:
     """Maps exact patterns and prefixes to the index of their group."""
 
-    def __init__(self, places: dict[str, int]) -> None:
-        self.whole = {pattern: place for pattern, place in places.items() if not pattern.endswith("*")}
-        self.prefixes = {pattern[:-1]: place for pattern, place in places.items() if pattern.endswith("*")}
-        self.lengths = sorted(set(map(len, self.prefixes)), reverse=True)
+    def __init__(self, group_indexes: dict[str, int]) -> None:
+        self.whole = {
+            pattern: group_index for pattern, group_index in group_indexes.items() if not pattern.endswith("*")
+        }
+        self.prefixes = {
+            pattern[:-1]: group_index for pattern, group_index in group_indexes.items() if pattern.endswith("*")
+        }
+        self.lengths = sorted(set(map(len, self.prefixes)), reverse=True)  # of the prefixes, longest first
 
     def longest_prefix(self, text: str) -> str | None:
         for length in self.lengths:
@@ -74,12 +81,14 @@ class Patterns:
     """Finds the group of an account. `lookups` estimates the cost per account, in dictionary lookups."""
 
     def __init__(self, groups: Sequence[AccountGroup]) -> None:
-        self._plain = _Table({pattern: place for place, group in enumerate(groups) for pattern in group.patterns})
+        self._plain = _Table(
+            {pattern: group_index for group_index, group in enumerate(groups) for pattern in group.patterns}
+        )
         by_stars: dict[tuple[int, ...], dict[str, int]] = {}
-        for place, group in enumerate(groups):
+        for group_index, group in enumerate(groups):
             for wildcard in group.wildcards:
-                by_stars.setdefault(_starred_parts(wildcard), {})[wildcard] = place
-        self._wildcards = {stars: _Table(places) for stars, places in by_stars.items()}
+                by_stars.setdefault(_starred_parts(wildcard), {})[wildcard] = group_index
+        self._wildcards = {stars: _Table(group_indexes) for stars, group_indexes in by_stars.items()}
         self._no_group = len(groups)
         self.lookups = len(self._plain.lengths)
         for stars, table in self._wildcards.items():
@@ -90,16 +99,16 @@ class Patterns:
         if account in self._plain.whole:
             return self._plain.whole[account]
         prefix = self._plain.longest_prefix(account)
-        best_place = self._no_group if prefix is None else self._plain.prefixes[prefix]
+        best_group = self._no_group if prefix is None else self._plain.prefixes[prefix]
         if self._wildcards:
-            most = len(prefix or "")
-            for characters, place in self._matching_wildcards(account):
-                if characters > most or (characters == most and place < best_place):
-                    most, best_place = characters, place
-        return best_place
+            best_specificity = len(prefix or "")
+            for characters, group_index in self._matching_wildcards(account):
+                if characters > best_specificity or (characters == best_specificity and group_index < best_group):
+                    best_specificity, best_group = characters, group_index
+        return best_group
 
     def _matching_wildcards(self, account: str) -> Iterator[tuple[int, int]]:
-        """Yield the specificity and the group's place for each wildcard that may win."""
+        """Yield the specificity and the group's index for each wildcard that may win."""
         for stars, table in self._wildcards.items():
             parts = account.split(":")
             if len(parts) <= stars[-1]:

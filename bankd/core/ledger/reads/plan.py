@@ -1,11 +1,17 @@
 """Decide which rows a page of the history looks at, and where it ends. Memory and history files share this code.
 
+A *row* is the sequence number of a recorded transfer. A page is built in *parts*, each short enough not to block the
+node. history.py and the reader of history files make a `Plan` for the query, and offer candidate rows to a `Part`.
+
 Indexes *select* the rows of an account, of a few accounts, of a reference, of labels, and of value dates. All other
 conditions are tested on the selected rows. A query whose tests may fail for nearly all of them is a *scan*, and its
 page stops early after a fixed number of rows. Every other page is full, or is the last one.
 
 So the end of a page depends on the history alone: not on which rows are in memory, nor on the state of an index. The
-exceptions are a page that would time out (`full_pages.may_stop_early`), and a query with hints (sieve.py).
+exceptions are a page that would time out (`full_pages.may_stop_early`), and a query with *hints*, which are the
+optional prefilters of sieve.py.
+
+See docs/reference/rules.md for K49.
 """
 
 from typing import Final
@@ -26,16 +32,18 @@ class Plan:
 
     query: ListTransfers
     accounts: tuple[int, ...] | None  # A selected row names one of these. None: it may name any account.
-    keys: tuple[tuple[str, str], ...]  # It has all of these (`indexed_keys`).
-    by_value_date: bool  # It has a value date within the bounds of the query.
-    caller: str = ""  # It has this caller. To search that column is quicker than to test each row of a busy account.
+    keys: tuple[tuple[str, str], ...]  # A selected row has all these (column, key) pairs: a reference, and labels.
+    by_value_date: bool  # A selected row has a value date within the bounds of the query.
+    # If not empty, a selected row has this caller. Searching that column is quicker than testing each row of a busy
+    # account.
+    caller: str = ""
 
     @classmethod
     def of(cls, query: ListTransfers, accounts: tuple[int, ...] | None) -> "Plan":
         """Plan a query. `accounts` has the numbers of the accounts whose rows it selects, or is None for all rows.
 
-        A tenant's query never looks up a value across the whole bank, because that could reveal where other tenants
-        have used the same value (K49).
+        A *tenant* may read only the account prefixes in `query.within`. Its query never looks up a value across the
+        whole bank, because that could reveal where other tenants have used the same value (K49).
         """
         has_dates = bool(query.value_date_min or query.value_date_max)
         if query.within:
@@ -44,10 +52,12 @@ class Plan:
 
     @property
     def selects_values(self) -> bool:
+        """Whether rows are selected by an optional field, and not only by their accounts."""
         return bool(self.keys or self.caller) or self.by_value_date
 
     @property
     def sifts(self) -> bool:
+        """Whether the prefilter of sieve.py applies."""
         return self.query.has_hints and not self.selects_values
 
     @property
@@ -85,9 +95,9 @@ class Plan:
 class PartEnd:
     """Where a part of a page has ended."""
 
-    next_row: int | None  # as `Position.row`; None: no other row of the part's range matches
+    next_row: int | None  # where to resume, as in `Position.row`; None: no other row of the part's range matches
     scanned: int = 0  # the rows that count against the scan's limit, in this part and the earlier ones
-    ends_page: bool = False  # The next row does not fit on the page, or is beyond that bound.
+    ends_page: bool = False  # The page is full, or the scan has reached its limit.
 
 
 class Part:
@@ -98,13 +108,13 @@ class Part:
 
     def __init__(self, plan: Plan, rows: range) -> None:
         query = plan.query
-        self.window = rows
+        self.window = rows  # the rows that this part may examine
         self.ends_page = False
         self._plan, self._rows = plan, rows
         self._next = rows.start  # the first row that is not dealt with
-        self._room = page_limit(query.limit) - query.found
+        self._room = page_limit(query.limit) - query.found  # how many more rows fit on the page
         self._offers = 0
-        self._offers_max: int | None = None
+        self._offers_max: int | None = None  # the limit on `offer` calls; None: no limit
         if plan.is_scan and plan.uses_index:
             self._offers_max = max(SELECTED_ROWS_MAX - query.scanned, 0)
         elif plan.is_scan:
@@ -128,10 +138,12 @@ class Part:
         self._next = row + self._rows.step
 
     def end(self) -> PartEnd:
-        query, passed = self._plan.query, abs(self._next - self._rows.start)
+        query = self._plan.query
+        passed = abs(self._next - self._rows.start)
         scanned = query.scanned + (self._offers if self._plan.uses_index else passed)
         if passed == len(self._rows):
             return PartEnd(None, scanned)
+        # With the newest row first, a position is exclusive: the next page begins with the row before it.
         next_row = self._next + 1 if query.newest_first else self._next
         return PartEnd(next_row, scanned, self.ends_page or passed == len(self.window))
 
@@ -142,5 +154,5 @@ def in_page_order(query: ListTransfers, begin: int, end: int) -> range:
 
 def between(rows: range, begin: int, end: int) -> range:
     """Return those of these rows that are from `begin` on and before `end`, in the same order."""
-    ascending = rows[:: rows.step]
+    ascending = rows[:: rows.step]  # The step is 1 or -1, so this reverses only a descending range.
     return range(max(ascending.start, begin), min(ascending.stop, end))[:: rows.step]

@@ -1,7 +1,12 @@
-"""Read many rows and holds by id (`GetRows`). Clients make payments from them.
+"""Read many rows and holds by id (`GetRows`). The client library assembles its view of a payment from them.
+
+A *row* is one record of the history. A transaction with several legs has a *header* row under its own id, and a row
+`<id>#<n>` for each leg. A *tenant* is a caller that may read only the account prefixes in `query.within`.
 
 The reader sees what `GetTransaction` and `GetHold` would show it. Hidden rows and holds are left out before anything is
 counted, so they look exactly like missing ones (K49).
+
+See docs/reference/rules.md for K49.
 """
 
 from collections import defaultdict
@@ -24,23 +29,26 @@ def find_rows(transfers: Transfers, query: GetRows) -> tuple[TransferRecord, ...
 
     The client already has the rows in `query.listed`, so they are normally sent again only if they have been reversed.
     """
-    within, end = query.within, len(transfers)
+    within = query.within
+    end = len(transfers)
     unchanged = {id_ for id_ in query.listed if not transfers.returned(id_, transfers.read_back, end)[0]}
     if not within:
         return tuple(filter(None, [transfers.find_with_sum(id_) for id_ in query.ids if id_ not in unchanged]))
-    seen = _as_seen(within, filter(None, map(transfers.find_with_sum, dict.fromkeys(query.ids))))
-    # Also resend the legs with `asked`. A list hides some fields of a chain's legs from a tenant, which it may see when
-    # it reads the whole transaction.
-    return tuple([row for row in seen if row.tx_id not in unchanged or "asked" in row.optional])
+    visible = _as_seen(within, filter(None, map(transfers.find_with_sum, dict.fromkeys(query.ids))))
+    # Also resend the legs that store their requested amount in `asked`, such as the legs that pay one amount from
+    # several accounts. A list hides some of their fields from a tenant, which may see them in the whole transaction.
+    return tuple([row for row in visible if row.tx_id not in unchanged or "asked" in row.optional])
 
 
 def find_holds(transfers: Transfers, query: GetRows, time_ns: TimeNs) -> tuple[HoldFound, ...]:
     """Return the requested holds in order. Stop at the first missing or hidden one, or after HOLD_ROWS_MAX rows."""
-    holds, rows, within = list[HoldFound](), 0, query.within
+    holds = list[HoldFound]()
+    row_count = 0
+    within = query.within
     for hold_id in query.hold_ids:
         found = find_hold(transfers, hold_id, time_ns)
         if (
-            rows >= HOLD_ROWS_MAX
+            row_count >= HOLD_ROWS_MAX
             or not isinstance(found, HoldFound)
             or (within and not sees_row(within, found.rows[0]))
         ):
@@ -48,20 +56,21 @@ def find_holds(transfers: Transfers, query: GetRows, time_ns: TimeNs) -> tuple[H
         if within:
             found = HoldFound(found.record, tuple([row_as_seen(within, row) for row in found.rows]))
         holds.append(found)
-        rows += len(found.rows)
+        row_count += len(found.rows)
     return tuple(holds)
 
 
 def _as_seen(within: Within, rows: Iterable[TransferRecord]) -> Iterator[TransferRecord]:
     """Filter and redact rows for a tenant.
 
-    What it may see of a header depends on all legs, so a header is returned only if its whole transaction is in `rows`.
+    What the tenant may see of a header depends on all legs, so a header is returned only if its whole transaction is in
+    `rows`.
     """
     transactions = defaultdict[str, list[TransferRecord]](list)
     for row in rows:
         transactions[row.tx_id.rpartition("#")[0] if "leg" in row.optional else row.tx_id].append(row)
-    for own in transactions.values():
-        if len(own) > own[0].optional.get("legs", 1):
-            yield from rows_as_seen(within, sorted(own, key=lambda row: row.optional.get("leg", 0)))
+    for transaction_rows in transactions.values():
+        if len(transaction_rows) > transaction_rows[0].optional.get("legs", 1):  # the header and all legs
+            yield from rows_as_seen(within, sorted(transaction_rows, key=lambda row: row.optional.get("leg", 0)))
         else:
-            yield from [row_as_seen(within, row) for row in own if sees_row(within, row)]
+            yield from [row_as_seen(within, row) for row in transaction_rows if sees_row(within, row)]

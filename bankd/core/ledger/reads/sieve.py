@@ -1,19 +1,24 @@
 """Prefilter the rows for a search of payments, thousands at a time, with numpy.
 
+A *row* is one recorded transfer, or one leg of a transaction. To *sift* rows is to drop those that cannot belong to a
+matching payment. history.py and the reader of history files do that before they build records.
+
 The client makes the final decision, and reads a whole payment if any of its rows is listed. So false positives are
 harmless, but a matching payment must keep a row. A query can have two *hints*:
 
 `totals` has the amounts that are searched for. Only the client knows which figures count as the amount of a payment
-(`amounts_in`), but each of them results from adding some legs and subtracting others. So a transaction is dropped if no
-such sum is in `totals`. Integer overflow can only cause a false positive. A transaction is kept if the test cannot
-decide: if it has too many legs, if some legs are outside this batch of rows, or if a leg places a hold, whose figures
-later rows can change.
+(its `amounts_in`), but each of them results from adding some legs and subtracting others. So a transaction is dropped
+if no such sum is in `totals`. Integer overflow can only cause a false positive. A transaction is kept if the test
+cannot decide: if it has too many legs, if some legs are outside this batch of rows, or if a leg places a hold, whose
+figures later rows can change.
 
 `only_refunded` keeps the rows that may have been reversed. It also keeps holds, whose captures may have been refunded.
 
 The exceptions for holds do not apply once the sieve has seen a hold's final capture, because a list of payments shows
-the captures instead of that hold. For a tenant, legs between other accounts count as 0, so that the result reveals
-nothing about their amounts (K49).
+the captures instead of that hold. For a *tenant*, a caller that may read only the account prefixes in `query.within`,
+legs between other accounts count as 0, so that the result reveals nothing about their amounts (K49).
+
+See docs/reference/rules.md for K49.
 """
 
 from __future__ import annotations
@@ -67,56 +72,68 @@ class Sieve:
 
     def keep(self, source: Rows, in_page_order: range) -> list[int]:
         """Return those of these rows whose payment may fit the hints of the query."""
-        rows, query = in_page_order[:: in_page_order.step], self._query
+        rows = in_page_order[:: in_page_order.step]  # ascending; each array below has one element per row
+        query = self._query
         moved, statuses = source.amounts_and_statuses(rows)
-        is_seen = self._are_seen(source, rows)
-        amounts, held = np.asarray(moved) * is_seen, _whole_column(source, "held", rows)  # -1 without a hold
-        is_empty = is_seen & (amounts == 0)
+        is_visible = self._visible_mask(source, rows)
+        amounts = np.asarray(moved) * is_visible
+        held = _whole_column(source, "held", rows)  # what the row's hold still reserves afterwards; -1 without a hold
+        moves_nothing = is_visible & (amounts == 0)
+        # A row that moves money and leaves nothing reserved is a final capture.
         self._captured.update([source.value(row, "hold") for row in _rows_where((held == 0) & (amounts > 0), rows)])
-        reserves = is_empty & (held > 0)
+        reserves = moves_nothing & (held > 0)
         for row in _rows_where(reserves, rows) if self._captured else ():
             reserves[row - rows.start] = source.id_at(row) not in self._captured
-        stays = is_seen
+        is_kept = is_visible
         if query.totals:
             is_refused = np.frombuffer(statuses, np.uint8) != int(Reason.OK)
-            is_in_doubt = reserves | (is_empty & (is_refused | (_whole_column(source, "released", rows) > 0)))
+            is_undecidable = reserves | (moves_nothing & (is_refused | (_whole_column(source, "released", rows) > 0)))
             # A tenant also sees refused legs that name a nonexistent account with its prefix. Such an account has no
-            # number, so `is_seen` misses those legs, and the sums of a refused transaction may be incomplete.
+            # number, so `is_visible` misses those legs, and the sums of a refused transaction may be incomplete.
             if query.within:
-                is_in_doubt |= is_seen & is_refused
-            stays = self._may_have_total(source, rows, amounts, is_in_doubt) & ((amounts > 0) | is_in_doubt)
+                is_undecidable |= is_visible & is_refused
+            is_kept = self._may_have_total(source, rows, amounts, is_undecidable) & ((amounts > 0) | is_undecidable)
             # A leg without an amount can still be listed, and its payment then shows the total of the other legs.
-            lists_other_kinds, is_empty_hold = {*query.kinds} - {*PAYMENT_KINDS, LegKind.HOLD}, is_empty & (held == 0)
-            stays |= is_empty if lists_other_kinds else is_empty_hold
+            lists_other_kinds = {*query.kinds} - {*PAYMENT_KINDS, LegKind.HOLD}
+            is_empty_hold = moves_nothing & (held == 0)
+            is_kept |= moves_nothing if lists_other_kinds else is_empty_hold
         if query.only_refunded and self.may_be_reversed is not None:
-            stays &= reserves | np.frombuffer(bytes(self.may_be_reversed(source.ids_of(rows))), bool)
-        return _rows_where(stays, rows)[:: in_page_order.step]
+            is_kept &= reserves | np.frombuffer(bytes(self.may_be_reversed(source.ids_of(rows))), bool)
+        return _rows_where(is_kept, rows)[:: in_page_order.step]
 
-    def _are_seen(self, source: Rows, rows: range) -> _Column:
+    def _visible_mask(self, source: Rows, rows: range) -> _Column:
+        """Return for each row whether the caller may read its source or its target."""
         if not (within := self._query.within):
             return ~np.zeros(len(rows), bool)
-        numbers, places = np.unique(np.array(source.sources_and_targets(rows)).ravel(), return_inverse=True)
+        # Test each distinct account once. `inverse` maps the results back: first all sources, and then all targets.
+        numbers, inverse = np.unique(np.array(source.sources_and_targets(rows)).ravel(), return_inverse=True)
         is_own = np.array([self._account_ids[number].startswith(within) for number in numbers.tolist()])
-        is_seen: _Column = is_own[places[: len(rows)]] | is_own[places[len(rows) :]]
-        return is_seen
+        is_visible: _Column = is_own[inverse[: len(rows)]] | is_own[inverse[len(rows) :]]
+        return is_visible
 
-    def _may_have_total(self, source: Rows, rows: range, amounts: _Column, is_in_doubt: _Column) -> _Column:
+    def _may_have_total(self, source: Rows, rows: range, amounts: _Column, is_undecidable: _Column) -> _Column:
+        """Return for each row whether its transaction may add up to one of the query's totals."""
         totals = self._query.totals
+        # `leg` numbers the legs of a transaction from 1, and `legs` is their count. Legs are kept unless the loop rules
+        # their transaction out.
         leg, legs = _whole_column(source, "leg", rows), _whole_column(source, "legs", rows)
-        stays: _Column = is_in_doubt | (leg > 0) | _is_in(amounts, totals)
+        is_kept: _Column = is_undecidable | (leg > 0) | _is_in(amounts, totals)
         for count in range(2, SIFTED_LEGS_MAX + 1):
-            firsts = np.flatnonzero(((leg == 1) & (legs == count))[: 1 - count])
-            if len(firsts):
-                places = firsts[:, None] + np.array(range(count))  # one matrix row per transaction
-                sums = amounts[places] @ np.array([*product((-1, 0, 1), repeat=count)]).T
-                stays[places] = (_is_in(sums, totals).any(1) | is_in_doubt[places].any(1))[:, None]
-        return stays
+            # The slice leaves out a transaction whose last legs are past the end of this batch.
+            first_legs = np.flatnonzero(((leg == 1) & (legs == count))[: 1 - count])
+            if len(first_legs):
+                leg_offsets = first_legs[:, None] + np.array(range(count))  # one matrix row per transaction
+                # Try each combination of subtracting, omitting and adding the legs.
+                sums = amounts[leg_offsets] @ np.array([*product((-1, 0, 1), repeat=count)]).T
+                is_kept[leg_offsets] = (_is_in(sums, totals).any(1) | is_undecidable[leg_offsets].any(1))[:, None]
+        return is_kept
 
 
 def _whole_column(source: Rows, name: str, rows: range) -> _Column:
     """Return an optional column, with -1 for a row without a value."""
-    column, (own_rows, values) = np.zeros(len(rows), np.int64) - 1, source.numbers(name, rows)
-    column[np.asarray(own_rows, np.intp) - rows.start] = values
+    column = np.zeros(len(rows), np.int64) - 1
+    rows_with_value, values = source.numbers(name, rows)
+    column[np.asarray(rows_with_value, np.intp) - rows.start] = values
     return column
 
 

@@ -1,10 +1,16 @@
-"""Add up balances for each currency, at one log index (K36).
+"""Answer `SumBalances`: add up the balances of the selected accounts for each currency, at one log index (K36).
 
-A million accounts take too long for one turn of a node. So a sum copies the columns that can change, and then goes
-through the copy in steps, between which the ledger applies further entries. The balances of a past moment come from
-`past_balances`. A few accounts are found by their prefix or settings, and added up at once, without a copy.
+A million accounts would block the node's event loop for too long. So a sum copies the columns that can change, and then
+goes through the copy in steps, between which the ledger applies further entries. The balances of a past moment come
+from `past_balances`. A few accounts are found by their prefix or settings, and added up at once, without a copy.
+
+Accounts and currencies are identified by *numbers*, which index the columns. `held` and `incoming` are the amounts that
+an account's outgoing and incoming holds reserve. They are not known for the past, so a past sum omits them, and reports
+the sum of the positive balances instead.
 
 Limits: for a million accounts the copy takes 24 MB. So only one sum is computed at a time.
+
+See docs/reference/rules.md for K36.
 """
 
 from array import array
@@ -51,7 +57,8 @@ class Summation:
         few: Sequence[int] | None = None,
     ) -> None:
         self.query = query
-        self._index, self._provisional = index, provisional
+        self._index = index
+        self._provisional = provisional
         self._prefixes = selected_prefixes(query.prefix, query.within)
         self._ids, self._currency_numbers = accounts.ids, accounts.settings.currencies  # these only grow
         self._currencies = accounts.currencies.by_number
@@ -63,7 +70,9 @@ class Summation:
         self._held = () if self._is_past else self._copy_if_needed(accounts.held)
         self._incoming = () if self._is_past else self._copy_if_needed(accounts.incoming)
         self._labels = settings.labels
+        # The next account number to add. The first account is the system account `@opening`.
         self._next = OPENING_NUMBER if query.system else OPENING_NUMBER + 1
+        # All totals are indexed by currency number.
         self._sums, self._positive_sums = [0] * len(self._currencies), [0] * len(self._currencies)
         self._counts, self._held_sums, self._incoming_sums = Counter[int](), Counter[int](), Counter[int]()
         self._time_ns = time_ns
@@ -108,7 +117,8 @@ class Summation:
             for currency, total in sum_by_group(column, currencies).items():
                 totals[currency] += total
 
-    def _add_each(self, numbers: Sequence[int], within: slice) -> None:
+    def _add_each(self, numbers: Sequence[int], span: slice) -> None:
+        """Add a few accounts without numpy. `span` is a slice of the columns that includes them all."""
         sums, balances, currencies = self._sums, self._balances, self._currency_numbers
         for number in numbers:
             sums[currencies[number]] += balances[number]
@@ -116,7 +126,8 @@ class Summation:
             if balances[number] > 0:
                 self._positive_sums[currencies[number]] += balances[number]
         for column, totals in ((self._held, self._held_sums), (self._incoming, self._incoming_sums)):
-            for number in numbers if column and (self._few or any(column[within])) else ():
+            # Skip the column if it is empty, as in a past sum, or has only zeros in this step.
+            for number in numbers if column and (self._few or any(column[span])) else ():
                 totals[currencies[number]] += column[number]
         self._counts.update(map(currencies.__getitem__, numbers))
 
@@ -150,8 +161,9 @@ class Summation:
         if end_ns := self.query.expires_before_ns:
             numbers = [number for number in numbers if ends_by(self._bounds[number], end_ns)]
         if wanted:
-            fitting = {own for own in set(map(labels.__getitem__, numbers)) if has_labels(own, wanted)}
-            numbers = [number for number in numbers if labels[number] in fitting]
+            # Many accounts have the same labels, so test each distinct set once.
+            matching_labels = {packed for packed in set(map(labels.__getitem__, numbers)) if has_labels(packed, wanted)}
+            numbers = [number for number in numbers if labels[number] in matching_labels]
         return numbers
 
 
@@ -171,23 +183,24 @@ class Sums:
         """Do one step towards the answer, and return it if it is there. `index` and `time_ns` are the present ones."""
         if query in self._finished:
             return self._finished[query]
-        running, few = self._running, None
+        running = self._running
+        few = None
         if running is None or running.query is not query:
             if not self._prepare(query):
                 return None
             few = self._few(query)
         if running is None or few is not None:
-            begun = self._begin(query, index, time_ns, few)
-            if not isinstance(begun, Summation):
-                return begun
-            running = begun
-        found = running.step()
-        if few is None:
-            self._running = running if found is None else None
-        if found is not None:
+            started = self._begin(query, index, time_ns, few)
+            if not isinstance(started, Summation):
+                return started
+            running = started
+        sums = running.step()
+        if few is None:  # A sum of few accounts ends in one step, and must not displace the long sum in progress.
+            self._running = running if sums is None else None
+        if sums is not None:
             if len(self._finished) >= FINISHED_MAX:
                 del self._finished[next(iter(self._finished))]
-            self._finished[running.query] = found
+            self._finished[running.query] = sums
         return self._finished.get(query)
 
     def _prepare(self, query: SumBalances) -> bool:
@@ -197,7 +210,7 @@ class Sums:
         return self._accounts.prepare_settings(query)
 
     def _few(self, query: SumBalances) -> Sequence[int] | None:
-        """Return the numbers of all accounts that may count, or None if they are many."""
+        """Return the numbers of all accounts that may match the query, or None if they are many."""
         few = self._accounts.few_with_settings(query)
         if few is None and (query.prefix or query.within):
             return self._accounts.few_with_prefixes(selected_prefixes(query.prefix, query.within))

@@ -1,5 +1,9 @@
 """Find the turnover of a period: each account's opening balance, debits, credits and closing balance (K51).
 
+A *row* is one recorded transfer. Old rows are *spilled* to history files, which the *driver* (the I/O code around the
+ledger) reads when a step returns a `...Wanted`. A *group* is a named set of patterns for account ids, and *splits*
+divide the period into parts, such as months.
+
 A `Tally` computes one report as of one log index. It works in steps, between which the node serves other calls:
 
 1. `past_balances` finds all balances at the beginning of the period, by record time.
@@ -14,6 +18,8 @@ further pages, and for a call that is repeated after a timeout.
 
 Limits: a tally takes 43 bytes for each account, or up to 76 with value dates and large amounts. So at most TALLIES_MAX
 are kept, and fewer in a large bank. If that many are unfinished, a new query first helps to finish one of them.
+
+See docs/reference/rules.md for K51 and K46.
 """
 
 from array import array
@@ -51,13 +57,13 @@ STEP_ACCOUNTS: Final = 2_048  # 2 to 4 ms
 STEP_ROWS: Final = 8_192  # in memory: 3 ms if each has a value date
 TALLIES_MAX: Final = 8
 KEPT_ACCOUNTS_MAX: Final = 1_000_000  # in all tallies together, unless only two are kept
-PAGE_CHANGES_MAX: Final = 5_000
-UNMATCHED_MAX: Final = 10
+PAGE_CHANGES_MAX: Final = 5_000  # lines times parts of the period, on one page
+UNMATCHED_MAX: Final = 10  # A report names this many of the accounts that are in no group.
 
 _BEGINNING: Final = Boundary(0, "")
 _NO_END: Final = Boundary(2**64 - 1, "9999-99-99")
 _NOT_SELECTED: Final = 0  # the line of the accounts that the prefixes leave out
-_NO_GROUP: Final = -1  # their group
+_NO_GROUP: Final = -1  # the group of those accounts
 _selection_of: Final = attrgetter("groups", "prefix", "within")
 
 _Wanted = BalancesWanted | PaymentsWanted
@@ -68,15 +74,15 @@ _Steps = Iterator[_Wanted | None]
 class _Line:
     """The sums of the accounts of one group and one currency."""
 
-    number: int
+    number: int  # its index in `Tally._lines`
     name: str  # of the group; empty: its accounts match no pattern
     currency: int
     opening_balance: int = 0
     debits: int = 0
     credits: int = 0
-    count: int = 0
+    count: int = 0  # of debits and credits
     accounts: int = 0
-    funded_account: str = ""
+    funded_account: str = ""  # see `Tally._find_funded`; empty: none
 
     @property
     def figures(self) -> tuple[int, int, int, int]:
@@ -91,20 +97,23 @@ class _Line:
 
 
 class Tally:
-    """Computes one report, and keeps the result. `question` is the query with a pinned index, and without paging."""
+    """Computes one report, and keeps the result. `question` is the query with a pinned index, and no paging."""
 
     _columns: TurnoverColumns
 
     def __init__(self, accounts: Accounts, transfers: Transfers, past: PastBalances, question: GetTurnover) -> None:
-        self.question, self.is_done, self.is_too_large = question, False, False
+        self.question = question
+        self.is_done = False
+        # The splits would give more than TURNOVER_CHANGES_MAX figures, so there is no result.
+        self.is_too_large = False
         self._accounts, self._transfers, self._past = accounts, transfers, past
         self._index = LogIndex(question.at_index)
         self._since, self._until = question.since or _BEGINNING, question.until or _NO_END
-        self._count = accounts.first_opened_at(self._index + 1)
+        self._account_count = accounts.first_opened_at(self._index + 1)
         self._line_of, self._is_listed = array("i"), bytearray()  # by account number
         self.group_of = array("h")  # by account number; append-only, so tallies with the same selection share it
         self._lines = [_Line(_NOT_SELECTED, "", 0)]  # by number
-        self._shown: list[_Line] = []  # those with an account, in the order of the answer
+        self._shown: list[_Line] = []  # the lines that have an account, in the order of the answer
         self._totals: dict[int, _Line] = {}  # by currency
         self._unmatched: list[str] = []
         self._late_openings: list[str] = []
@@ -121,24 +130,25 @@ class Tally:
             self._wanted, self._read = None, read
 
     def _run(self) -> _Steps:
-        recorded = yield from self._find_balances()
+        start_balances = yield from self._find_balances()
         yield None
-        ordered = yield from self._assign_lines()
+        ordered_lines = yield from self._assign_lines()
         splits = self.question.splits
-        self.is_too_large = bool(splits) and len(ordered) * (len(splits) + 1) > TURNOVER_CHANGES_MAX
+        self.is_too_large = bool(splits) and len(ordered_lines) * (len(splits) + 1) > TURNOVER_CHANGES_MAX
         if not self.is_too_large:
             boundaries = (self._since, *splits, self._until)
-            self._columns = TurnoverColumns(boundaries, recorded, self._line_of, len(self._lines))
-            del recorded
+            self._columns = TurnoverColumns(boundaries, start_balances, self._line_of, len(self._lines))
+            del start_balances  # `TurnoverColumns` has a copy, so free the memory.
             yield from self._add_openings()
             yield from self._add_rows()
             yield from self._add_up_accounts()
-            self._shown = [line for line in ordered if line.accounts]
+            self._shown = [line for line in ordered_lines if line.accounts]
             for line in self._shown:
                 self._totals.setdefault(line.currency, _Line(0, "", line.currency)).add(line.figures, line.accounts)
         self.is_done = True
 
     def _find_balances(self) -> Generator[_Wanted | None, None, Sequence[int]]:
+        """Return all balances at the start of the period, or () if the period has no start."""
         if not self._since.time_ns:
             return ()
         while not isinstance(past := self._past.step(Moment(self._index, self._since.time_ns), self._index), Past):
@@ -148,8 +158,10 @@ class Tally:
     def _assign_lines(self) -> Generator[None, None, list[_Line]]:
         """Fill `_line_of`. Return the lines in the order of their groups, and then of their currencies."""
         groups, ids, currencies = self.question.groups, self._accounts.ids, self._accounts.settings.currencies
-        patterns, prefixes = Patterns(groups), selected_prefixes(self.question.prefix, self.question.within)
-        names, lines = [*[group.name for group in groups], ""], dict[tuple[int, int], _Line]()
+        patterns = Patterns(groups)
+        prefixes = selected_prefixes(self.question.prefix, self.question.within)
+        names = [*[group.name for group in groups], ""]  # The last name is for accounts that match no pattern.
+        lines = dict[tuple[int, int], _Line]()
 
         def line_for(group: int, currency: int) -> int:
             if group == _NO_GROUP:
@@ -159,18 +171,20 @@ class Tally:
                 self._lines.append(lines[group, currency])
             return lines[group, currency].number
 
-        while (done := len(self.group_of)) < self._count:
-            some = ids[done : done + (STEP_ACCOUNTS // (1 + patterns.lookups // 8) or 1)]
-            self.group_of.extend([patterns.group_of(id_) if id_.startswith(prefixes) else _NO_GROUP for id_ in some])
+        while (done := len(self.group_of)) < self._account_count:
+            # The costlier the patterns, the fewer accounts fit into a step.
+            chunk = ids[done : done + (STEP_ACCOUNTS // (1 + patterns.lookups // 8) or 1)]
+            self.group_of.extend([patterns.group_of(id_) if id_.startswith(prefixes) else _NO_GROUP for id_ in chunk])
             yield None
-        for numbers in _chunks(self._count, STEP_ROWS):
+        for numbers in _chunks(self._account_count, STEP_ROWS):
             part = slice(numbers.start, numbers.stop)
             self._line_of += map_pairs(line_for, self.group_of[part], currencies[part])
             yield None
         return [lines[key] for key in sorted(lines)]
 
     def _add_openings(self) -> _Steps:
-        for numbers in _chunks(self._count, STEP_ROWS):
+        """Add each account's initial balance as a payment from `@opening`, at the time when it was opened."""
+        for numbers in _chunks(self._account_count, STEP_ROWS):
             amounts = self._accounts.initial_balances(numbers.start, numbers.stop)
             if any(amounts):
                 times = self._accounts.created_times(numbers.start, numbers.stop)
@@ -180,11 +194,14 @@ class Tally:
 
     def _add_rows(self) -> _Steps:
         """Add the rows of the period. Rows may be spilled between steps, so each step checks where its first row is."""
-        transfers, by_value_date, row = self._transfers, self.question.by_value_date, 0
+        transfers = self._transfers
+        by_value_date = self.question.by_value_date
+        row = 0
         while row < (end := transfers.first_row_behind(self._index)):
             if row < transfers.first_row:
                 row = yield from self._add_spilled_rows(row)
             else:
+                # Without value dates, only the rows that were recorded within the period can count.
                 if not (by_value_date and "value_date" in transfers.columns):
                     row = max(row, transfers.first_row_at(self._since.time_ns))
                     end = min(end, transfers.first_row_at(self._until.time_ns))
@@ -205,15 +222,18 @@ class Tally:
 
     def _add_up_accounts(self) -> _Steps:
         """Add the accounts to their lines. Skip those opened after the period, unless backdating affects them."""
-        ids, opened = self._accounts.ids, self._accounts.count_opened_before(self._until.time_ns)
-        for numbers in _chunks(self._count, STEP_ACCOUNTS):
+        ids = self._accounts.ids
+        opened = self._accounts.count_opened_before(self._until.time_ns)
+        for numbers in _chunks(self._account_count, STEP_ACCOUNTS):
             is_listed, sums = self._columns.add_up(numbers, opened)
             self._is_listed += is_listed
             for line_number, figures, accounts in sums:
                 self._lines[line_number].add(figures, accounts)
             lines = [self._lines[line_number] for line_number, _, _ in sums]
             if self.question.groups and (unmatched := {line.number for line in lines if not line.name}):
-                self._unmatched += [ids[one] for one in compress(numbers, is_listed) if self._line_of[one] in unmatched]
+                self._unmatched += [
+                    ids[number] for number in compress(numbers, is_listed) if self._line_of[number] in unmatched
+                ]
             if any(line.name and not line.funded_account for line in lines):
                 self._find_funded(range(numbers.start, min(numbers.stop, opened)))
             self._unmatched = sorted(self._unmatched)[:UNMATCHED_MAX]
@@ -260,7 +280,7 @@ class Tally:
 
         accounts = self._accounts
         listed = ListAccounts(query.after, query.limit, system=True, prefix=query.prefix, within=query.within)
-        numbers, next_after = accounts.find_page(listed, count=self._count, is_wanted=is_wanted)
+        numbers, next_after = accounts.find_page(listed, count=self._account_count, is_wanted=is_wanted)
         found = zip(numbers, self._columns.figures(numbers), strict=True)
         return [_result(accounts.ids[one], accounts.currency(one), figures, 1) for one, figures in found], next_after
 
@@ -291,9 +311,9 @@ class _Progress:
     """The state of one query. It references its tally, which the cache may evict before the query's next step."""
 
     question: GetTurnover
-    provisional: bool
-    closed: bool
-    tally: Tally | None = None
+    provisional: bool  # The period has not ended yet.
+    closed: bool  # The books are closed for the period, so the figures are final.
+    tally: Tally | None = None  # None while the cache has no room for it
 
 
 @attrs.define(eq=False)
@@ -307,7 +327,7 @@ class Turnovers:
     _tallies: list[Tally] = attrs.field(init=False, factory=list)  # least recently used first
 
     def step(self, query: GetTurnover, applied_index: LogIndex, time_ns: int) -> bool | _Wanted:
-        """Do one step. Return whether `page` has nothing more to do, or what the driver must read for the next step."""
+        """Do one step. Return True if `page` can answer now, False if more steps are needed, or a file request."""
         if query.at_index > applied_index:  # the node refuses it
             return True
         if self not in query.progress:  # a snapshot may have replaced the ledger that began it
@@ -317,6 +337,7 @@ class Turnovers:
         progress.tally = progress.tally or self._tally_for(progress.question)
         if progress.tally is not None and progress.tally.is_done:
             return query.lists_groups or self._accounts.prepare_page()
+        # Without a tally of its own, the query advances another one, which can be evicted once it is done.
         return (progress.tally or self._tallies[0]).step() or False
 
     def page(self, query: GetTurnover, applied_index: LogIndex, time_ns: int) -> TurnoverPage | _Wanted:
@@ -348,9 +369,11 @@ class Turnovers:
         """
         if until is None or not until.date:
             return None
-        closings, needed_ns = self._periods.closings, ended_everywhere_ns(until.date) - DAY_NS
-        place = bisect_left(closings, needed_ns, key=lambda closing: ended_everywhere_ns(closing.last_day))
-        return closings[place] if place < len(closings) and until.time_ns <= closings[place].time_ns else None
+        closings = self._periods.closings
+        # The end of the period's last day, the day before `until.date`.
+        needed_ns = ended_everywhere_ns(until.date) - DAY_NS
+        position = bisect_left(closings, needed_ns, key=lambda closing: ended_everywhere_ns(closing.last_day))
+        return closings[position] if position < len(closings) and until.time_ns <= closings[position].time_ns else None
 
     def _tally_for(self, question: GetTurnover) -> Tally | None:
         """Return the cached tally for a question, or start a new one.
@@ -361,10 +384,10 @@ class Turnovers:
         if tally is not None:
             self._tallies.remove(tally)
         elif len(self._tallies) >= min(max(KEPT_ACCOUNTS_MAX // len(self._accounts.ids), 2), TALLIES_MAX):
-            unused = next((tally for tally in self._tallies if tally.is_done), None)
-            if unused is None:
+            evicted = next((tally for tally in self._tallies if tally.is_done), None)
+            if evicted is None:
                 return None
-            self._tallies.remove(unused)
+            self._tallies.remove(evicted)
         if tally is None:
             tally = Tally(self._accounts, self._transfers, self._past, question)
             if alike := [one for one in self._tallies if _selection_of(one.question) == _selection_of(question)]:

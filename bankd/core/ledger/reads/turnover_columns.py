@@ -1,5 +1,8 @@
 """Add payments to the figures of a turnover, thousands at a time, with numpy.
 
+turnover.py feeds the payments in, and reads out the *figures*: opening balance, debits, credits, and the count of
+debits and credits. Arrays are indexed by account number. A *line* of the report adds up a group of accounts.
+
 The boundaries of a period cut time into *parts*: part 0 is all that comes before the period, and the last part all that
 comes after it. A payment is recorded in one part, and counts in the same one unless its value date says otherwise.
 
@@ -31,9 +34,10 @@ Figures: TypeAlias = tuple[int, int, int, int]
 
 def map_pairs(function: Callable[[int, int], int], firsts: array[int], seconds: array[int]) -> array[int]:
     """Like `map(function, firsts, seconds)`, but with one call per distinct pair. `seconds` must not be negative."""
-    pairs, places = np.unique(np.asarray(firsts, np.int64) << _LOW_BITS | np.asarray(seconds), return_inverse=True)
+    # Pack each pair into one 64-bit integer, so that `unique` can find the distinct pairs.
+    pairs, inverse = np.unique(np.asarray(firsts, np.int64) << _LOW_BITS | np.asarray(seconds), return_inverse=True)
     results = np.array([function(pair >> _LOW_BITS, pair & _LOW_MASK) for pair in pairs.tolist()], "i")
-    return array("i", results[places].tobytes())
+    return array("i", results[inverse].tobytes())
 
 
 class WideSums:
@@ -45,25 +49,25 @@ class WideSums:
 
     def __init__(self, length: int) -> None:
         self._low, self._high = np.zeros(length, np.int64), np.zeros(length, np.int64)
-        self._added = 0
+        self._added = 0  # amounts added since the last carry from `_low` to `_high`
 
-    def add(self, places: _Column, amounts: _Column, sign: int = 1) -> None:
-        """Add amounts of 0 or more to the sums at these places, or subtract them if `sign` is -1."""
-        np.add.at(self._low, places, sign * (amounts & _LOW_MASK))
+    def add(self, indexes: _Column, amounts: _Column, sign: int = 1) -> None:
+        """Add amounts of 0 or more to the sums at these indexes, or subtract them if `sign` is -1."""
+        np.add.at(self._low, indexes, sign * (amounts & _LOW_MASK))
         if amounts.max(initial=0) > _LOW_MASK:
-            np.add.at(self._high, places, sign * (amounts >> _LOW_BITS))
+            np.add.at(self._high, indexes, sign * (amounts >> _LOW_BITS))
         self._added += len(amounts)
         if self._added >= CARRY_AFTER:
             self._high += self._low >> _LOW_BITS
             self._low &= _LOW_MASK
             self._added = 0
 
-    def halves(self, places: slice) -> tuple[_Column, _Column]:
+    def halves(self, indexes: slice) -> tuple[_Column, _Column]:
         """Return the high and the low halves after the carry, so that thousands can be added without overflow."""
-        return self._high[places] + (self._low[places] >> _LOW_BITS), self._low[places] & _LOW_MASK
+        return self._high[indexes] + (self._low[indexes] >> _LOW_BITS), self._low[indexes] & _LOW_MASK
 
-    def values(self, places: slice | list[int]) -> list[int]:
-        halves = zip(self._high[places].tolist(), self._low[places].tolist(), strict=True)
+    def values(self, indexes: slice | list[int]) -> list[int]:
+        halves = zip(self._high[indexes].tolist(), self._low[indexes].tolist(), strict=True)
         return [(high << _LOW_BITS) + low for high, low in halves]
 
 
@@ -85,20 +89,25 @@ class TurnoverColumns:
         self._line_of = np.asarray(line_of)
         self._recorded, self._counts = np.zeros(len(line_of), np.int64), np.zeros(len(line_of), np.int64)
         self._recorded[: len(recorded)] = recorded
+        # `_corrections` turns the opening balances by record time into those by value date.
         self._corrections, self._debits, self._credits = [WideSums(len(line_of)) for _ in range(3)]
         self._has_earlier_payment = np.zeros(len(line_of), np.uint8)  # recorded later, and dated before the period
+        # A flattened matrix with one sum per line and part.
         self._changes = WideSums(lines * self._parts if self._parts > 1 else 0)
 
     def add(self, payments: Payments) -> None:
         sources, targets = np.asarray(payments.sources, np.int64), np.asarray(payments.targets, np.int64)
         amounts = np.asarray(payments.amounts, np.int64)
         has_moved = (np.frombuffer(payments.statuses, np.uint8) == int(Reason.OK)) & (amounts != 0)
+        # Find the part in which each payment was recorded, and the part in which it counts. Timestamps are stored once
+        # per run of payments, so `repeat` expands them.
         run_rows = np.diff(payments.first_rows, append=len(amounts))
-        recorded = self._times.searchsorted(np.asarray(payments.times, np.uint64), "right").repeat(run_rows)
-        counted = recorded.copy()
-        counted[np.asarray(payments.dated_rows, np.intp)] = self._days.searchsorted(payments.days, "right")
+        recorded_in = self._times.searchsorted(np.asarray(payments.times, np.uint64), "right").repeat(run_rows)
+        counted_in = recorded_in.copy()
+        counted_in[np.asarray(payments.dated_rows, np.intp)] = self._days.searchsorted(payments.days, "right")
 
-        dated_back, dated_ahead = (counted == 0) & (recorded > 0), (counted > 0) & (recorded == 0)
+        # A value date that moves a payment across the start of the period changes the opening balances.
+        dated_back, dated_ahead = (counted_in == 0) & (recorded_in > 0), (counted_in > 0) & (recorded_in == 0)
         for rows, sign in ((has_moved & dated_back, 1), (has_moved & dated_ahead, -1)):
             if rows.any():
                 self._corrections.add(sources[rows], amounts[rows], -sign)
@@ -106,8 +115,9 @@ class TurnoverColumns:
         if (rows := has_moved & dated_back).any():
             self._has_earlier_payment[sources[rows]] = self._has_earlier_payment[targets[rows]] = 1
 
-        rows = has_moved & (counted > 0) & (counted <= self._parts)
-        amounts, parts = amounts[rows], counted[rows] - 1
+        # The payments that count within the period are its debits and credits.
+        rows = has_moved & (counted_in > 0) & (counted_in <= self._parts)
+        amounts, parts = amounts[rows], counted_in[rows] - 1
         for accounts, sums, sign in ((sources[rows], self._debits, -1), (targets[rows], self._credits, 1)):
             sums.add(accounts, amounts)
             np.add.at(self._counts, accounts, 1)
@@ -127,30 +137,32 @@ class TurnoverColumns:
         for each line. Line 0 has the accounts that the query does not select, which are never listed. Accounts from the
         number `opened` on were opened after the period, and are listed only if one of their figures is not 0.
         """
-        part, later = slice(numbers.start, numbers.stop), slice(max(numbers.start, opened), numbers.stop)
-        is_listed = self._line_of[part] != 0
-        is_listed[later.start - part.start :] &= np.array([*map(any, self.figures(later))], bool)
-        places = np.flatnonzero(is_listed)
-        places = places[self._line_of[part][places].argsort(kind="stable")]
-        lines, firsts, accounts = np.unique(self._line_of[part][places], return_index=True, return_counts=True)
+        span, later = slice(numbers.start, numbers.stop), slice(max(numbers.start, opened), numbers.stop)
+        is_listed = self._line_of[span] != 0
+        is_listed[later.start - span.start :] &= np.array([*map(any, self.figures(later))], bool)
+        # Sort the listed accounts by line, so that `reduceat` can sum each line as one contiguous segment.
+        offsets = np.flatnonzero(is_listed)
+        offsets = offsets[self._line_of[span][offsets].argsort(kind="stable")]
+        lines, line_starts, accounts = np.unique(self._line_of[span][offsets], return_index=True, return_counts=True)
 
         def sums(high: _Column, low: _Column) -> list[int]:
-            halves = (np.add.reduceat(half[places], firsts).tolist() for half in (high, low))
+            halves = (np.add.reduceat(half[offsets], line_starts).tolist() for half in (high, low))
             return [(upper << _LOW_BITS) + lower for upper, lower in zip(*halves, strict=True)]
 
-        (high, low), recorded = self._corrections.halves(part), self._recorded[part]
+        high, low = self._corrections.halves(span)
+        recorded = self._recorded[span]
         openings = sums(high + (recorded >> _LOW_BITS), low + (recorded & _LOW_MASK))
-        counts = np.add.reduceat(self._counts[part][places], firsts).tolist()
+        counts = np.add.reduceat(self._counts[span][offsets], line_starts).tolist()
         figures = zip(
-            openings, sums(*self._debits.halves(part)), sums(*self._credits.halves(part)), counts, strict=True
+            openings, sums(*self._debits.halves(span)), sums(*self._credits.halves(span)), counts, strict=True
         )
         return is_listed.tobytes(), [*zip(lines.tolist(), figures, accounts.tolist(), strict=True)]
 
     def with_dated_payments(self, numbers: range) -> list[int]:
         """Of accounts that were opened after the period, return those with a payment that counts in it or before it."""
-        places = slice(numbers.start, numbers.stop)
+        span = slice(numbers.start, numbers.stop)
         return [
-            numbers[one] for one in np.flatnonzero(self._counts[places] + self._has_earlier_payment[places]).tolist()
+            numbers[offset] for offset in np.flatnonzero(self._counts[span] + self._has_earlier_payment[span]).tolist()
         ]
 
     def changes(self, line: int) -> tuple[int, ...]:

@@ -1,7 +1,8 @@
 """Filter and redact the ledger for a *tenant*: a caller that may read only the accounts within some prefixes (K49).
 
-A tenant sees the rows whose source or target is one of its accounts. But it must not learn the balance or the limits of
-another account, and a row can leak those in two ways:
+A *row* is one recorded transfer, one leg of a transaction, or the *header* that precedes the legs. A tenant sees the
+rows whose source or target is one of its accounts. But it must not learn the balance or the limits of another account,
+and a row can leak those in two ways:
 
 - A refused row records the figure that caused the refusal, in `available` or `exceeded`.
 - Some legs move only as much as they can: with `up_to` what the source has, and with `to_ceiling` what fits below the
@@ -11,6 +12,8 @@ another account, and a row can leak those in two ways:
 
 This module removes such fields, and hides a row if its mere existence is a leak. `bankd/server/auth/tenants.py` applies
 it to requests and responses.
+
+See docs/reference/rules.md for K49.
 """
 
 from collections import Counter
@@ -119,11 +122,14 @@ def row_as_seen(within: Within, record: TransferRecord, own_legs: Container[TxId
     if not sees_limit(within, exceeded_limit(values), source, target):
         values.pop("exceeded", None)
     available = record.available if sees_available(within, record.reason, source, target) else None
-    needs_others = "continues" in values or ("to_ceiling" in values and "leg" in values)
-    is_own = record.tx_id in own_legs if needs_others else _owns(within, record, in_waterfall="to_ceiling" in values)
+    depends_on_chain = "continues" in values or ("to_ceiling" in values and "leg" in values)
+    is_own = (
+        record.tx_id in own_legs if depends_on_chain else _owns(within, record, in_waterfall="to_ceiling" in values)
+    )
     if not is_own and ("at_most" in values or not LOWERING_FLAGS.isdisjoint(values)):
         for name in _REVEALING_COLUMNS:
             values.pop(name, None)
+        # A plain hold stores its requested amount in `asked`. Show it as if it had requested what it got.
         if record.kind is LegKind.HOLD and (asked := values.get("held", record.optional["asked"])):
             values["asked"] = asked
         # In a chain, even a figure of the tenant's own account reveals what the other accounts paid or received.
@@ -153,12 +159,12 @@ def _own_legs(within: Within, rows: Iterable[TransferRecord]) -> set[TxId]:
     """Return the ids of the legs for which `_owns` is true of both the leg and every earlier leg of its chain."""
     own, with_ceiling = set[TxId](), set[TxId]()
     for row in sorted([row for row in rows if "leg" in row.optional], key=lambda row: row.optional["leg"]):
-        before = f"{row.tx_id.rpartition('#')[0]}#{row.optional['leg'] - 1}"
+        previous_id = f"{row.tx_id.rpartition('#')[0]}#{row.optional['leg'] - 1}"
         continues = "continues" in row.optional
         if "to_ceiling" in row.optional:
             with_ceiling.add(row.tx_id)
-        in_waterfall = (before if continues else row.tx_id) in with_ceiling
-        if _owns(within, row, in_waterfall=in_waterfall) and (not continues or before in own):
+        in_waterfall = (previous_id if continues else row.tx_id) in with_ceiling
+        if _owns(within, row, in_waterfall=in_waterfall) and (not continues or previous_id in own):
             own.add(row.tx_id)
     return own
 
@@ -184,13 +190,13 @@ def retried_rows(within: Within, excerpt: Excerpt, commands: Iterable[Write]) ->
     These rows need less redaction than others. The tenant has just sent all their fields, and a real retry would return
     their amounts. So only the refusal figures of other accounts are removed.
     """
-    found: list[TransferRecord] = []
+    retried: list[TransferRecord] = []
     for command in commands:
         for transaction in command.transactions if isinstance(command, SubmitTransactions) else ():
             records = [excerpt.rows[id_].record for id_ in transaction.row_ids if id_ in excerpt.rows]
             if records and is_retry(transaction, records, excerpt.currencies[0].code):
-                found += [_redact_refusal(within, record) for record in records]
-    return found
+                retried += [_redact_refusal(within, record) for record in records]
+    return retried
 
 
 def hide_records(within: Within, excerpt: Excerpt, commands: Iterable[Write]) -> None:
@@ -199,16 +205,19 @@ def hide_records(within: Within, excerpt: Excerpt, commands: Iterable[Write]) ->
     If the commands reuse the id of a hidden row or request, a placeholder remains, which reveals only that the id is
     taken. Call this before adding the values that the client carries over from its earlier requests.
     """
-    rows, used = excerpt.rows, _used_ids(commands)
+    rows = excerpt.rows
+    used = _used_ids(commands)
     seen = {id_: row for id_, row in rows.items() if _sees_whole(within, row.record, rows)}
     own_legs = _own_legs(within, [row.record for row in seen.values()])
     excerpt.rows = {id_: _placeholder_row(id_) for id_ in rows if id_ in used and id_ not in seen} | {
         id_: RecordedRow(row_as_seen(within, row.record, own_legs), row.returned, row.reversals)
         for id_, row in seen.items()
     }
+    # A request to open an account is (account, initial balance, answer, log index). A hold is (source, target, hold).
     taken = ("", 0, RequestAnswer.EXISTED, 0)
     excerpt.requests = {id_: one if one[0].startswith(within) else taken for id_, one in excerpt.requests.items()}
     excerpt.holds = {id_: one for id_, one in excerpt.holds.items() if one and sees(within, one[0], one[1])}
+    # The bank's count of open holds would reveal the activity of others, so only the caller's own count remains.
     excerpt.totals = attrs.evolve(excerpt.totals, open_holds=max(excerpt.totals.of_callers.values(), default=0))
 
 
@@ -228,6 +237,7 @@ def hide_accounts(within: Within, excerpt: Excerpt) -> None:
         if not account.startswith(within):
             reserved = min(held[account], BALANCE_MAX), min(incoming[account], BALANCE_MAX)
             unbounded = make_bounds(NO_FLOOR, NO_CEILING, _state_for_payers(bounds.state), NO_END)
+            # balance, currency, bounds, labels, held, incoming, velocity limits
             excerpt.accounts[account] = (0, code, unbounded, "", *reserved, ())
 
 
@@ -259,7 +269,8 @@ def _sees_whole(within: Within, record: TransferRecord, rows: Mapping[TxId, Reco
 
 def _placeholder_row(tx_id: TxId) -> RecordedRow:
     """Return a row that only occupies its id: no write can match it as a retry, or reverse it."""
-    nobody, values = AccountId(""), {"kind": LegKind.TRANSACTION.value}
+    no_account = AccountId("")
+    values = {"kind": LegKind.TRANSACTION.value}
     return RecordedRow(
-        TransferRecord(tx_id, nobody, nobody, 0, Reason.OK.status, LogIndex(0), TimeNs(0), optional=values)
+        TransferRecord(tx_id, no_account, no_account, 0, Reason.OK.status, LogIndex(0), TimeNs(0), optional=values)
     )

@@ -3,11 +3,15 @@
 A large batch touches accounts that are scattered in memory. A loop stalls on each cache miss in turn, while numpy lets
 the processor fetch many at the same time.
 
-The columns belong to `Accounts`, and are changed in place. Only arrays of the standard library, bytes and plain numbers
-leave this module, so no value of numpy reaches an answer. An array cannot grow while numpy has a view of it, so no view
-outlives a call.
+An account's *number* is its index in the columns of `Accounts` (accounts.py), such as the array of balances. A *row* is
+one transfer of a batch. `apply_transfers` uses the two classes here, and the reads use the functions below them.
+
+The columns are changed in place. Only arrays of the standard library, bytes and plain numbers leave this module, so no
+numpy value reaches a response. An array cannot grow while numpy has a view of it, so no view outlives a call.
 
 Limits: numpy's integers have 64 bits, and wrap around without an error. Each function says why that does no harm.
+
+See docs/reference/rules.md for K5.
 """
 
 from __future__ import annotations
@@ -30,7 +34,7 @@ _Column: TypeAlias = "npt.NDArray[np.int64]"
 CACHED_BYTES_MAX: Final = 64
 _WORD_BYTES: Final = 8
 _SLOT_BITS: Final = 3  # there are 8 slots for each account or more, so about 94% of the accounts have their own
-# One odd multiplier for each word of an id.
+# One odd multiplier for each 8-byte word of an id: the powers of the constant of Fibonacci hashing.
 _MULTIPLIERS: Final = array("Q", [pow(0x9E3779B97F4A7C15, power, 2**64) for power in range(1, 9)])
 
 
@@ -38,9 +42,9 @@ class NumberCache:
     """Find the numbers of many accounts at once, in a cache in front of the dict that has them.
 
     Among 100,000 accounts a look-up in a dict waits for memory four times: for the slot, the entry, the key and the
-    value. Here numpy hashes all ids, reads the number in the slot of each, and compares the id with the one that this
-    number has. Only if these differ, the dict is asked. So the hash has no effect on any result. If two accounts hash
-    to one slot, the account that was cached first keeps it.
+    value. Here numpy hashes all ids, reads an account number from each id's hash slot, and compares the id with the
+    cached id of that account. The dict is asked only if the two ids differ. So the hash has no effect on any result. If
+    two accounts hash to one slot, the account that was cached first keeps it.
 
     Invariant: `_ids[number]` is empty, or the id of that account. An account keeps its id and its number for ever.
 
@@ -56,8 +60,8 @@ class NumberCache:
         """Empty the cache, with room for the present accounts, and for ids of fewer than `width` bytes."""
         account_bits = len(self._numbers).bit_length()
         self._ids = np.zeros(1 << account_bits, f"S{width}")  # by number
-        self._slots = np.zeros(1 << account_bits + _SLOT_BITS, np.uint32)
-        self._shift = np.uint64(64 - account_bits - _SLOT_BITS)
+        self._slots = np.zeros(1 << account_bits + _SLOT_BITS, np.uint32)  # an account number; 0: vacant
+        self._shift = np.uint64(64 - account_bits - _SLOT_BITS)  # The top bits of a hash select the slot.
 
     def find(self, ids: Sequence[AccountId]) -> array[int]:
         """Return the number of each account, or 0 if there is none. The ids must be well formed (K5)."""
@@ -72,6 +76,7 @@ class NumberCache:
         slots = (_hashes(padded) >> self._shift).astype(np.intp)
         numbers = self._slots[slots]
         missed = np.flatnonzero(self._ids.take(numbers) != padded)
+        # Only the misses with a vacant slot can be cached. Find them before the next line overwrites the zeros.
         vacant = missed[numbers[missed] == 0]
         numbers[missed] = self._look_up([ids[row] for row in missed.tolist()])
         if len(vacant):
@@ -113,8 +118,8 @@ class AccountArrays:
 
     numbers: NumberCache = attrs.field(converter=NumberCache)
     _balances: array[int]
-    _lowest: array[int]
-    _highest: array[int]
+    _lowest: array[int]  # the lowest balance that a debit may leave, by account number
+    _highest: array[int]  # the highest balance that a credit may leave
 
     def move_by_sums(self, sources: Sequence[int], targets: Sequence[int], amounts: array[int]) -> bool:
         """Move the money of all rows, if their order cannot matter. Otherwise return False, and change nothing.
@@ -158,23 +163,23 @@ class AccountArrays:
         _move(_view(balances), np.asarray(sources, np.intp), np.asarray(targets, np.intp), moved)
 
 
-def places_between(amounts: npt.ArrayLike, least: int, most: int, is_wanted: bytes) -> list[int]:
-    """Return the places of the wanted amounts within these bounds."""
+def indexes_between(amounts: npt.ArrayLike, least: int, most: int, is_wanted: bytes) -> list[int]:
+    """Return the indexes at which `least <= amount <= most`, and the byte of the mask `is_wanted` is 1."""
     column = np.asarray(amounts)
     return [*np.flatnonzero((column >= least) & (column <= most) & np.frombuffer(is_wanted, bool)).tolist()]
 
 
 def sum_by_group(column: array[int], groups: array[int]) -> dict[int, int]:
-    """Return the sum of the values in each group, where a sum of 0 may be left out.
+    """Return the sum of each group, where `column[i]` is in the group `groups[i]`. A sum of 0 may be left out.
 
     Like `total`, it adds the upper and lower 32 bits separately, to avoid overflow.
     """
-    values, places = _view(column), np.asarray(groups, np.intp)
+    values, group_of = _view(column), np.asarray(groups, np.intp)
     if not values.any():
         return {}
-    upper, lower = np.zeros((2, int(places.max()) + 1), np.int64)
-    np.add.at(upper, places, values >> 32)
-    np.add.at(lower, places, values & 0xFFFF_FFFF)
+    upper, lower = np.zeros((2, int(group_of.max()) + 1), np.int64)
+    np.add.at(upper, group_of, values >> 32)
+    np.add.at(lower, group_of, values & 0xFFFF_FFFF)
     return {int(group): (int(upper[group]) << 32) + int(lower[group]) for group in np.flatnonzero(upper | lower)}
 
 
@@ -185,8 +190,8 @@ def count_by_group(groups: array[int]) -> dict[int, int]:
 
 def picker(numbers: Sequence[int]) -> Callable[[Sequence[int]], array[int]]:
     """Return a function that copies the values of these accounts out of a column, which is an array."""
-    places = slice(numbers.start, numbers.stop) if isinstance(numbers, range) else np.array(numbers, np.intp)
-    return lambda column: array("q", np.asarray(column)[places].astype(np.int64, copy=False).tobytes())
+    selection = slice(numbers.start, numbers.stop) if isinstance(numbers, range) else np.array(numbers, np.intp)
+    return lambda column: array("q", np.asarray(column)[selection].astype(np.int64, copy=False).tobytes())
 
 
 def at_least_0(column: array[int]) -> array[int]:

@@ -1,14 +1,18 @@
 """The index by account: in which transfers an account took part, and its balance after each.
 
-It covers the transfers in memory; history files have a table of their own. Most nodes never need it, so the first query
-builds it, and later queries bring it up to date. That takes 1 to 5 s for a million transfers, so it is done in steps
-(`catch_up`), between which a node does its other work.
+`History` (reads/history.py) uses the index for account statements. A *row* is the sequence number of a recorded
+transfer, and a `number` identifies an account. The index keeps an ascending list of rows for each account, and a
+*position* is an index into that list.
+
+The index covers the transfers in memory; history files have a table of their own. Most nodes never need it, so the
+first query builds it, and later queries bring it up to date. That takes 1 to 5 s for a million transfers, so it is done
+in steps (`catch_up`), between which a node does its other work.
 
 Invariants
-- The rows in memory before `rows` are indexed, each under both accounts. `@opening` stands for accounts that did not
-  exist then, or that a row does not name, and is never queried.
-- `_first` has the place of an account's first row in memory, if that is not 0. The rows before it are forgotten.
-- `_stored` has the balance of an account before its rows 0, 64, 128 and so on in memory, as checkpoints, if the account
+- The rows in memory before `AccountIndex.rows` are indexed, each under both accounts. If a row lacks an account, or
+  names one that did not exist, it is indexed under number 0 (`@opening`), which is never queried.
+- A list may begin with rows that have been evicted from memory. `_first` then has the position after these rows.
+- `_checkpoints` has the balance of an account before its rows 0, 64, 128 and so on in memory, if the account
   was queried and has at least 64 rows. Other balances are computed from the preceding checkpoint.
 
 Limits: 8 MB for a million transfers, and 0.1 KB for each account that took part in one.
@@ -26,7 +30,7 @@ from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.transfers import Transfers
 
 STEP_ROWS: Final = 2_000  # 3 to 7 ms
-BALANCE_EVERY: Final = 64  # rows of an account
+BALANCE_EVERY: Final = 64  # the number of an account's rows between two checkpoints
 
 
 @attrs.define(eq=False)
@@ -35,10 +39,10 @@ class AccountIndex:
 
     _accounts: Accounts
     _transfers: Transfers
-    rows: int = 0
+    rows: int = 0  # the first row that is not indexed yet
     _rows_of: "list[array[int] | None]" = attrs.field(factory=list)  # by account; None: no transfer yet
     _first: dict[int, int] = attrs.field(factory=dict)
-    _stored: "dict[int, array[int]]" = attrs.field(factory=dict)
+    _checkpoints: "dict[int, array[int]]" = attrs.field(factory=dict)
 
     def catch_up(self, number: int) -> bool:
         """Do one step to bring the index up to date for this account. Return whether nothing is left to do."""
@@ -55,27 +59,27 @@ class AccountIndex:
         self._rows_of += [None] * (len(self._accounts.ids) - len(self._rows_of))
         rows_of = self._rows_of
         for row, (source, target) in enumerate(self._transfers.accounts_of(self.rows, end), self.rows):
-            (rows_of[source] or self._begin(source)).append(row)
-            (rows_of[target] or self._begin(target)).append(row)
+            (rows_of[source] or self._new_list(source)).append(row)
+            (rows_of[target] or self._new_list(target)).append(row)
         self.rows = end
         return end >= goal
 
-    def _begin(self, number: int) -> "array[int]":
+    def _new_list(self, number: int) -> "array[int]":
         rows = self._rows_of[number] = array("I")
         return rows
 
     def _store_balances(self, number: int, stores_max: int) -> int:
-        """Store at most the given number of an account's missing balances. Return how many were missing."""
+        """Add at most `stores_max` of an account's missing checkpoints. Return how many were missing before."""
         rows, first = self._rows(number), self._first.get(number, 0)
         wanted = (len(rows) - first) // BALANCE_EVERY + 1
-        if wanted == 1:
+        if wanted == 1:  # The only checkpoint would be `first_balance`, which `Transfers` already has.
             return 0
-        stored = self._stored.setdefault(number, array("q", [self._transfers.first_balance(number)]))
-        missing = wanted - len(stored)
-        for place in range(len(stored), min(wanted, len(stored) + stores_max)):
-            end = first + place * BALANCE_EVERY
+        checkpoints = self._checkpoints.setdefault(number, array("q", [self._transfers.first_balance(number)]))
+        missing = wanted - len(checkpoints)
+        for slot in range(len(checkpoints), min(wanted, len(checkpoints) + stores_max)):
+            end = first + slot * BALANCE_EVERY
             before = rows[end - BALANCE_EVERY : end]
-            stored.append(stored[-1] + self._transfers.change(before, number))
+            checkpoints.append(checkpoints[-1] + self._transfers.change(before, number))
         return missing
 
     def forget(self, end: int) -> None:
@@ -90,10 +94,10 @@ class AccountIndex:
                 del rows[:forgotten]
             else:
                 self._first[number] = forgotten
-            self._stored.pop(number, None)
+            self._checkpoints.pop(number, None)
 
     def rows_between(self, number: int, begin: int, end: int, limit: int, *, newest_first: bool) -> "array[int]":
-        """Return the first rows of an account from `begin` on and before `end`, or the last ones in falling order."""
+        """Return up to `limit` of an account's rows in `range(begin, end)`, oldest first or newest first."""
         rows = self._rows(number)
         first, stop = bisect_left(rows, begin), bisect_left(rows, end)
         return rows[max(first, stop - limit) : stop][::-1] if newest_first else rows[first : min(stop, first + limit)]
@@ -112,23 +116,26 @@ class AccountIndex:
             changes[0] += self._balance_at(number, first)
             balances = dict(zip(run, accumulate(changes), strict=True))
             return [balances[row] for row in rows]
-        place, balance = -BALANCE_EVERY, 0
+        # Continue from the previous result if it is near, and otherwise from a checkpoint. The initial position is so
+        # far away that the first row uses a checkpoint.
+        position, balance = -BALANCE_EVERY, 0
         for row in rows:
-            end = bisect_left(account_rows, row, max(place, 0)) + 1
-            if end - place > BALANCE_EVERY:
+            end = bisect_left(account_rows, row, max(position, 0)) + 1
+            if end - position > BALANCE_EVERY:
                 balance = self._balance_at(number, end)
             else:
-                balance += self._transfers.change(account_rows[place:end], number)
-            place = end
+                balance += self._transfers.change(account_rows[position:end], number)
+            position = end
             result.append(balance)
         return result
 
     def _rows(self, number: int) -> "array[int]":
         return self._rows_of[number] or array("I")
 
-    def _balance_at(self, number: int, place: int) -> int:
-        """Return an account's balance before the row at position `place` in its list of rows."""
-        stored = self._stored.get(number) or (self._transfers.first_balance(number),)
+    def _balance_at(self, number: int, position: int) -> int:
+        """Return an account's balance before the row at `position` in its list of rows."""
+        checkpoints = self._checkpoints.get(number) or (self._transfers.first_balance(number),)
         first = self._first.get(number, 0)
-        slot = (place - first) // BALANCE_EVERY
-        return stored[slot] + self._transfers.change(self._rows(number)[first + slot * BALANCE_EVERY : place], number)
+        slot = (position - first) // BALANCE_EVERY
+        since_checkpoint = self._rows(number)[first + slot * BALANCE_EVERY : position]
+        return checkpoints[slot] + self._transfers.change(since_checkpoint, number)

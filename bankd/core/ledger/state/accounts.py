@@ -1,7 +1,11 @@
-"""The accounts: their ids, their balances, and how each was opened. `settings` has the rest.
+"""Store the ledger's accounts: their ids, balances and reserved amounts. Also find the accounts for a page of a list.
 
 The first account gets number 1, the next one number 2, and so on. Everything else is a column indexed by that number.
 So a recorded transfer names an account in four bytes, and a snapshot is a copy of columns.
+
+The *fast path* (apply_transfers.py) accepts a transfer without running the rules, if it leaves both balances between
+`lowest` and `highest`. A *frozen state* (frozen.py) is the view of the ledger that a snapshot stores. In a query,
+`within` has the prefixes of the ids that a restricted caller, a *tenant*, may read.
 
 Invariants
 - Number 0 is `@opening`, which always exists. It pays every opening balance (K7).
@@ -14,6 +18,8 @@ Invariants
 - Only balances, holds and settings change. The other columns only grow, so a frozen state can share them (`frozen`).
 
 Columns of numbers are arrays, so numpy can work on them in place. An account takes about 240 bytes, its id included.
+
+See docs/reference/rules.md for codes such as K7, and docs/reference/guarantees.md for M1.
 """
 
 from array import array
@@ -48,9 +54,9 @@ from bankd.types import BALANCE_MAX, BALANCE_MIN, NO_END, OPENING_ACCOUNT, Accou
 
 OPENING_NUMBER: Final = 0
 LARGE_BATCH_ROWS: Final = 128  # numpy needs some time for each call, so a loop is faster for fewer rows
-IDS_READ_MAX: Final = 5_000  # for one part of a page that skips accounts, which fail a condition or are too new
+IDS_READ_MAX: Final = 5_000  # `find_page` returns a partial page if it has to skip an account after this many ids.
 FEW_ACCOUNTS: Final = 2_000  # This many accounts can be found, sorted and added up in one step.
-CHUNKS_READ_MAX: Final = 256  # of the index by label, in that step: about 5 ms
+CHUNKS_READ_MAX: Final = 256  # the most chunks of the label index that such a step scans: about 5 ms
 
 # Bounds that block the fast path. An amount is at least 1, so no debit leaves BALANCE_MAX, and no credit BALANCE_MIN.
 _NO_DEBIT: Final = BALANCE_MAX
@@ -58,6 +64,7 @@ _NO_CREDIT: Final = BALANCE_MIN
 
 
 def _if_few(numbers: Iterable[int]) -> list[int] | None:
+    """Return the numbers as a list, or None if there are more than FEW_ACCOUNTS."""
     first = list(islice(numbers, FEW_ACCOUNTS + 1))
     return first if len(first) <= FEW_ACCOUNTS else None
 
@@ -67,6 +74,7 @@ def _selects_by_settings(query: ListAccounts) -> bool:
 
 
 def _pays_freely(bounds: Bounds) -> bool:
+    """Whether neither the state nor a spending deadline can forbid a debit."""
     return bounds.state in ALLOW_DEBITS and bounds.spend_until == NO_END
 
 
@@ -81,8 +89,8 @@ class Accounts:
     numbers: dict[AccountId, int] = attrs.field(factory=lambda: {OPENING_ACCOUNT: OPENING_NUMBER})
     ids: list[AccountId] = attrs.field(factory=lambda: [OPENING_ACCOUNT])
     balances: "array[int]" = attrs.field(factory=lambda: array("q", [0]))
-    held: "array[int]" = attrs.field(factory=lambda: array("q", [0]))
-    incoming: "array[int]" = attrs.field(factory=lambda: array("q", [0]))
+    held: "array[int]" = attrs.field(factory=lambda: array("q", [0]))  # reserved by the account's outgoing holds
+    incoming: "array[int]" = attrs.field(factory=lambda: array("q", [0]))  # reserved for it by incoming holds
     # Account number 0 also stands for an account that does not exist, so the fast path must never accept it.
     lowest: "array[int]" = attrs.field(factory=lambda: array("q", [_NO_DEBIT]))
     highest: "array[int]" = attrs.field(factory=lambda: array("q", [_NO_CREDIT]))
@@ -94,8 +102,8 @@ class Accounts:
     _created_times: "array[int]" = attrs.field(factory=lambda: array("Q", [0]))
     _sorted_ids: SortedIds = attrs.field(default=attrs.Factory(lambda own: SortedIds(own.ids), takes_self=True))
     _by_label: KeyIndex = attrs.field(init=False, factory=KeyIndex)
-    _by_end: EndIndex = attrs.field(init=False, factory=EndIndex)
-    large_batch_rows: int = LARGE_BATCH_ROWS  # at least 1; it changes how long a batch takes, and no result
+    _by_end: EndIndex = attrs.field(init=False, factory=EndIndex)  # by `spend_until`
+    large_batch_rows: int = LARGE_BATCH_ROWS  # Batches of this size (at least 1) use numpy. No result depends on it.
     _arrays: AccountArrays | None = attrs.field(init=False, default=None)
 
     @property
@@ -148,6 +156,8 @@ class Accounts:
         self.settings.pop()
 
     def update(self, number: int, bounds: Bounds, labels: str, index: int) -> None:
+        """Replace an account's settings. `index` is the log index of the update."""
+        # This must come first, because it reads the old bounds.
         self._by_end.replace(self.settings.bounds, number, bounds)
         self.settings.update(number, bounds, labels, index)
         self._by_label.add(number, labels)
@@ -167,7 +177,8 @@ class Accounts:
         self.incoming[target] += amount
         lowest, highest = self.lowest[source], self.highest[target]
         new_lowest, new_highest = lowest + amount, highest - amount
-        # Bounds that shut out the fast path, now or afterwards, must be found from the settings. Others just move.
+        # _NO_DEBIT and _NO_CREDIT are sentinels, and cannot be shifted. If a bound is one of them, or would reach one,
+        # compute it again from the settings.
         if lowest < _NO_DEBIT and new_lowest < _NO_DEBIT and highest > _NO_CREDIT and new_highest > _NO_CREDIT:
             self.lowest[source], self.highest[target] = new_lowest, new_highest
         else:
@@ -175,6 +186,7 @@ class Accounts:
             self._bound_credits(target)
 
     def _bound_fast_path(self, number: int) -> None:
+        """Recompute an account's `lowest` and `highest`."""
         self._bound_debits(number)
         self._bound_credits(number)
 
@@ -196,9 +208,9 @@ class Accounts:
     def rows(
         self, begin: int, end: int, balances: "array[int]", settings: Settings, usages: Mapping[int, Usages]
     ) -> AccountRows:
-        """Return the rows `begin` to `end` of a frozen state: account `begin + 1` is the first.
+        """Return a snapshot block with the accounts `begin + 1` to `end`. The offset of 1 skips `@opening`.
 
-        `balances`, `settings` and `usages` are copies.
+        The caller passes the mutable columns `balances`, `settings` and `usages`, so a snapshot can use its copies.
         """
         numbers = slice(begin + 1, end + 1)
         limited = filter(usages.__contains__, range(begin + 1, end + 1)) if usages else ()
@@ -215,7 +227,7 @@ class Accounts:
     def extend(self, rows: AccountRows) -> bool:
         """Append accounts of a frozen state. Return whether all their ids are new.
 
-        `@opening` is not charged: its balance comes with the head.
+        `@opening` is not charged: the snapshot's header has its balance.
         """
         numbers = range(len(self.ids), len(self.ids) + len(rows.ids))
         self.numbers.update(zip(rows.ids, numbers, strict=True))
@@ -260,9 +272,7 @@ class Accounts:
         return bisect_left(self._created_times, time_ns, OPENING_NUMBER + 1)
 
     def first_opened_at(self, index: int) -> int:
-        """Return the number of the first account that was opened at this log index or later, or that of the next one to
-        be opened.
-        """
+        """Return the number of the first account opened at this log index or later, or `len(ids)` if there is none."""
         return bisect_left(self._created_indexes, index)
 
     def index_of_opening_since(self, time_ns: int) -> int | None:
@@ -309,7 +319,7 @@ class Accounts:
         return None if number is None else self.record(number, self.balances[number], time_ns)
 
     def prepare_page(self) -> bool:
-        """Do a part of the work that must be done before `page`. Return whether it is complete."""
+        """Do one step of sorting the ids, which `page` needs. Return whether all are sorted."""
         return self._sorted_ids.catch_up()
 
     def prepare_settings(self, query: ListAccounts | SumBalances) -> bool:
@@ -357,11 +367,12 @@ class Accounts:
     def find_page(
         self, query: ListAccounts, *, count: int, is_wanted: Callable[[int], bool] = lambda number: True
     ) -> tuple[list[int], str]:
-        """Return the numbers of a page of the first `count` accounts, and the id that the next page follows, or "".
+        """Return the account numbers of a page, and the `after` for the next page, which is "" on the last page.
 
-        If many other accounts were skipped, this is only a part of the page (reads/full_pages.py).
+        Only accounts with numbers below `count` are listed, so a list of the past leaves out newer accounts. If many
+        accounts were skipped, the page is short, and reads/full_pages.py asks for the rest.
         """
-        if count == OPENING_NUMBER + 1:  # the moment is before the first account, and its list must have only one page
+        if count == OPENING_NUMBER + 1:  # Only `@opening` existed then. That list must have only one page.
             has_prefix = OPENING_ACCOUNT.startswith(selected_prefixes(query.prefix, query.within))
             is_selected = has_prefix and not _selects_by_settings(query)
             is_on_page = is_selected and query.system and query.after < OPENING_ACCOUNT and is_wanted(OPENING_NUMBER)
@@ -370,7 +381,8 @@ class Accounts:
             pass
         limit = page_limit(query.limit)
         page = list[int]()
-        ids, end_ns = self._ids_for(query), query.expires_before_ns
+        ids = self._ids_for(query)
+        end_ns = query.expires_before_ns
         bounds, labels = self.settings.bounds, self.settings.labels
         for ids_read, id_ in enumerate(id_ for id_ in ids if query.system or not id_.startswith(SYSTEM_PREFIX)):
             number = self.numbers[id_]

@@ -1,4 +1,7 @@
-"""The blocks of a frozen state, which a snapshot stores: columns of limited length.
+"""The blocks in which a snapshot stores the ledger's state. Each block has a limited number of rows, as columns.
+
+frozen.py makes the blocks from a *frozen state*, which is the ledger at one log index, and restore.py rebuilds a ledger
+from them. They come in this order:
 
     StateHead · AccountRows ... · RequestRows ... · EntryRows ... · TransferRows ... · HoldRows ...
 
@@ -53,9 +56,9 @@ class StateHead:
     applied_index: LogIndex
     last_time_ns: TimeNs
     digest: bytes
-    opening_balance: int  # of `@opening`: 0 or less
-    accounts: int  # customers' accounts
-    requests: int  # history files included
+    opening_balance: int  # the balance of `@opening`, which pays all initial balances: 0 or less
+    accounts: int  # not counting `@opening`
+    requests: int  # recorded requests to open an account, history files included
     entries: int  # rows of EntryRows
     transfers: int  # all rows of the history, history files included
     currencies: tuple[Currency, ...] = (DEFAULT_CURRENCY,)  # by number; the default one first
@@ -73,13 +76,13 @@ class StateHead:
 class SettingsRows:
     """The currencies and the settings of the accounts of one block."""
 
-    currencies: "array[int]"  # numbers
+    currencies: "array[int]"  # indexes into `StateHead.currencies`
     floors: list[int]
     ceilings: list[int]
     states: list[AccountState]
     labels: list[str]  # packed (`core.labels`)
-    updated_indexes: "array[int]"  # 0: it had no update
-    spend_untils: list[int]
+    updated_indexes: "array[int]"  # the log index of the last update; 0: never updated
+    spend_untils: list[int]  # the time from which the account can no longer pay, or NO_END
 
     @classmethod
     def defaults(cls, rows: int) -> "SettingsRows":
@@ -94,10 +97,10 @@ class Usage(NamedTuple):
     """A velocity limit of an account, and what it has counted in the period that ends at `resets_ns`."""
 
     limit: Limit
-    amount: int
+    amount: int  # the sum of the counted payments
     payments: int
     resets_ns: int
-    first_hold: int  # the number of the first hold that it may have counted; earlier holds give nothing back
+    first_hold: int  # Holds with a lower `number` were not counted here, so releasing them does not lower the usage.
 
 
 @attrs.frozen
@@ -154,8 +157,11 @@ class TransferRows:
     targets: "array[int]"
     amounts: "array[int]"
     statuses: bytes  # one Reason for each row
-    available: "array[int]"  # for each row with a status in WITH_AVAILABLE: see `RowDetail`
-    unknown_pairs: list[tuple[AccountId, AccountId]]  # for each of `transfers.named_rows`: both ids, or ""
+    # One figure, such as the available funds, for each row with a status in `transfers.WITH_AVAILABLE`.
+    available: "array[int]"
+    # The ids of source and target, for each refused row that has an account number 0. An id is "" if the row names no
+    # such account.
+    unknown_pairs: list[tuple[AccountId, AccountId]]
     # The optional columns in which a row has a value, by name. Each has its values by row of this block, in order.
     optional: Mapping[str, Mapping[int, Any]] = NO_VALUES
 
@@ -169,19 +175,19 @@ class OpenHold(NamedTuple):
     """A hold that has not ended. The amount released so far is `amount - captured - held`."""
 
     hold_id: TxId
-    caller: str
+    caller: str  # the name of the client that placed the hold, or ""
     expires_ns: int  # 0: never
     number: int  # holds are numbered from 0 as they are placed
     source: int  # account numbers
     target: int
     amount: int
-    held: int  # 1 or more
+    held: int  # what is still reserved: 1 or more
     captured: int
     created_ns: int
     parts: int  # captures and releases so far
-    counts_out: bool  # the velocity limits of the source have counted it: it was not forced there
+    counts_out: bool  # whether the source's velocity limits apply to the hold; False if `force` skipped them
     counts_in: bool  # the same for the target
-    extensions: int = 0
+    extensions: int = 0  # how often the hold was extended
 
 
 @attrs.frozen

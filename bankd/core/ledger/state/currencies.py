@@ -1,8 +1,11 @@
-"""The currencies of the bank (K27).
+"""The table of the bank's currencies, which finds a currency by its code or its number (K27).
 
-They are numbered in the order in which they were added, so that an account names its currency in two bytes.
+Currencies are numbered in the order in which they were added, so that an account names its currency in two bytes.
 
-Invariant: number 0 is the default currency. The empty code always means it, and so does its own code once it has one.
+Invariant: number 0 is the default currency. A new bank's default currency has no code, and can be given one later. The
+empty code means the default currency both before and after that.
+
+See docs/reference/rules.md for K27.
 """
 
 from collections.abc import Iterable
@@ -18,7 +21,7 @@ DEFAULT_NUMBER: Final = 0
 
 @attrs.define(eq=False)
 class Currencies:
-    """Owns the currencies. `by_number` is replaced and never changed, so a frozen state can share it."""
+    """Owns the currencies. `by_number` is replaced and never changed, so a snapshot in progress can share it."""
 
     by_number: tuple[Currency, ...] = (DEFAULT_CURRENCY,)
     numbers: dict[str, int] = attrs.field(init=False, factory=lambda: {"": DEFAULT_NUMBER})  # by code
@@ -48,10 +51,10 @@ class Currencies:
         )
 
     def stored(self, code: str) -> str:
-        """Return what a row stores for a code: nothing for the default currency, and otherwise the code."""
+        """Return what a recorded transfer stores for a code: "" for the default currency, and otherwise the code."""
         return "" if code == self.by_number[DEFAULT_NUMBER].code else code
 
 
 def currency_of_leg(values: Values) -> Currency:
-    """Return the currency that a leg of the kind `currency` adds."""
+    """Return the currency that a transaction's leg of the kind `currency` adds. `values` are the leg's fields."""
     return Currency(values["currency"], values["exponent"], "is_default" in values)

@@ -1,7 +1,8 @@
-"""Which log entry recorded which transfers.
+"""Map the rows of the history to the Raft log entries that recorded them, and back.
 
-A run is a range of rows with the same log index and timestamp. An entry that opens accounts between its transfers has
-several runs.
+A *row* is the sequence number of a recorded transfer. `Transfers` does not store a log index and a timestamp for each
+row, but once for each *run*: a range of rows that share both. An entry that opens accounts between its transfers has
+several runs. Old rows move to history files on disk, and their runs are then dropped.
 
 Invariant: the columns are equally long and ascend. They reach back at least to the first run of the entry that recorded
 the last row in history files, or to the bank's first transfer if there are no files. So every row in memory has all
@@ -19,6 +20,8 @@ from bankd.types import LogIndex, TimeNs
 
 @attrs.define(eq=False)
 class EntryRuns:
+    """The first row, the log index and the timestamp of each run. A run ends where the next one begins."""
+
     _first_rows: "array[int]" = attrs.field(factory=lambda: array("Q"))
     _indexes: "array[int]" = attrs.field(factory=lambda: array("Q"))
     _times: "array[int]" = attrs.field(factory=lambda: array("Q"))
@@ -29,7 +32,7 @@ class EntryRuns:
         self._times.append(time_ns)
 
     def extend(self, rows: EntryRows) -> None:
-        """Append runs of a frozen state."""
+        """Append runs from a snapshot."""
         self._first_rows += rows.first_rows
         self._indexes += rows.indexes
         self._times += rows.times
@@ -40,7 +43,7 @@ class EntryRuns:
         return LogIndex(self._indexes[run]), TimeNs(self._times[run])
 
     def count(self, begin: int, end: int) -> int:
-        """Return the number of runs that have one of these rows."""
+        """Return the number of runs that overlap `range(begin, end)`."""
         return bisect_left(self._first_rows, end) - bisect_right(self._first_rows, begin) + 1 if begin < end else 0
 
     def first_row_of_entry(self, row: int) -> int:
@@ -48,9 +51,9 @@ class EntryRuns:
         return self._first_rows[bisect_left(self._indexes, self.moment(row)[0])]
 
     def rows(self, begin: int, end: int, limit: int) -> tuple[EntryRows, int]:
-        """Return the runs of these rows, at most `limit`, and the first row after them.
+        """Return at most `limit` runs that overlap `range(begin, end)`, and the first row that they do not cover.
 
-        A run that began earlier begins with row `begin`.
+        The first run is clipped to start at `begin`.
         """
         first = bisect_right(self._first_rows, begin) - 1
         stop = min(bisect_left(self._first_rows, end), first + limit)
@@ -61,11 +64,11 @@ class EntryRuns:
         return EntryRows(first_rows, self._indexes[runs], self._times[runs]), end
 
     def first_row_at(self, time_ns: int) -> int | None:
-        """Return the first row of the runs that were recorded at this time or later."""
+        """Return the first row that was recorded at this time or later, or None if there is none."""
         return self._first_row_of(bisect_left(self._times, time_ns))
 
     def first_row_behind(self, index: LogIndex) -> int | None:
-        """Return the first row of the runs that were recorded after this log index."""
+        """Return the first row that was recorded after this log index, or None if there is none."""
         return self._first_row_of(bisect_right(self._indexes, index))
 
     def _first_row_of(self, run: int) -> int | None:

@@ -1,5 +1,8 @@
 """Find the rows or accounts in memory that may have a reference or a label, which are both called *keys* here.
 
+`History` has such an index for the recorded transfers (rows), and `Accounts` has one for accounts. Keys arrive in
+*texts*: a text is a reference, or several labels joined by PAIR_END.
+
 The rows or accounts are numbered, and cut into chunks. For each whole chunk the index has the sorted hashes of its
 keys, 8 bytes for each distinct one. A search looks only at the chunks that have all its hashes, and at those that are
 not indexed. So the index changes how long a search takes, and never its result.
@@ -15,8 +18,8 @@ from typing import Final
 
 from bankd.core.labels import PAIR_END
 
-CHUNK: Final = 512
-STEP_CHUNKS: Final = 8  # 2 to 5 ms
+CHUNK: Final = 512  # rows or accounts per chunk
+STEP_CHUNKS: Final = 8  # chunks that one `catch_up` indexes, in 2 to 5 ms
 
 
 class KeyIndex:
@@ -24,7 +27,8 @@ class KeyIndex:
         self._hashes: dict[int, array[int]] = {}  # by the first number of a chunk
         # Hashes of replaced labels accumulate. A chunk that outgrows this size is dropped, and indexed again later.
         self._sizes_max: dict[int, int] = {}
-        self._missing_before: float = inf  # how many chunks were not indexed at the previous step
+        # How many chunks were not indexed at the previous step; inf before the first step.
+        self._missing_before: float = inf
 
     def catch_up(self, numbers: range, texts_of: Callable[[int, int], Iterable[str]]) -> bool:
         """Index some chunks of these numbers. `texts_of(begin, end)` returns references, or packed labels.
@@ -33,37 +37,38 @@ class KeyIndex:
         """
         # Only complete chunks are indexed, so round the start up to a multiple of CHUNK.
         chunk_starts = range(numbers.start + -numbers.start % CHUNK, numbers.stop - CHUNK + 1, CHUNK)
-        missing = [first for first in chunk_starts if first not in self._hashes]
-        for first in missing[:STEP_CHUNKS]:
-            hashes = self._hashes[first] = array("q", sorted(_hashes_of(texts_of(first, first + CHUNK))))
-            self._sizes_max[first] = len(hashes) * 3 // 2
+        missing = [start for start in chunk_starts if start not in self._hashes]
+        for start in missing[:STEP_CHUNKS]:
+            hashes = self._hashes[start] = array("q", sorted(_hashes_of(texts_of(start, start + CHUNK))))
+            self._sizes_max[start] = len(hashes) * 3 // 2
+        # Continue only while chunks remain and the backlog shrinks. Otherwise steady writes could starve the search.
         needs_another_step = STEP_CHUNKS < len(missing) < self._missing_before
         self._missing_before = len(missing) if needs_another_step else inf
         return not needs_another_step
 
     def add(self, number: int, labels: str) -> None:
         """Note that an account has these labels from now on."""
-        first = number - number % CHUNK
-        if (hashes := self._hashes.get(first)) is None:
+        start = number - number % CHUNK
+        if (hashes := self._hashes.get(start)) is None:
             return
         for hash_ in _hashes_of([labels]):
             if not _has(hashes, hash_):
                 insort(hashes, hash_)
-        if len(hashes) > self._sizes_max[first]:
-            del self._hashes[first], self._sizes_max[first]
+        if len(hashes) > self._sizes_max[start]:
+            del self._hashes[start], self._sizes_max[start]
 
     def forget(self, end: int) -> None:
         """Free the chunks that begin before this number."""
-        for first in [first for first in self._hashes if first < end]:
-            del self._hashes[first], self._sizes_max[first]
+        for start in [start for start in self._hashes if start < end]:
+            del self._hashes[start], self._sizes_max[start]
 
     def chunks_with(self, texts: Iterable[str], numbers: range) -> list[range]:
-        """Return the parts of these ascending numbers that may have all keys of these texts."""
-        known = self._hashes
-        firsts: Sequence[int] = range(numbers.start - numbers.start % CHUNK, numbers.stop, CHUNK)
+        """Return the subranges of `numbers` that may contain all keys in `texts`. `numbers` must ascend."""
+        indexed = self._hashes
+        starts: Sequence[int] = range(numbers.start - numbers.start % CHUNK, numbers.stop, CHUNK)
         for hash_ in _hashes_of(texts):
-            firsts = [first for first in firsts if first not in known or _has(known[first], hash_)]
-        return [range(max(first, numbers.start), min(first + CHUNK, numbers.stop)) for first in firsts]
+            starts = [start for start in starts if start not in indexed or _has(indexed[start], hash_)]
+        return [range(max(start, numbers.start), min(start + CHUNK, numbers.stop)) for start in starts]
 
 
 def _hashes_of(texts: Iterable[str]) -> set[int]:
@@ -71,5 +76,5 @@ def _hashes_of(texts: Iterable[str]) -> set[int]:
 
 
 def _has(hashes: Sequence[int], hash_: int) -> bool:
-    place = bisect_left(hashes, hash_)
-    return place < len(hashes) and hashes[place] == hash_
+    position = bisect_left(hashes, hash_)
+    return position < len(hashes) and hashes[position] == hash_

@@ -1,12 +1,15 @@
-"""The closed accounting periods. A leg with a value date in a closed period is refused (K45, K46).
+"""The closed accounting periods. A payment with a value date in a closed period is refused (K45, K46).
 
-A period ends with a day, and includes all days before it. So the last closing decides every leg. The earlier ones are
-kept for statements, which name the log index from which they can no longer change.
+A period ends with a day, and includes all days before it. So the rules compare a value date only with the last
+`Closing`. Earlier closings are kept for financial statements, which report the log index at which their period became
+final.
 
 Days are texts such as 2026-11-30, which sort as the days do.
 
-Invariant: each closing has a later day than the one before, and that day had ended at its time. So there is at most one
-for each day since 1970.
+Invariant: each closing has a later day than the one before, and a day can be closed only after it has ended. So there
+is at most one closing for each day since 1970.
+
+See docs/reference/rules.md for K45 and K46.
 """
 
 from bisect import bisect_right
@@ -19,7 +22,7 @@ from bankd.core.ledger.commands import Closing
 
 @attrs.define(eq=False)
 class Periods:
-    """Owns the closings. `closings` is replaced and never changed, so a frozen state can share it."""
+    """Owns the closings. `closings` is replaced and never changed, so a snapshot in progress can share it."""
 
     closings: tuple[Closing, ...] = ()
 

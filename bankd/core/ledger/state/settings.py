@@ -1,8 +1,10 @@
 """The currency of each account, and its settings: floor, ceiling, state, `spend_until` and labels.
 
-These are columns by account number, as in `accounts`. A setting is replaced and never changed, so a copy of the columns
-stays as it is. Accounts with equal settings share them, and then take 26 bytes each. Labels that no other account has
-take 50 bytes and their text.
+`Accounts` owns one `Settings`, whose columns are indexed by account number. The values are immutable, so a shallow copy
+of the columns is enough for a snapshot. Accounts with equal settings share the same objects, and then take 26 bytes
+each. Labels that no other account has take 50 bytes plus their text.
+
+See docs/reference/rules.md for K36.
 """
 
 from array import array
@@ -23,16 +25,17 @@ ALLOW_CREDITS: Final = frozenset({AccountState.OPEN, AccountState.NO_DEBITS})
 
 @attrs.frozen
 class Bounds:
-    """The floor, the ceiling, the state and the `spend_until` of an account."""
+    """The settings that limit the payments of an account."""
 
-    floor: int
-    ceiling: int
+    floor: int  # the lowest allowed balance
+    ceiling: int  # the highest allowed balance, or NO_CEILING
     state: AccountState
-    spend_until: int
+    spend_until: int  # the time in nanoseconds from which the account can no longer pay, or NO_END
 
 
 @lru_cache(maxsize=SHARED_MAX)
 def make_bounds(floor: int, ceiling: int, state: str, spend_until: int) -> Bounds:
+    """Return interned `Bounds`, so that accounts with equal bounds share one object."""
     return Bounds(floor, ceiling, AccountState(state), spend_until)
 
 
@@ -40,18 +43,18 @@ DEFAULT_BOUNDS: Final = make_bounds(0, NO_CEILING, AccountState.OPEN, NO_END)
 
 
 def ends_by(bounds: Bounds, time_ns: int) -> bool:
-    """Whether `expires_before` selects an account: it is not closed, and it ends at this time or earlier (K36)."""
+    """Whether an account is not closed, and has a `spend_until` up to this time: the filter `expires_before` (K36)."""
     return has_ended(bounds.spend_until, time_ns) and bounds.state is not AccountState.CLOSED
 
 
 @attrs.define(eq=False)
 class Settings:
-    """Owns the columns. They begin with the values of `@opening`."""
+    """Owns the columns. Index 0 belongs to the system account `@opening`."""
 
     currencies: "array[int]" = attrs.field(factory=lambda: array("H", [DEFAULT_NUMBER]))
     bounds: list[Bounds] = attrs.field(factory=lambda: [DEFAULT_BOUNDS])
     labels: list[str] = attrs.field(factory=lambda: [""])  # packed (`core.labels`)
-    updated_indexes: "array[int]" = attrs.field(factory=lambda: array("Q", [0]))  # 0: never updated
+    updated_indexes: "array[int]" = attrs.field(factory=lambda: array("Q", [0]))  # log indexes; 0: never updated
     _is_shared: bool = attrs.field(init=False, default=False)  # `update` must copy the columns first
 
     def append(self, currency: int, bounds: Bounds, labels: str) -> None:
@@ -67,7 +70,9 @@ class Settings:
         if self._is_shared:
             self.bounds, self.labels, self.updated_indexes = self.bounds[:], self.labels[:], self.updated_indexes[:]
             self._is_shared = False
-        self.bounds[number], self.labels[number], self.updated_indexes[number] = bounds, shared(labels), index
+        self.bounds[number] = bounds
+        self.labels[number] = shared(labels)
+        self.updated_indexes[number] = index
 
     def describe(self, number: int) -> bytes:
         """Return the currency and the settings of an account, for the state digest."""
@@ -77,12 +82,12 @@ class Settings:
         return (text if bounds.spend_until == NO_END else f"{text}\0{bounds.spend_until}").encode()
 
     def copy(self) -> "Settings":
-        """Return the settings of the present accounts as they are now. The columns are shared until the next update."""
+        """Return a copy-on-write view of the settings of the existing accounts."""
         self._is_shared = True
         return Settings(self.currencies, self.bounds, self.labels, self.updated_indexes)
 
     def rows(self, numbers: slice) -> SettingsRows | None:
-        """Return the settings of these accounts for a frozen state, or None if all have the defaults."""
+        """Return the settings of these accounts for a snapshot, or None if all have the defaults."""
         currencies, bounds = self.currencies[numbers], self.bounds[numbers]
         labels, updated_indexes = self.labels[numbers], self.updated_indexes[numbers]
         if bounds.count(DEFAULT_BOUNDS) == len(bounds) and not (any(currencies) or any(labels) or any(updated_indexes)):
@@ -92,7 +97,7 @@ class Settings:
         return SettingsRows(currencies, floors, ceilings, states, labels, updated_indexes, spend_untils)
 
     def extend(self, rows: SettingsRows) -> None:
-        """Append settings of a frozen state."""
+        """Append settings from a snapshot."""
         self.currencies += rows.currencies
         self.bounds += map(make_bounds, rows.floors, rows.ceilings, rows.states, rows.spend_untils)
         self.labels += map(shared, rows.labels)

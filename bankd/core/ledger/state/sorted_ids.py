@@ -7,8 +7,8 @@ The ids are in several sorted lists, called *runs*. A page merges the runs from 
 them. New ids become a run, which absorbs the previous ones until it is smaller than the one before it. A run of
 RUN_IDS_MAX never changes, so no step takes longer than sorting that many ids, most of which are in order.
 
-Invariant: the runs have the first `count` ids, each once. The run before a shorter one is longer than it, or has
-RUN_IDS_MAX ids or more.
+Invariant: the runs have the first `count` ids, each once. A run of fewer than RUN_IDS_MAX ids is shorter than the run
+before it.
 
 Limits: 8 bytes for each account. With a million accounts the first page after a start takes 0.4 s in all, in steps of
 3 ms or less.
@@ -32,7 +32,7 @@ class SortedIds:
     """The account ids in sorted order. `ids` belongs to `Accounts`, and only grows."""
 
     _ids: Sequence[AccountId]
-    count: int = 0
+    count: int = 0  # how many of the ids are sorted into runs
     _runs: list[list[AccountId]] = attrs.field(factory=list)
 
     def catch_up(self) -> bool:
@@ -47,9 +47,10 @@ class SortedIds:
         return self.count == len(self._ids)
 
     def after(self, id_: str, least: str = "") -> Iterator[AccountId]:
-        """Return the sorted ids that follow `id_`, from `least` on.
+        """Return the sorted ids that are greater than `id_`, and not less than `least`.
 
         The order is by code point, which is also the byte order of their UTF-8.
         """
+        # Only the stricter bound matters. `least` is inclusive, and `id_` is exclusive.
         find, bound = (bisect_left, least) if id_ < least else (bisect_right, id_)
         return merge(*[map(run.__getitem__, range(find(run, bound), len(run))) for run in self._runs])

@@ -1,7 +1,10 @@
 """Byte strings in the order of their keys, as a B-tree of two levels.
 
-A record takes 8 bytes here, where a dict takes over 100 with its key. No step moves more than a chunk, so a million
-records never stop the node, and a frozen state shares the chunks until they change.
+holds.py stores the open holds in it. The leaves are sorted lists, called *chunks*, and the root is the list of their
+lower bounds, `_firsts`.
+
+The overhead is 8 bytes per record, where a dict takes over 100 with its key. An insertion shifts the records of only
+one chunk, so even a million records never stall the node. Chunks are copy-on-write, so a snapshot can share them.
 
 Invariant: no two records have the same key. Chunk i has the keys from `_firsts[i]` on, and before `_firsts[i + 1]`.
 Only the first chunk may be empty.
@@ -29,20 +32,22 @@ class SortedRecords:
         self._is_shared = [False]  # for each chunk: whether `share` returned it, so a write must copy it first
 
     def add(self, key: bytes, record: bytes) -> None:
-        at = bisect_right(self._firsts, key) - 1
-        chunk = self._own(at) if self._is_shared[at] else self._chunks[at]
+        index = bisect_right(self._firsts, key) - 1
+        chunk = self._unshare(index) if self._is_shared[index] else self._chunks[index]
         chunk.insert(bisect_left(chunk, key, key=self._search_key), record)
         if len(chunk) > CHUNK_RECORDS_MAX:
             half = len(chunk) // 2
-            self._chunks[at : at + 1] = chunk[:half], chunk[half:]
-            self._firsts.insert(at + 1, self._key_of(chunk[half]))
-            self._is_shared.insert(at + 1, False)
+            self._chunks[index : index + 1] = chunk[:half], chunk[half:]
+            self._firsts.insert(index + 1, self._key_of(chunk[half]))
+            self._is_shared.insert(index + 1, False)
 
     def extend(self, records: Sequence[bytes]) -> bool:
         """Add records, and return whether all their keys were new. Keys after the last key need no search."""
         by_key = dict(zip(map(self._key_of, records), records, strict=True))
         keys = sorted(by_key)
         last_chunk = self._chunks[-1]
+        # The keys from `append_from` on are greater than all stored keys, and become new chunks. The others are
+        # inserted one by one.
         append_from = bisect_right(keys, self._key_of(last_chunk[-1])) if last_chunk else 0
         if len(keys) - append_from < CHUNK_RECORDS_MAX // 8:  # too few for a chunk of their own
             append_from = len(keys)
@@ -58,16 +63,16 @@ class SortedRecords:
 
     def remove(self, key: bytes) -> None:
         """Remove the record with this key, which must exist."""
-        at = bisect_right(self._firsts, key) - 1
-        chunk = self._own(at) if self._is_shared[at] else self._chunks[at]
+        index = bisect_right(self._firsts, key) - 1
+        chunk = self._unshare(index) if self._is_shared[index] else self._chunks[index]
         del chunk[bisect_left(chunk, key, key=self._search_key)]
-        if at and not chunk:
-            del self._chunks[at], self._firsts[at], self._is_shared[at]
+        if index and not chunk:
+            del self._chunks[index], self._firsts[index], self._is_shared[index]
 
     def find(self, key: bytes) -> bytes | None:
         chunk = self._chunks[bisect_right(self._firsts, key) - 1]
-        place = bisect_left(chunk, key, key=self._search_key)
-        return chunk[place] if place < len(chunk) and self._key_of(chunk[place]) == key else None
+        position = bisect_left(chunk, key, key=self._search_key)
+        return chunk[position] if position < len(chunk) and self._key_of(chunk[position]) == key else None
 
     def first(self) -> bytes | None:
         for chunk in self._chunks:
@@ -76,22 +81,22 @@ class SortedRecords:
         return None
 
     def count_before(self, key: bytes) -> int:
-        at = bisect_right(self._firsts, key) - 1
-        return sum(map(len, self._chunks[:at])) + bisect_left(self._chunks[at], key, key=self._search_key)
+        index = bisect_right(self._firsts, key) - 1
+        return sum(map(len, self._chunks[:index])) + bisect_left(self._chunks[index], key, key=self._search_key)
 
     def starting_at(self, key: bytes) -> Iterator[bytes]:
-        """Yield the records from this key on. Nothing may change meanwhile."""
-        at = bisect_right(self._firsts, key) - 1
-        skipped = bisect_left(self._chunks[at], key, key=self._search_key)
-        return islice(chain.from_iterable(self._chunks[at:]), skipped, None)
+        """Yield the records from this key on. The tree must not change during the iteration."""
+        index = bisect_right(self._firsts, key) - 1
+        skipped = bisect_left(self._chunks[index], key, key=self._search_key)
+        return islice(chain.from_iterable(self._chunks[index:]), skipped, None)
 
     def share(self) -> Sequence[Sequence[bytes]]:
-        """Return all records, in chunks that stay as they are."""
+        """Return all records, in chunks that later writes do not change."""
         self._is_shared = [True] * len(self._chunks)
         return self._chunks.copy()
 
-    def _own(self, at: int) -> list[bytes]:
+    def _unshare(self, index: int) -> list[bytes]:
         """Replace a shared chunk with a private copy, and return the copy."""
-        chunk = self._chunks[at] = self._chunks[at].copy()
-        self._is_shared[at] = False
+        chunk = self._chunks[index] = self._chunks[index].copy()
+        self._is_shared[index] = False
         return chunk

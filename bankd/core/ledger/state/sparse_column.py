@@ -1,4 +1,8 @@
-"""An optional column of the recorded transfers, such as their memos. Only the rows that have a value take memory."""
+"""An optional column of the recorded transfers, such as their memos. Only the rows that have a value take memory.
+
+A *row* is the sequence number of a recorded transfer. The column is two parallel sequences: the ascending rows that
+have a value, and those values. `Transfers` (transfers.py) has one such column for each optional field in use.
+"""
 
 from array import array
 from bisect import bisect_left
@@ -29,27 +33,27 @@ class SparseColumn:
         self.rows = array("Q")
         # In an array a number takes 8 bytes, and in a list 40.
         self.values: MutableSequence[Any] = array("q") if column.kind in (Kind.NUMBER, Kind.SIGNED, Kind.TIME) else []
-        self._repeats = column.repeats
-        self._forgotten = 0
+        self._repeats = column.repeats  # Equal values are common in this column, so they are interned.
+        self._forgotten = 0  # how many leading values `forget` has evicted, but not deleted yet
 
     def extend(self, first: int, values: Mapping[int, Any]) -> None:
-        """Append the values of a block. Row 0 of the block is row `first` here."""
+        """Append values, whose keys are offsets from the row `first`."""
         self.rows.fromlist([first + row for row in values])
         self.values.extend(map(shared, values.values()) if self._repeats else values.values())
 
     def block(self, begin: int, end: int) -> dict[int, Any]:
-        """Return the values of these rows as those of a block that starts at row `begin`."""
+        """Return the values of the rows in `range(begin, end)`, keyed by their offset from `begin`."""
         positions = range(bisect_left(self.rows, begin), bisect_left(self.rows, end))
-        return {self.rows[place] - begin: self.values[place] for place in positions}
+        return {self.rows[position] - begin: self.values[position] for position in positions}
 
     def rows_with(self, value: Any, rows: range, test: Callable[[Any, Any], bool] = eq) -> Iterator[int]:
         """Yield those of these rows for which `test(their value, value)` holds. All must still be in memory.
 
         The rows may ascend or descend. With a test from `operator`, no Python code runs for a row that fails it.
         """
-        ascending = rows[:: rows.step]
-        places = slice(bisect_left(self.rows, ascending.start), bisect_left(self.rows, ascending.stop))
-        return compress(self.rows[places][:: rows.step], map(test, self.values[places][:: rows.step], repeat(value)))
+        ascending = rows[:: rows.step]  # The step is 1 or -1, so this reverses only a descending range.
+        span = slice(bisect_left(self.rows, ascending.start), bisect_left(self.rows, ascending.stop))
+        return compress(self.rows[span][:: rows.step], map(test, self.values[span][:: rows.step], repeat(value)))
 
     def forget(self, end: int) -> None:
         """Forget the values before row `end`."""
@@ -63,15 +67,15 @@ class SparseColumn:
 
     def at(self, row: int) -> Any:
         """Return the value of a row, or None if it has none."""
-        place = bisect_left(self.rows, row)
-        return self.values[place] if place < len(self.rows) and self.rows[place] == row else None
+        position = bisect_left(self.rows, row)
+        return self.values[position] if position < len(self.rows) and self.rows[position] == row else None
 
     def fill(self, name: str, values_by_row: dict[int, dict[str, Any]], first: int, last: int) -> None:
-        """Add this column's value to each row that has one. `first` and `last` are the least and the greatest row."""
+        """Set `values_by_row[row][name]` for each row that has a value. `first` and `last` bound the rows."""
         rows = self.rows
         begin, end = bisect_left(rows, first), bisect_left(rows, last + 1)
         if begin < end:
             for row, values in values_by_row.items():
-                at = bisect_left(rows, row, begin, end)
-                if at < end and rows[at] == row:
-                    values[name] = self.values[at]
+                position = bisect_left(rows, row, begin, end)
+                if position < end and rows[position] == row:
+                    values[name] = self.values[position]

@@ -1,9 +1,12 @@
 """The index of the recorded transfers in memory: from an id to its row, and from a row to its id.
 
-The row of each id is in one of 64 dicts, because a single one would stop the node when it grows. CPython copies a dict
-that is full, which took 0.4 s at 2.8 million ids and 0.8 s at 5.6 million: longer than an election timeout, and on
-every node at the same log index. Choosing the dict takes 0.2 us an id. The choice depends on the process
-(PYTHONHASHSEED), but no answer depends on the choice.
+A *row* is the sequence number of a recorded transfer. `Transfers` (transfers.py) uses this index to detect retries, and
+to look up transfers. To *forget* a row is to evict it from memory, once a history file on disk has it.
+
+The row of each id is in one of 64 dicts, the *shards*, because a single dict would stall the node when it grows.
+CPython copies a dict that is full, which took 0.4 s at 2.8 million ids and 0.8 s at 5.6 million: longer than an
+election timeout, and on every node at the same log index. Choosing the dict takes 0.2 us an id. The choice depends on
+the process (PYTHONHASHSEED), but no answer depends on the choice.
 
 The ids of a large batch are in no dict if they ascend: `SortedRuns` finds them.
 
@@ -28,10 +31,14 @@ from bankd.types import TxId
 _SHARDS: Final = 64  # a power of two
 _SHARD_MASK: Final = _SHARDS - 1
 _NO_ID: Final = TxId("")
-SPARSE_IDS_MIN: Final = 1_000_000  # fewer forgotten ids waste little, until their dict grows the next time
+# The shards are compacted after this many deletions. Fewer deleted ids waste little memory, and only until their dict
+# is resized.
+SPARSE_IDS_MIN: Final = 1_000_000
 
 
 class Run(NamedTuple):
+    """A batch of ascending ids in consecutive rows."""
+
     least: TxId
     greatest: TxId
     rows: range
@@ -51,11 +58,12 @@ class SortedRuns:
     Invariant: the ids of a run ascend strictly, and no id of one run is between the least and the greatest of another.
     """
 
-    by_id: list[Run] = attrs.field(factory=list)
-    _by_row: deque[Run] = attrs.field(factory=deque)
+    by_id: list[Run] = attrs.field(factory=list)  # sorted by `least`
+    _by_row: deque[Run] = attrs.field(factory=deque)  # the same runs, oldest first
 
     def can_add(self, tx_ids: Sequence[TxId]) -> bool:
-        """Whether these ids, of which there is at least one, can be a run. Then no run has any of them."""
+        """Whether these ids (at least one) ascend strictly and overlap no run. If so, no run contains any of them."""
+        # Runs are disjoint, so only the last run that starts at or before the greatest new id needs a check.
         before = bisect_right(self.by_id, tx_ids[-1], key=_LEAST)
         return (not before or self.by_id[before - 1].greatest < tx_ids[0]) and all(map(lt, tx_ids, tx_ids[1:]))
 
@@ -87,12 +95,12 @@ class SortedRuns:
 @attrs.define(eq=False, init=False)
 class TransferIndex:
     first: int  # the first row that is in memory
-    base: int  # the row at position 0 of each column; at most `first`
+    base: int  # the row at position 0 of `ids` and of the columns of `Transfers`; at most `first`
     ids: list[TxId]
     sparse: list[int]  # the shards that `shrink` must copy, because a dict frees no memory when keys are deleted
     _deleted: int  # ids deleted since `sparse` was last filled
     _shards: list[dict[TxId, int]]
-    _greatest: TxId  # of the ids that were ever in a dict
+    _greatest: TxId  # the greatest id that was ever in a shard; greater ids need no lookup there
     _runs: SortedRuns
 
     def __init__(self, first: int = 0) -> None:
@@ -114,8 +122,8 @@ class TransferIndex:
     def _find_in_run(self, tx_id: TxId) -> int | None:
         if (rows := self._runs.around(tx_id)) is None:
             return None
-        place = bisect_left(self.ids, tx_id, max(rows.start, self.first) - self.base, rows.stop - self.base)
-        return self.base + place if self.ids[place] == tx_id else None
+        position = bisect_left(self.ids, tx_id, max(rows.start, self.first) - self.base, rows.stop - self.base)
+        return self.base + position if self.ids[position] == tx_id else None
 
     def has_any(self, tx_ids: Collection[TxId]) -> bool:
         return self._any_in_dicts(tx_ids) or self._any_in_runs(tx_ids)
@@ -131,7 +139,7 @@ class TransferIndex:
         return True in [id_ in shards[hash(id_) & _SHARD_MASK] for id_ in tx_ids]
 
     def add(self, tx_ids: Sequence[TxId]) -> list[bool] | None:
-        """Add the ids that are not recorded yet, in order. Return which ones these are, or None for all.
+        """Add the ids that are not recorded yet, in order. Return whether each is new, or None if all are.
 
         If an id occurs several times in `tx_ids`, only the first one counts as new.
         """
@@ -143,6 +151,7 @@ class TransferIndex:
         first = self.base + len(self.ids)
         shards = self._shards
         rows = range(first, first + len(tx_ids))
+        # Assume that all ids are new. For a known id, `setdefault` returns its earlier row instead of the offered one.
         found = [shards[hash(id_) & _SHARD_MASK].setdefault(id_, row) for row, id_ in enumerate(tx_ids, first)]
         if found == list(rows):
             self.ids += tx_ids
@@ -167,7 +176,7 @@ class TransferIndex:
         return ids
 
     def extend(self, tx_ids: Sequence[TxId]) -> bool:
-        """Add the ids of a frozen state, of which some may be empty. Return whether all others are new."""
+        """Add the ids from a snapshot, of which some may be empty. Return whether all others are new."""
         if all(tx_ids):
             return self.add(tx_ids) is None
         for has_id, group in groupby(tx_ids, bool):
@@ -186,9 +195,8 @@ class TransferIndex:
     def forget(self, end: int) -> int:
         """Forget the ids before row `end`.
 
-        Return how many values must leave the front of each column: none, or at least half of them.
-
-        Deleting in every step would shift all remaining values each time.
+        Return how many values the caller must delete from the front of its columns, to keep them aligned with `ids`.
+        That is 0 until at least half can go, because each deletion shifts all remaining values.
         """
         shards, base = self._shards, self.base
         for rows in self._runs.forget(self.first, end):
@@ -219,5 +227,5 @@ def add_some(
     added = add(list(compress(tx_ids, may_be_new)))
     if added is None:
         return may_be_new
-    following = iter(added)
-    return [was_passed and next(following) for was_passed in may_be_new]
+    results = iter(added)
+    return [was_passed and next(results) for was_passed in may_be_new]

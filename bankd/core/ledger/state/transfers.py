@@ -1,4 +1,9 @@
-"""The rows of the history: every transfer and every other leg that was decided, whatever its outcome (K10).
+"""Store the history: one *row* for each transfer or other leg of a transaction, accepted or refused (K10).
+
+Rows are numbered from 0 since the bank began. The appliers `add` the ids of a Raft log entry and then `record` its
+rows, and the modules in reads/ query them. Old rows are *spilled* to history files on disk, and then evicted from
+memory (`forget`). So row `r` is at offset `r - index.base` in the columns. A `begin` and an `end` are a half-open range
+of rows, and a `number` identifies an account.
 
 A transfer is a row in a few columns, which an index finds by its id. There is no object for each transfer, so the
 garbage collector has nothing to visit. With an id of 36 characters, a transfer takes 175 to 200 bytes of memory: 96 for
@@ -10,15 +15,18 @@ Invariants
   files, and have left the memory. `read_back` has some of them while one entry or one read needs them.
 - The rows of an entry are consecutive. So its log index and timestamp are stored once, and found by bisection (`runs`).
 - Account number `NO_ACCOUNT` means that no account had this id when the row was recorded, or that the row names no
-  such account. `_unknown_pairs` has both ids if it was refused. If the account is opened later, the row stays as it is.
+  such account. `_unknown_pairs` has both ids if such a row was refused. If the account is opened later, the row stays
+  as it is.
 - Only transfers and captures have an amount other than 0, so every sum over the rows that took effect is right.
-- `_reversals` has the rows in memory that returned money of another one (K20), by the id of that one, the original. An
-  original has at most REVERSALS_MAX, files included. Each comes after it, and the sum of their amounts is at most the
-  original's.
+- A *reversal* returns money of an earlier transfer, its *original* (K20). `_reversals` maps an original's id to its
+  successful reversals in memory. An original has at most REVERSALS_MAX reversals, files included, and together they
+  return at most its amount.
 - `first_balances` has the balance of each account before `first_row`, by number. The accounts past its end had their
   opening balance.
 
 Limits: a column can name 2**32 accounts.
+
+See docs/reference/rules.md for codes such as K10.
 """
 
 from array import array
@@ -67,11 +75,12 @@ WITH_AVAILABLE: Final = (
     int(Reason.HOLD_EXCEEDED),  # what the hold still had
 )
 
-RUN_ROWS_MIN: Final = 16  # of transactions: with fewer ids, a sorted run saves little time, and slows searches down
+# The fewest ids that `add_whole` indexes as a sorted run. A shorter run saves little time, and slows searches down.
+RUN_ROWS_MIN: Final = 16
 
 _OK: Final = int(TransferStatus.COMMITTED_OK)
 _INVALID_ACCOUNT: Final = Reason.INVALID_ACCOUNT
-_DECIDED: Final = {int(reason): (reason, reason.status) for reason in Reason}  # by status byte
+_REASON_AND_STATUS: Final = {int(reason): (reason, reason.status) for reason in Reason}  # by status byte
 
 
 class RowsByHold:
@@ -81,7 +90,8 @@ class RowsByHold:
     """
 
     def __init__(self) -> None:
-        self._rows: dict[str, tuple[int, ...]] = {}  # a tuple is the smallest, and a hold has at most 201 (K39, K61)
+        # Tuples take the least memory. They are cheap to copy, because at most 201 rows change one hold (K39, K61).
+        self._rows: dict[str, tuple[int, ...]] = {}
 
     def find(self, hold_id: str) -> tuple[int, ...]:
         return self._rows.get(hold_id, ())
@@ -132,18 +142,17 @@ class Transfers:
 
     _accounts: Accounts
     spilled: Spilled | None = None
-    other_rows: int = attrs.field(init=False, default=0)  # how many are no transfers or captures, in files too
+    # The count of rows that are neither transfers nor captures, history files included.
+    other_rows: int = attrs.field(init=False, default=0)
     runs: EntryRuns = attrs.field(init=False, factory=EntryRuns)
     index: TransferIndex = attrs.field(init=False)
     _sources: "array[int]" = attrs.field(init=False, factory=lambda: array("I"))
     _targets: "array[int]" = attrs.field(init=False, factory=lambda: array("I"))
     _amounts: "array[int]" = attrs.field(init=False, factory=lambda: array("q"))
-    _statuses: bytearray = attrs.field(init=False, factory=bytearray)
-    _available: dict[int, int] = attrs.field(init=False, factory=dict)
+    _statuses: bytearray = attrs.field(init=False, factory=bytearray)  # one `Reason` per row
+    _available: dict[int, int] = attrs.field(init=False, factory=dict)  # by row; see WITH_AVAILABLE
     _unknown_pairs: dict[int, tuple[AccountId, AccountId]] = attrs.field(init=False, factory=dict)
-    _optional: dict[str, SparseColumn] = attrs.field(
-        init=False, factory=dict
-    )  # by name; only those that were ever used
+    _optional: dict[str, SparseColumn] = attrs.field(init=False, factory=dict)  # by name; created on first use
     _reversals: dict[str, list[int]] = attrs.field(init=False, factory=dict)
     _by_hold: RowsByHold = attrs.field(init=False, factory=RowsByHold)
     first_balances: "array[int]" = attrs.field(init=False, factory=lambda: array("q"))
@@ -218,7 +227,7 @@ class Transfers:
         return self._accounts.initial_balances(number, number + 1)[0]
 
     def first_balances_of(self, accounts: int) -> "array[int]":
-        """Return the `first_balance` of each of the given number of accounts, from the first on."""
+        """Return the `first_balance` of each account whose number is below `accounts`."""
         return self.first_balances[:accounts] + self._accounts.initial_balances(len(self.first_balances), accounts)
 
     def replay(self, balances: "array[int]", begin: int, end: int) -> None:
@@ -259,15 +268,17 @@ class Transfers:
         return list(chain.from_iterable([new or [True] * len(ids) for new, ids in zip(added, batches, strict=True)]))
 
     def add_whole(self, tx_ids: Sequence[TxId], sizes: Sequence[int]) -> list[bool] | None:
-        """Add, in order, each group of ids of which none is recorded yet. The groups have these sizes.
+        """Add the row ids of transactions, in order. A transaction is skipped entirely if one of its ids is taken.
 
-        Return for each group whether it is new, or None if all are.
+        `sizes` has the number of ids of each transaction. Return for each transaction whether it is new, or None if all
+        are.
         """
         spilled, index = self.read_back.by_id.keys(), self.index
         is_large = len(tx_ids) >= min(self._accounts.large_batch_rows, RUN_ROWS_MIN)
         if is_large and spilled.isdisjoint(tx_ids) and index.add_as_run(tx_ids):
             return None
         added, is_new = dict.fromkeys(tx_ids), None
+        # Go through the transactions one by one only if an id occurs twice, or is already recorded.
         if len(added) < len(tx_ids) or not spilled.isdisjoint(added) or index.has_any(added):
             added, is_new = {}, []
             for begin, end in pairwise([0, *accumulate(sizes)]):
@@ -293,7 +304,7 @@ class Transfers:
         assert len(self._statuses) == len(self.index.ids), f"{len(self.index.ids)} ids for {len(self._statuses)} rows"
 
     def extend(self, rows: TransferRows) -> bool:
-        """Append transfers of a frozen state. Return whether all their ids are new, and their reversals valid."""
+        """Append transfers from a snapshot. Return whether all their ids are new, and their reversals valid."""
         self._append(rows)
         return self.index.extend(rows.ids) and self._add_reversals(rows)
 
@@ -323,20 +334,21 @@ class Transfers:
         Return whether each of them was possible, as far as its original is known.
         """
         first = len(self) - len(rows.statuses)
-        for place, reverses in rows.reverses.items():
-            if rows.statuses[place] != _OK:
+        for offset, reverses in rows.reverses.items():
+            if rows.statuses[offset] != _OK:
                 continue
             row = self.find_row(TxId(reverses))
             if row is None:
+                # The original is not in memory. That is valid only if a history file may contain it.
                 if self.spilled is None or not self.spilled.ids.in_doubt((reverses,)):
                     return False
             else:
-                original = None if row >= first + place else self.original(row)
-                if original is None or rows.amounts[place] > original.left_for(
-                    rows.sources[place], rows.targets[place]
+                original = None if row >= first + offset else self.original(row)
+                if original is None or rows.amounts[offset] > original.left_for(
+                    rows.sources[offset], rows.targets[offset]
                 ):
                     return False
-            self._reversals.setdefault(reverses, []).append(first + place)
+            self._reversals.setdefault(reverses, []).append(first + offset)
         return True
 
     # Single transfers
@@ -398,11 +410,11 @@ class Transfers:
     def _reversals_of(self, tx_id: TxId) -> dict[TxId, int]:
         """Return the ids and amounts of the transfers that returned money of this one, in order."""
         spilled = [self.read_back.rows[row].record for row in self.read_back.reversals.get(tx_id, ())]
-        found = {record.tx_id: record.amount for record in spilled}
+        amounts = {record.tx_id: record.amount for record in spilled}
         for row in self._reversals.get(tx_id, ()):
-            place = row - self.index.base
-            found[self.index.ids[place]] = self._amounts[place]
-        return found
+            offset = row - self.index.base
+            amounts[self.index.ids[offset]] = self._amounts[offset]
+        return amounts
 
     def rows_of_hold(self, hold_id: TxId) -> list[int]:
         """Return the rows that changed a hold, as far as they are in memory or were read back."""
@@ -432,13 +444,13 @@ class Transfers:
         return tuple([self._record_in_memory(row, values) for row, values in values_by_row.items()])
 
     def _record_in_memory(self, row: int, values: Values) -> TransferRecord:
-        place = row - self.index.base
+        offset = row - self.index.base
         return self._make_record(
-            self.index.ids[place],
-            (self._sources[place], self._targets[place]),
+            self.index.ids[offset],
+            (self._sources[offset], self._targets[offset]),
             self._unknown_pairs.get(row),
-            self._amounts[place],
-            self._statuses[place],
+            self._amounts[offset],
+            self._statuses[offset],
             self.runs.moment(row),
             self._available.get(row),
             values,
@@ -446,10 +458,12 @@ class Transfers:
 
     def complete(self, spilled: SpilledTransfer) -> TransferRecord:
         """Return a row of a history file with what only the ledger knows: its accounts' ids, and its currency."""
-        own = spilled.record
-        names = (own.source, own.target) if own.source or own.target else None
-        numbers, status, moment = (spilled.source, spilled.target), int(own.reason), (own.index, own.time_ns)
-        return self._make_record(own.tx_id, numbers, names, own.amount, status, moment, own.available, own.optional)
+        record = spilled.record
+        names = (record.source, record.target) if record.source or record.target else None
+        numbers, status, moment = (spilled.source, spilled.target), int(record.reason), (record.index, record.time_ns)
+        return self._make_record(
+            record.tx_id, numbers, names, record.amount, status, moment, record.available, record.optional
+        )
 
     def _make_record(
         self,
@@ -462,9 +476,10 @@ class Transfers:
         available: int | None,
         values: Values,
     ) -> TransferRecord:
+        """Build a record. `numbers` identify source and target, and `names` are their ids if the row stores them."""
         source, target = numbers
         ids = self._accounts.ids
-        reason, status = _DECIDED[status_byte]
+        reason, status = _REASON_AND_STATUS[status_byte]
         index, time_ns = moment
         names = names or (ids[source] if source else AccountId(""), ids[target] if target else AccountId(""))
         source_id, target_id = names
@@ -513,15 +528,15 @@ class Transfers:
         return Payments(*moved, first_rows, runs.times, list(dates), list(map(day_number, dates.values())))
 
     def amounts_and_statuses(self, rows: range) -> "tuple[array[int], bytes]":
-        return self._amounts[self._places(rows)], bytes(self._statuses[self._places(rows)])
+        return self._amounts[self._span_of(rows)], bytes(self._statuses[self._span_of(rows)])
 
     def sources_and_targets(self, rows: range) -> "tuple[array[int], array[int]]":
-        return self._sources[self._places(rows)], self._targets[self._places(rows)]
+        return self._sources[self._span_of(rows)], self._targets[self._span_of(rows)]
 
     def ids_of(self, rows: range) -> Sequence[TxId]:
-        return self.index.ids[self._places(rows)]
+        return self.index.ids[self._span_of(rows)]
 
-    def _places(self, rows: range) -> slice:
+    def _span_of(self, rows: range) -> slice:
         return slice(rows.start - self.index.base, rows.stop - self.index.base)
 
     def numbers(self, name: str, rows: range) -> tuple[Sequence[int], Sequence[int]]:
@@ -561,7 +576,10 @@ class Transfers:
         """Return what each row added to the balance of an account that is its source or its target."""
         base, statuses, sources, amounts = self.index.base, self._statuses, self._sources, self._amounts
         offsets = [row - base for row in rows] if base else rows
-        return [0 if statuses[at] != _OK else -amounts[at] if sources[at] == number else amounts[at] for at in offsets]
+        return [
+            0 if statuses[offset] != _OK else -amounts[offset] if sources[offset] == number else amounts[offset]
+            for offset in offsets
+        ]
 
     def change(self, rows: Iterable[int], number: int) -> int:
         """Return the sum of `changes`."""
@@ -585,7 +603,11 @@ class Transfers:
 def missing_accounts(
     names: tuple[AccountId, AccountId], source: int, target: int, values: Values = NO_VALUES
 ) -> tuple[AccountId, ...]:
-    """Return the accounts that did not exist, of a row that was refused for that."""
+    """Return the accounts that did not exist, of a row that was refused for that.
+
+    The column `undone` marks a side (1: source, 2: target) that the same transaction had opened. That account lost its
+    number only in the rollback, so it is not reported as missing.
+    """
     sides = enumerate(zip(names, (source, target), strict=True), 1)
     return tuple(
         [id_ for side, (id_, number) in sides if id_ and number == NO_ACCOUNT and side != values.get("undone")]
@@ -601,7 +623,7 @@ def named_rows(statuses: bytes | bytearray, sources: Sequence[int], targets: Seq
 
 
 def places(statuses: bytes | bytearray, *wanted: int) -> list[int]:
-    """Return the rows with one of these statuses."""
+    """Return the offsets in `statuses` that have a wanted status. Usually there are none, which `in` finds quickly."""
     for status in wanted:
         if status in statuses:
             return [row for row, found in enumerate(statuses) if found in wanted]

@@ -1,11 +1,18 @@
 """Count payments against the velocity limits of one account (K43, K44).
 
-A *usage* is a limit with the amount and the payments counted in its current period. `Usages` are immutable, so undoing
-a leg and freezing the state only keep the old ones. Nothing happens when a period ends: a usage of a past period counts
-as 0, and the next payment replaces it.
+A velocity limit caps the amount or the number of payments per day, week or month, in the direction "out" or "in". The
+ledger's rules (rules.py) call these functions, and store the results in `Accounts.usages`.
 
-A hold may give back only what a usage has counted. A usage has counted every hold that is no older than the usage
-itself. `first_hold` records that exactly, even if a limit was removed and set again within one log entry.
+A *usage* is a limit with the amount and the payments counted in its current period. `Usages` are immutable, so a
+rollback or a snapshot only needs a reference to the old tuple. Nothing happens when a period ends: a usage of a past
+period counts as 0, and the next payment replaces it.
+
+A hold counts when it is placed, and releasing it lowers the usage again, but only if that same usage has counted it.
+Holds have sequence numbers, and `next_hold` is the number that the next one will get. A new usage stores that number as
+`first_hold`, and counts the holds from there on. Unlike a timestamp, this is exact even if a limit was removed and set
+again within one log entry.
+
+See docs/reference/rules.md for K43 and K44.
 """
 
 from collections.abc import Iterable
@@ -19,15 +26,15 @@ Usages = tuple[Usage, ...]
 
 def with_limits(old: Usages, limits: Iterable[Limit], time_ns: int, next_hold: int) -> Usages:
     """Return the usages for new limits. A limit keeps its counts if its direction, period and offset are unchanged."""
-    kept = {_calendar(usage.limit): usage for usage in old}
+    kept = {_period_key(usage.limit): usage for usage in old}
     return tuple(
-        [kept.get(_calendar(limit), _unused(limit, time_ns, next_hold))._replace(limit=limit) for limit in limits]
+        [kept.get(_period_key(limit), _unused(limit, time_ns, next_hold))._replace(limit=limit) for limit in limits]
     )
 
 
 def uses(usages: Usages, time_ns: int) -> tuple[LimitUse, ...]:
     """Return what is used of each limit at this time."""
-    present = [_present(usage, time_ns, next_hold=0) for usage in usages]
+    present = [_present(usage, time_ns, next_hold=0) for usage in usages]  # `first_hold` is not reported, so 0 will do.
     return tuple([LimitUse(one.limit, one.amount, one.payments, one.resets_ns) for one in present])
 
 
@@ -47,7 +54,7 @@ def counted(
 ) -> Usages | LimitUse | None:
     """Return the usages after one more amount, or the first limit that it would exceed, or None on an overflow.
 
-    `new_payments` is 1, or 0 if the amount adds to an open hold, whose placing was the payment.
+    `new_payments` is 1, or 0 if the amount adds to an open hold, which already counts as a payment.
     """
     after = []
     for usage in usages:
@@ -79,7 +86,10 @@ def counted_by_force(
 
 
 def given_back(usages: Usages, direction: str, hold: int, amount: int, payments: int, time_ns: int) -> Usages:
-    """Return the usages after the hold with this number has released an amount."""
+    """Return the usages after the hold with this number has released an amount.
+
+    `payments` is 1 if the hold ended without any capture, and so no longer counts as a payment. Otherwise it is 0.
+    """
     return tuple(
         [
             usage._replace(amount=usage.amount - amount, payments=usage.payments - payments)
@@ -96,6 +106,7 @@ def describe(usages: Usages) -> bytes:
 
 
 def _present(usage: Usage, time_ns: int, next_hold: int) -> Usage:
+    """Return the usage, or an empty one if its period has ended."""
     return usage if time_ns < usage.resets_ns else _unused(usage.limit, time_ns, next_hold)
 
 
@@ -103,5 +114,5 @@ def _unused(limit: Limit, time_ns: int, next_hold: int) -> Usage:
     return Usage(limit, amount=0, payments=0, resets_ns=period_end_ns(limit, time_ns), first_hold=next_hold)
 
 
-def _calendar(limit: Limit) -> tuple[str, str, int]:
+def _period_key(limit: Limit) -> tuple[str, str, int]:
     return limit.direction, limit.period, limit.utc_offset_minutes
