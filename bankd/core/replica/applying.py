@@ -1,4 +1,7 @@
-"""Apply committed entries to the ledger, in log order and in slices, and answer the calls that they contain.
+"""Apply committed entries to the ledger in log order, and answer the calls that they contain.
+
+`Replica` (core.py) appends committed entries to the `backlog`, and calls `apply` with a time budget, so that a long
+backlog never delays heartbeats. The *driver* is the code around the replica that does the I/O.
 
 For entries that this node proposed, the decoded commands are still in memory (`writes`). Other entries are decoded
 here.
@@ -101,10 +104,10 @@ class Applier:
         """Continue from this state. It includes the backlog, which is dropped."""
         self.ledger = ledger
         self.backlog.clear()
-        self.wanted: RowsWanted | None = None  # the first entry of the backlog needs them
+        self.wanted: RowsWanted | None = None  # the rows from history files that the backlog's first entry waits for
         self._decoded: dict[LogIndex, Batch] = {}  # entries of the backlog whose ids are known already
         self._prefetch_from = 0  # prefetching is off for entries before this index
-        self._rows_supplied = 0
+        self._rows_supplied = 0  # rows from history files that are not charged to the time budget yet
         self.digests = DigestRing(ledger.applied_index, ledger.digest)
         self.applied_term = applied.term
         self.configuration = b""
@@ -116,8 +119,10 @@ class Applier:
 
     def schedule_next_snapshot(self) -> None:
         """Apply entries again, until the next snapshot is due."""
+        # Two things trigger a snapshot. `distance_left` counts down with each entry and byte, and a snapshot is due at
+        # 0 or less. `_thresholds` are the counts of entries, transfers, requests and accounts at which one may be due.
         self.distance_left = self._policy.distance_to_next(self.applied_index, self.commands_bytes)
-        self._marks = self._policy.next_marks(self._counts)
+        self._thresholds = self._policy.next_marks(self._counts)
 
     @property
     def _counts(self) -> Counts:
@@ -157,17 +162,16 @@ class Applier:
         return True
 
     def apply(self, budget_ns: int, replies: list[Reply]) -> int:
-        """Apply entries until the backlog is empty, `budget_ns` is used up (by estimate), a snapshot is due, or an
-        entry wants rows from history files.
+        """Apply entries, and append the answers to `replies`. Return the rest of the budget, which may be negative.
 
-        Append the answers to `replies`.
-
-        Returns what is left of the budget: 0 or less if it is used up.
+        This stops when the backlog is empty, `budget_ns` is used up (by estimate), a snapshot is due, or an entry needs
+        rows from history files.
 
         Raises:
           UnknownEntryVersion: this release cannot read the cluster version of the first entry in the backlog.
         """
-        # The two limits are swapped on purpose, to avoid fractions. See `SnapshotPolicy.distance_to_next`.
+        # An entry uses 1 / `entries` of the way to the next snapshot, and a byte 1 / `commands_bytes`. Multiplying by
+        # both limits avoids the fractions, which is why they look swapped. See `SnapshotPolicy.distance_to_next`.
         distance_per_entry, distance_per_byte = self._policy.commands_bytes, self._policy.entries
         reversals_before, legs_before = self.ledger.reversal_count, self.ledger.leg_work
         while self.backlog and budget_ns > 0 and self.distance_left > 0:
@@ -189,14 +193,14 @@ class Applier:
             self.commands_bytes += size
             self.distance_left -= distance_per_entry + distance_per_byte * size
             ledger = self.ledger
-            entries, transfers, requests, accounts = self._marks
+            entries, transfers, requests, accounts = self._thresholds
             if (
                 entry.index >= entries
                 or ledger.transfer_count >= transfers
                 or ledger.request_count >= requests
                 or ledger.account_count >= accounts
             ):
-                self._pass_mark()
+                self._check_thresholds()
             reversals, legs = ledger.reversal_count, ledger.leg_work
             budget_ns -= applying_ns(size, commands, reversals - reversals_before, legs - legs_before)
             reversals_before, legs_before = reversals, legs
@@ -226,12 +230,12 @@ class Applier:
             batch = self._decoded[entry.index] = self._codec.decode(entry.body, self._codec.version_max)
         return batch
 
-    def _pass_mark(self) -> None:
-        """Check whether a snapshot is due, now that a counter has reached its threshold in `_marks`."""
+    def _check_thresholds(self) -> None:
+        """Check whether a snapshot is due, now that a counter has reached its threshold in `_thresholds`."""
         if self.version >= HISTORY_SINCE:
-            if self._policy.is_due(self._marks, self._counts, self.ledger.open_hold_count):
+            if self._policy.is_due(self._thresholds, self._counts, self.ledger.open_hold_count):
                 self.distance_left = 0
-            self._marks = self._policy.next_marks(self._counts)
+            self._thresholds = self._policy.next_marks(self._counts)
 
     def _apply_commands(self, entry: Entry, replies: list[Reply]) -> int:
         """Apply one entry, or set `wanted`. Return the number of its commands."""

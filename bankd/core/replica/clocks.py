@@ -1,7 +1,8 @@
 """Compare wall clocks with the other nodes, so that one wrong clock cannot set the bank's time (K15).
 
-Log time never goes back. So one entry from a clock that is ten years ahead would date all later transfers, and a
-clock that is behind would book into a month whose statements are already sent.
+The leader gives each log entry a timestamp, and this *log time* never goes back. So one entry from a clock that is ten
+years ahead would date all later transfers, and a clock that is behind would book into a month whose statements are
+already sent.
 
 1. Every node asks the other voters for their wall clocks: when it connects, when a voter is added, and once a second.
    So a node knows their clocks before it is elected.
@@ -24,6 +25,8 @@ clock that is behind would book into a month whose statements are already sent.
 
 Limits: a single node has nothing to compare with, and a majority that is wrong in the same way is believed. A change of
 a peer's clock is noticed with its next response.
+
+See docs/reference/rules.md for K15.
 """
 
 from collections.abc import Mapping
@@ -108,7 +111,7 @@ class Clocks:
     """What this node knows of the voters' wall clocks. The replica calls `update` at the start of each `ready`."""
 
     def __init__(self, raft: RaftStatus, election_timeout_ns: int) -> None:
-        self.time_ns: TimeNs | None = None  # for entries that are proposed in this turn; None: they must wait
+        self.time_ns: TimeNs | None = None  # the timestamp for entries that are proposed now; None: they must wait
         self._raft = raft
         self._election_timeout_ns = election_timeout_ns
         self._tells_clock: dict[NodeId, bool] = {}  # for each connected peer, whether it reports its clock
@@ -139,7 +142,8 @@ class Clocks:
         self._wait_until_ns = now_ns + self._election_timeout_ns
         self._due_ns = 0
         if not self._is_settled or self._verdict is ClockVerdict.DISPUTED:
-            self.time_ns, self._ask_ns = None, 0
+            self.time_ns = None
+            self._ask_ns = 0
 
     def receive(self, message: ClockMessage, now_ns: int) -> None:
         self._due_ns = 0
@@ -173,7 +177,7 @@ class Clocks:
         return ClockStatus(self._verdict, self._error_ns // NS_PER_MS, ahead_ms if knows_time else None)
 
     def checked_time_ns(self, now_ns: int) -> int:
-        """Return the checked time, or 0. Without a quorum, the monotonic clock continues the last checked one."""
+        """Return the last time that was valid for entries, advanced by the monotonic clock, or 0 if there was none."""
         return 0 if self._checked_ns is None else self._checked_ns + now_ns
 
     def _drop_readings(self, now_ns: int) -> None:
@@ -192,7 +196,8 @@ class Clocks:
             return
         if voters - _voters(self._configuration):
             # The new voter's clock may complete a majority. Without it, entries would get the earliest clock's time.
-            self._ask_ns, self._wait_until_ns = 0, now_ns + self._election_timeout_ns
+            self._ask_ns = 0
+            self._wait_until_ns = now_ns + self._election_timeout_ns
         self._readings = {
             peer: reading
             for peer, reading in self._readings.items()
@@ -204,6 +209,7 @@ class Clocks:
         self._own_ns = own_ns
         self._error_ns = own_ns - time_ns
         heard = readings.keys() | {peer for peer, tells_clock in self._tells_clock.items() if not tells_clock}
+        # Step 5: which voters are worth waiting for, by verdict.
         awaited = {ClockVerdict.DISPUTED: voters, ClockVerdict.UNCHECKED: voters.intersection(self._tells_clock)}
         waits = not heard.issuperset(awaited.get(self._verdict, ())) and now_ns < self._wait_until_ns
         self._is_settled = has_quorum(configuration, heard) and not waits

@@ -26,6 +26,8 @@ Limits: a lost notice is not sent again, and an index is compared once in a term
 that; in an idle cluster it comes after the next write. A node that lags behind is compared when it has caught up. A
 balance that changed in memory is noticed when an entry changes it next. Two nodes that received the same wrong
 snapshot agree.
+
+See docs/reference/guarantees.md for S3.
 """
 
 from collections.abc import Callable
@@ -72,13 +74,13 @@ class Diverged:
 class Comparison:
     """Compares the digests. `digest_at` returns this node's digest after an index, or None if it has none."""
 
-    def __init__(self, standing: RaftStatus, digest_at: Callable[[LogIndex], bytes | None]) -> None:
+    def __init__(self, raft: RaftStatus, digest_at: Callable[[LogIndex], bytes | None]) -> None:
         self.diverged: Diverged | None = None  # once set, it stays
         self.has_output = False  # `take_output` has something, or `diverged` was just set
         self.is_waiting_for_index = False  # the leader asked for an index that is not applied yet
-        self._raft = standing
+        self._raft = raft
         self._digest_at = digest_at
-        self._term = standing.term
+        self._term = raft.term
         self._newest: dict[NodeId, tuple[LogIndex, bytes]] = {}  # of each member, this node included, in this term
         self._reported: DigestsDiffer | None = None
         self._notices: list[DigestNotice] = []
@@ -128,6 +130,7 @@ class Comparison:
             self.is_waiting_for_index = False
 
     def _index_of(self, node: NodeId) -> LogIndex:
+        """Return the log index of a node's newest digest in this term, or -1 if there is none."""
         newest = self._newest.get(node)
         return LogIndex(-1) if newest is None else newest[0]
 

@@ -1,8 +1,8 @@
 """A replica: Raft orders the commands, the ledger applies them, and every caller gets an answer.
 
-The driver passes in events with `step`, then calls `ready()` once and carries out the effects
-(docs/internals/architecture.md). All writes that wait become **one** log entry. Committed entries are applied
-immediately, in log order.
+The replica does no I/O. The *driver*, the code around it, passes in events with `step`, then calls `ready()` once and
+carries out the effects (docs/internals/architecture.md). One such cycle is a *turn*. All writes that wait become
+**one** log entry. Committed entries are applied immediately, in log order.
 
 Rules:
 - The clocks are parameters: `now_ns` is the driver's monotonic clock, `wall_ns` its wall clock. Entries get that time
@@ -27,6 +27,8 @@ Rules:
 
 Invariant: `ledger.applied_index` <= `raft.commit_index`, and entries are applied without gaps.
 Invariant: every call gets exactly one answer.
+
+See docs/reference/rules.md for codes such as K15.
 """
 
 from collections.abc import Sequence
@@ -91,6 +93,7 @@ __all__ = ["Applied", "EntryCodec", "Replica", "SnapshotPolicy"]
 QUEUED_BYTES_MAX: Final = 64 * 1024 * 1024  # of writes that wait until a new leader can propose
 SWEEP_TICKS: Final = 4  # expired calls are looked for every few ticks
 COMPARE_TICKS: Final = 10 * SWEEP_TICKS  # 20 heartbeats, 2 s in bankd: a few dozen bytes between any two nodes
+# A follower *gathers* committed entries until the next tick, within these three limits.
 GATHERED_ENTRIES_MAX: Final = 32  # together they take less than 1 ms
 GATHERED_BYTES_MAX: Final = 4096  # of an entry: applying a larger one takes long enough by itself
 BACKLOG_BYTES_MAX: Final = 16 * 1024  # of the gathered entries, by estimate: applying them takes a few milliseconds
@@ -138,7 +141,7 @@ class Replica:
         self._comparison = Comparison(raft, self.digest_at)
         self._divergence_reported = False
         self.snapshots = Snapshots(raft, self._applier, snapshot)
-        self._apply_ns_left = 0  # in one ready(), for all its passes
+        self._apply_ns_left = 0  # the time budgets of the current ready(), for all its passes
         self._answer_ns_left = 0
         self._replies: list[Reply] = []
         self._may_propose = False  # this node leads and has applied its no-op
@@ -159,9 +162,9 @@ class Replica:
 
     @property
     def clock_ns(self) -> int:
-        """The time by which reads judge holds and limits (K41).
+        """The time at which reads evaluate expiries and velocity limits (K41).
 
-        It is the last turn's checked time, or 0 if unchecked.
+        It comes from `clocks`, and is 0 until this node has compared its clock with a quorum.
         """
         return self.clocks.time_ns or self.clocks.checked_time_ns(self._now_ns)
 
@@ -410,7 +413,7 @@ class Replica:
         if self.snapshots.can_forget:
             self.snapshots.forget()
         more = bool(
-            self._reads.answerable or (self._applier.backlog and not self._gathers) or self.snapshots.can_forget
+            self._reads.answerable or (self._applier.backlog and not self._defers_apply) or self.snapshots.can_forget
         )
         self._has_ticked = False
         due = self.snapshots.take(self.ledger) if self.snapshots.is_due else None
@@ -438,7 +441,7 @@ class Replica:
         return replies
 
     @property
-    def _gathers(self) -> bool:
+    def _defers_apply(self) -> bool:
         """Whether the backlog, which is not empty, can wait for the next tick, or must wait for history files."""
         backlog = self._applier.backlog
         return self._applier.wanted is not None or not (
@@ -470,9 +473,11 @@ class Replica:
         return Effects(replies=replies, diverged=diverged)
 
     def _run_pass(self) -> Ready:
+        """Propose what is waiting, take one `Ready` from Raft, apply its entries, and answer the reads it allows."""
         if self._upgrade.calls:
             self._upgrade.follow(self._now_ns, self._answer)
         if self._may_propose:
+            # A new cluster raises its version by itself. The rules differ once the log may have a client's write.
             if not self._applier.commands_bytes and self.raft.last_index == self.ledger.applied_index:
                 self._upgrade.raise_before_first_write()
             elif self._upgrade.may_raise_late:
@@ -488,7 +493,7 @@ class Replica:
         ready = self.raft.ready()
         # Most turns only exchange heartbeats and acknowledgements: then there is nothing to apply or to answer.
         if self._applier.backlog or ready.committed or ready.events:
-            self._follow_log(ready)
+            self._handle_commits_and_events(ready)
         for state in ready.read_states:
             if self.raft.lacks_room_for(state.index):  # A refusal makes clients fail over; a timeout does not.
                 self._answer_all(reads.refused(state.read_id), refusals.lags_without_room())
@@ -500,7 +505,7 @@ class Replica:
             self._answer_reads()
         return ready
 
-    def _follow_log(self, ready: Ready) -> None:
+    def _handle_commits_and_events(self, ready: Ready) -> None:
         """Apply what is committed, and answer the calls that depend on who leads."""
         backlog = self._applier.backlog
         backlog.extend(ready.committed)  # before `_role_changed`, which does not fail writes that are committed
@@ -511,7 +516,7 @@ class Replica:
                 self._leadership_transfer.aborted(event, self.raft.node_id, self._answer)
         if ready.events:
             self._leadership_transfer.follow(self.raft, self._answer)
-        if backlog and not self._gathers:
+        if backlog and not self._defers_apply:
             # The leader waits for a follower's write. So a follower writes first, and applies in the next turn. It
             # delays only once, or a stream of writes could delay it forever.
             if ready.persist is None or self._must_apply or self.leads:
@@ -550,6 +555,11 @@ class Replica:
                 self._answer(call.reply_to, refusals.not_leader(event.leader_id))
 
     def _answer_reads(self) -> None:
+        """Answer reads until the time budget is used up.
+
+        A query may need several steps of `Ledger.prepare` first, for example to build an index. Until then it is
+        *unprepared*, and returns to the queue.
+        """
         unprepared: list[ReadCall] = []
         unprepared_types: set[type[Query]] = set()  # types of the unprepared queries; each type gets one step per turn
         clock_ns = self.clock_ns
@@ -576,7 +586,7 @@ class Replica:
                 unprepared_types.add(type(call.query))
                 self._answer_ns_left -= costs.PREPARE_NS
                 continue
-            rest = self._conclude(call, result)
+            rest = self._finish_read(call, result)
             if rest is not None and isinstance(call, RestOfPage):  # Most pages have two parts. A third must wait.
                 unprepared.append(rest)
             elif rest is not None:
@@ -587,7 +597,7 @@ class Replica:
         for call in (*unprepared[1:], *unprepared[:1]):
             self._reads.put_back(call)
 
-    def _conclude(self, call: Waiter, result: Result | SpilledRead) -> ReadCall | None:
+    def _finish_read(self, call: Waiter, result: Result | SpilledRead) -> ReadCall | None:
         """Answer a read, or let it wait for history files. If its page is unfinished, return the call for the rest."""
         if isinstance(result, SpilledRead):
             self._reads.wait_for_files(result)
@@ -612,7 +622,7 @@ class Replica:
 
 
 def _join(first: Ready, second: Ready) -> Ready:
-    """Return what the driver must do for two passes, except for their writes."""
+    """Return what the driver must do for two passes, except for `persist`, which the caller collects."""
     return Ready(
         send_now=first.send_now + second.send_now,
         events=first.events + second.events,

@@ -1,11 +1,14 @@
 """Estimate how long work takes, so that one `ready()` can be limited without reading a clock.
 
-A replica works in slices. While it replays a long log or answers many pages, the driver must get back in time to tick
-and to send heartbeats (P05). The estimates are within a third of the measured times for transfers, in entries of 1 to
-1,000 commands of 1 to 1,000 rows, on one core of about 3 GHz. On a slower or busy machine the slices take longer in
-proportion; a slice is a third of a heartbeat, which leaves room for that.
+Each call of `Replica.ready()` does one *slice* of work: it subtracts these estimates from a budget, and returns when
+the budget is used up. Even while a replica replays a long log or answers many pages, the event loop must get control
+back in time to tick and to send heartbeats (P05). The estimates are within a third of the measured times for transfers,
+in entries of 1 to 1,000 commands of 1 to 1,000 rows, on one core of about 3 GHz. On a slower or busy machine the slices
+take longer in proportion; a slice is a third of a heartbeat, which leaves room for that.
 
 Limits: one entry, one page and one digest report are never split. The largest entry takes about 90 ms.
+
+See tests/FAULTS.md for P05.
 """
 
 from typing import Final
@@ -51,7 +54,7 @@ DIGEST_ACCOUNT_NS: Final = 5  # a digest's report sums up all balances
 
 
 def applying_ns(body_bytes: int, commands: int, reversals: int, leg_work: int = 0) -> int:
-    """Return the time to apply one entry."""
+    """Return the time to apply one entry. `leg_work` counts its legs, their optional fields, and expired holds."""
     return ENTRY_NS + COMMAND_NS * commands + BYTE_NS * body_bytes + REVERSAL_NS * reversals + LEG_NS * leg_work
 
 

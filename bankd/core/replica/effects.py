@@ -1,8 +1,11 @@
 """What a replica asks its driver to do, as plain values.
 
+The replica does no I/O. `Replica.ready()` returns `Effects`, and the *driver*, the code around the replica, carries
+them out and reports back with the events of events.py.
+
 `send_now` and `persists` can be carried out in any order, or at the same time. Messages that must wait for a write are
-in that write (`Persist.then_send`). Each `reply_to` comes back exactly once, with the final answer. Snapshots are
-written and read in the background; nothing here waits for them.
+in that write (`Persist.then_send`). A call's `reply_to`, the driver's handle for the caller, comes back exactly once,
+with the final answer. Snapshots are written and read in the background; nothing here waits for them.
 """
 
 from collections.abc import Callable
@@ -47,7 +50,11 @@ class Reply(NamedTuple):  # one per call on the hot path, hence a plain tuple
 
 
 def redact_state(reply: Reply) -> Reply:
-    """Return the reply if it does not depend on this node's state, else a refusal in its place."""
+    """Return the reply if it does not depend on this node's state, else a refusal in its place.
+
+    A replica uses this once it knows that its state is wrong. A write is then committed, but its computed outcome
+    cannot be trusted, so the client is told "outcome unknown".
+    """
     match reply.result:
         case Refusal() | LeadershipMoved() | MembershipReport() | ClusterVersion():
             return reply
@@ -61,7 +68,8 @@ def redact_state(reply: Reply) -> Reply:
 class SnapshotDue:
     """Write the state after the entry at `index` to a snapshot, in the background.
 
-    The driver answers with `SnapshotSealed` or `SnapshotFailed`; until then there is no other `SnapshotDue`.
+    The driver answers with `SnapshotSealed` once the snapshot is durable, or with `SnapshotFailed`; until then there is
+    no other `SnapshotDue`.
     """
 
     index: LogIndex
@@ -75,8 +83,8 @@ class SnapshotDue:
 
 @value_class
 class Effects:
-    send_now: tuple[PeerMessage, ...] = ()
-    persists: tuple[Persist, ...] = ()
+    send_now: tuple[PeerMessage, ...] = ()  # messages that need not wait for the disk
+    persists: tuple[Persist, ...] = ()  # writes to the Raft log; report them with `Persisted`
     replies: tuple[Reply, ...] = ()
     events: tuple[ReplicaEvent, ...] = ()
     snapshot_due: SnapshotDue | None = None

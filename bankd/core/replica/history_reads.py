@@ -1,5 +1,9 @@
 """Schedule the reads of history files that the driver performs for the ledger.
 
+Old transfers are in files on disk, and the ledger does no I/O. It returns a request, a `Wanted`, which the replica
+passes to `want`. The replica hands the result of `take` to its *driver*, the I/O code, and calls `arrived` for each
+response.
+
 A log entry that needs rows from a file blocks all later entries, so its read starts at once. Reads for clients are
 queued and limited in number, so that they do not delay the read for an entry for long.
 
@@ -21,6 +25,7 @@ class HistoryReads:
         self._waiting: dict[Wanted, None] = {}  # the queue, as an ordered set
 
     def want(self, wanted: Wanted, *, for_entry: bool = False) -> None:
+        """Start or queue a read. `for_entry` says that a log entry waits for it, so it skips the queue."""
         if wanted in self._reading:
             return
         if for_entry or len(self._reading) < READING_MAX:
@@ -33,9 +38,9 @@ class HistoryReads:
         """Mark a read as finished, and start the next queued read if the limit allows it."""
         self._reading.discard(wanted)
         if self._waiting and len(self._reading) < READING_MAX:
-            following = next(iter(self._waiting))
-            del self._waiting[following]
-            self._ask(following)
+            oldest = next(iter(self._waiting))
+            del self._waiting[oldest]
+            self._ask(oldest)
 
     def forget_all_but(self, wanted: Container[Wanted]) -> None:
         """Drop the queued reads that are not in `wanted`, because the deadlines of their calls have passed."""

@@ -1,9 +1,9 @@
 """Answer the call that asked for a leadership transfer.
 
-Raft transfers the leadership; this module only remembers who asked. The call is answered once: when a leader of a
-later term is known, when the transfer is aborted, or at the deadline of the call. The transfer can outlast that
-deadline. Until it ends, further calls are refused, because they would get the answer for a target that they did not
-name.
+Raft transfers the leadership; this module only remembers who asked. `Replica` calls `begin` with the call, and `follow`
+after Raft has reported events. The call is answered once: when a leader of a later term is known, when the transfer is
+aborted, or at the deadline of the call. The transfer can outlast that deadline. Until it ends, further calls are
+refused, because they would get the answer for a target that they did not name.
 """
 
 from bankd.core.raft.core import InvalidTransferTarget, NotLeader, Raft

@@ -1,5 +1,8 @@
 """Answer `ReadLog` from the log and the digests that a node has in memory anyway.
 
+A backup uses `ReadLog` to fetch the applied entries after a log index. A *digest* is the hash of the ledger's state
+after an entry. The ledger describes its newest state in a `LogPage`, and the replica then adds the entries here.
+
 The node does not delay log compaction for a reader. So a slow backup never holds a node back, and never fills its disk.
 """
 
@@ -17,13 +20,14 @@ PAGE_ENTRIES_MAX: Final = 8192
 
 
 def with_entries(done: ReadDone, after: LogIndex, raft: RaftStatus, digests: DigestRing, clock_ns: int) -> ReadDone:
-    """Complete the ledger's answer to `ReadLog`."""
+    """Add the entries after `after`, and their digests, to the ledger's answer. `clock_ns` is the current time."""
     page = done.answer
     assert isinstance(page, LogPage), f"{page} is no page of the log"
+    # `write_index` is the last entry with a client's write, and `stamp` is that write's fingerprint, or None.
     stamp = page.stamp and evolve(page.stamp, digest=digests.at(LogIndex(page.write_index)) or b"")
     page = evolve(page, write_digest=digests.at_or_after(page.write_index), stamp=stamp)
     if raft.leads and raft.last_index == page.applied_index:
-        # No entry is in flight, so the next one gets a later time than the clock shows now.
+        # No entry is in flight, so the next one is dated `clock_ns` or later. Until then, this state is the newest.
         page = evolve(page, time_ns=max(page.time_ns, clock_ns - 1))
     if after <= page.applied_index:
         page = _add_entries(page, after, raft, digests)
@@ -31,13 +35,13 @@ def with_entries(done: ReadDone, after: LogIndex, raft: RaftStatus, digests: Dig
 
 
 def _add_entries(page: LogPage, after: LogIndex, raft: RaftStatus, digests: DigestRing) -> LogPage:
-    before = digests.at(after)
-    if before is None or after < raft.base_index:
-        return evolve(page, digest_before=before or b"", is_compacted=True)
+    digest_before = digests.at(after)
+    if digest_before is None or after < raft.base_index:
+        return evolve(page, digest_before=digest_before or b"", is_compacted=True)
     entries = raft.entries_after(after, PAGE_BYTES_MAX)[: min(page.applied_index - after, PAGE_ENTRIES_MAX)]
     return evolve(
         page,
-        digest_before=before,
+        digest_before=digest_before,
         terms=tuple([entry.term for entry in entries]),
         types=tuple([entry.type for entry in entries]),
         bodies=tuple([entry.body for entry in entries]),

@@ -24,7 +24,7 @@ TOOL_NONCE: Final = 0  # of `bankd restore` and `force-new-cluster`, which bring
 
 
 class Past(Enum):
-    """Which releases have run on a data directory."""
+    """Which releases (*programs*) have run on a data directory."""
 
     SAME_PROGRAM = auto()  # every start was by a release with the same newest cluster version
     OTHER_PROGRAM = auto()  # an earlier start was by another release
@@ -37,17 +37,18 @@ def signed_nonce(random: int, version_max: int) -> int:
 
 
 def past_of(starts: Starts, version_max: int) -> Past:
-    """Return the past of a node whose current release reads cluster versions up to `version_max`."""
+    """Classify the starts of a node whose current release reads cluster versions up to `version_max`."""
 
     def is_signed(nonce: int) -> bool:
         return nonce % (1 << MARK_BITS) == _mark(version_max)
 
-    earlier = [nonce for nonce in starts.nonces[1:] if nonce != TOOL_NONCE]
+    earlier = [nonce for nonce in starts.nonces[1:] if nonce != TOOL_NONCE]  # Index 0 is the current start.
     if not all(map(is_signed, earlier)):
         return Past.OTHER_PROGRAM
-    remembers_all = 0 < starts.boots == len(starts.nonces)
+    remembers_all = 0 < starts.boots == len(starts.nonces)  # `boots` counts all starts, but old nonces are dropped.
     return Past.SAME_PROGRAM if remembers_all and all(map(is_signed, starts.nonces)) else Past.UNKNOWN
 
 
 def _mark(version_max: int) -> int:
+    """Return the low MARK_BITS bits that all nonces of such a release share."""
     return SIGNATURE << 8 | version_max

@@ -8,8 +8,10 @@ Holds expire only when an entry is applied (K40). So if a hold is due and no wri
 entry without commands.
 
 An entry costs the nodes several times as much as one more small write in it. So while an entry waits for its quorum,
-small writes are batched for the next entry. That adds up to one round trip of latency, so it is done only on a fast
-network.
+small writes are batched, or *gathered*, for the next entry. That adds up to one round trip of latency, so it is done
+only on a fast network.
+
+See docs/reference/rules.md for K15 and K40.
 """
 
 from collections.abc import Sequence
@@ -43,9 +45,9 @@ class Proposer:
         self._codec = codec
         self._writes = writes
         self._entry_bytes_max = entry_bytes_max
-        self._last_stamp = TimeNs(0)
+        self._last_stamp = TimeNs(0)  # the timestamp of the last entry proposed in this term
         self._proposed_ns = 0  # when the last entry was proposed
-        self._quick_until_ns = 0
+        self._quick_until_ns = 0  # The network counts as fast until then.
         self._is_burst = False  # the last entry has several small writes
 
     def applied(self, now_ns: int) -> None:
@@ -105,7 +107,7 @@ class Proposer:
         else:
             self._last_stamp = stamp
             self._proposed_ns = now_ns
-            count = sum([call.calls for call in calls])
+            count = sum([call.calls for call in calls])  # One `WriteCall` may merge several calls of clients.
             self._is_burst = 1 < count <= GATHERED_WRITES_MAX and len(body) <= SMALL_WRITE_BYTES * count
             self._writes.add_proposed(index, self._raft.term, stamp, now_ns, calls)
 

@@ -1,5 +1,8 @@
 """Decide when a read can be answered: shared ReadIndex rounds, and waits for an applied index.
 
+`Replica` (core.py) passes each read to `Reads.begin`, and answers those that `take_answerable` returns. A read's mode
+says how fresh the state must be. The *driver* is the I/O code around the replica.
+
 1. A linearizable read joins the next *round*, which asks Raft for a read index. While a round is in progress, new
    reads wait for the one after it. So any number of readers costs one round trip at a time. If the quorum is far away
    (core/distance.py), the next round starts at once, and rounds overlap.
@@ -69,9 +72,9 @@ class SpilledRead:
 class RestOfPage(ReadCall):
     """A read whose `query` asks for the rest of a page."""
 
-    begun: ReadDone  # the page so far
-    parts: int  # the number of parts in `begun`
-    half_time_ns: int  # halfway from the first part to the deadline
+    page_so_far: ReadDone  # the earlier parts, joined
+    parts: int  # the number of parts in `page_so_far`
+    half_time_ns: int  # halfway from the first part to the deadline; after that, a short page may be returned
 
 
 Waiter = ReadCall | DigestCall | SpilledRead
@@ -98,9 +101,9 @@ class Reads:
     """The reads that have no answer yet."""
 
     def __init__(self, calls_max: int, near_rounds_max: int = 1) -> None:
-        self._near_rounds_max = near_rounds_max  # Only the simulator raises it.
+        self._near_rounds_max = near_rounds_max  # concurrent rounds if the quorum is near; only the simulator raises it
         self._calls_max = calls_max
-        self._queued: list[ReadCall] = []
+        self._queued: list[ReadCall] = []  # reads that wait for the next round to start
         self._rounds: dict[int, Round] = {}  # in progress, by their ids
         self.distance = Distance(NEAR_FOR_S, ROUND_TRIPS_KEPT)
         self.needs_new_round = False  # `start_round` would start one
@@ -111,6 +114,7 @@ class Reads:
         self._order = 0
         self._last_read_id = 0
         self._refresh_wanted = False
+        # When the newest round started whose index is applied; None: no such round.
         self._fresh_as_of_ns: int | None = None
         self.count = 0
 
@@ -182,6 +186,7 @@ class Reads:
         return self._last_read_id
 
     def confirmed(self, read_id: int, index: LogIndex, now_ns: int) -> None:
+        """Let the reads of a round wait for the read index that Raft has confirmed."""
         if (round_ := self._rounds.pop(read_id, None)) is None:
             return  # an answer to an earlier round
         self.distance.note((now_ns - round_.started_ns) / 1e9, now_ns / 1e9)
@@ -279,11 +284,11 @@ class Reads:
         self.count -= len(taken)
         return taken
 
-    def _take_out(self, is_over: Callable[[Waiter], bool]) -> list[Waiter]:
+    def _take_out(self, should_remove: Callable[[Waiter], bool]) -> list[Waiter]:
         taken: list[Waiter] = []
 
         def keep(call: Waiter) -> bool:
-            if not is_over(call):
+            if not should_remove(call):
                 return True
             taken.append(call)
             return False
@@ -331,8 +336,8 @@ def with_part(call: ReadCall, done: ReadDone, now_ns: int) -> ReadDone | RestOfP
     half_time_ns = (now_ns + call.deadline_ns) // 2
     if isinstance(call, RestOfPage):
         parts, half_time_ns = call.parts + 1, call.half_time_ns
-        index = done.index if isinstance(done.answer, ChangesPage) else call.begun.index
-        done = ReadDone(joined(call.begun.answer, done.answer), index, call.begun.age_ms)
+        index = done.index if isinstance(done.answer, ChangesPage) else call.page_so_far.index
+        done = ReadDone(joined(call.page_so_far.answer, done.answer), index, call.page_so_far.age_ms)
     if rest is None or (now_ns > half_time_ns and may_stop_early(rest, parts)):
         return done
     return RestOfPage(call.reply_to, rest, call.mode, call.deadline_ns, done, parts, half_time_ns)

@@ -1,8 +1,11 @@
-"""The refusals of a replica: why it cannot handle a call, or does not know the outcome (docs/reference/rules.md,
-K11, K13).
+"""Build the errors that a replica returns when it cannot handle a call, or does not know its outcome (K11, K13).
 
 UNAVAILABLE means that the call certainly entered no log. If it may have, the answer is "outcome unknown". In both
 cases the client can send the same id again.
+
+In the messages, a *program* is a release of bankd, and a *raise* is an upgrade of the cluster version.
+
+See docs/reference/rules.md for K11 and K13.
 """
 
 from collections.abc import Iterable
@@ -112,7 +115,7 @@ def no_state() -> Refusal:
 
 
 def too_old(age_ms: int, max_age_ms: int) -> Refusal:
-    """For a read with a maximum age whose round was confirmed but took too long to apply."""
+    """For a read with a maximum age whose read index was confirmed but took too long to apply."""
     message = f"the state here may be {age_ms} ms old, and at most {max_age_ms} ms were asked for"
     return _retryable(Code.UNAVAILABLE, "TOO_OLD", message)
 
@@ -163,10 +166,10 @@ def leadership_not_moved(message: str, leader_id: NodeId | None) -> Refusal:
     return Refusal(Code.FAILED_PRECONDITION, "LEADERSHIP_NOT_MOVED", message, leader_id=leader_id or "")
 
 
-def change_in_progress(now: Configuration) -> Refusal:
+def change_in_progress(current: Configuration) -> Refusal:
     message = "another membership change is in progress"
-    if now.voters_outgoing:
-        message += f": the voters change from {_names(now.voters_outgoing)} to {_names(now.voters)} (request the opposite to revert it)"  # noqa: E501
+    if current.voters_outgoing:
+        message += f": the voters change from {_names(current.voters_outgoing)} to {_names(current.voters)} (request the opposite to revert it)"  # noqa: E501
     return Refusal(
         Code.FAILED_PRECONDITION, "CHANGE_IN_PROGRESS", message, retryable=True, retry_after_ms=CHANGE_BACKOFF_MS
     )
@@ -210,9 +213,9 @@ def opposite_wanted() -> Refusal:
     return _change_refused("OPPOSITE_WANTED", "a later call has requested the opposite change", ())
 
 
-def quorum_would_be_lost(voters: Iterable[NodeId], silent: Iterable[NodeId]) -> Refusal:
-    message = f"the voters would be {_names(voters)}, without a majority while {_names(silent)} cannot be reached: nothing could be written"  # noqa: E501
-    return _change_refused("QUORUM_WOULD_BE_LOST", message, silent)
+def quorum_would_be_lost(voters: Iterable[NodeId], unreachable: Iterable[NodeId]) -> Refusal:
+    message = f"the voters would be {_names(voters)}, without a majority while {_names(unreachable)} cannot be reached: nothing could be written"  # noqa: E501
+    return _change_refused("QUORUM_WOULD_BE_LOST", message, unreachable)
 
 
 def no_voter_left(leaving: Iterable[NodeId]) -> Refusal:
@@ -224,23 +227,23 @@ def votes_already(node_id: NodeId) -> Refusal:
 
 
 def node_not_seen(node_id: NodeId) -> Refusal:
-    return _change_refused("NODE_NOT_SEEN", f"no running node has the name {node_id}", (node_id,), passes=True)
+    return _change_refused("NODE_NOT_SEEN", f"no running node has the name {node_id}", (node_id,), is_transient=True)
 
 
 def former_member(node_id: NodeId) -> Refusal:
     message = f"{node_id} was removed, and cannot return with its old data directory"
-    return _change_refused("FORMER_MEMBER", message, (node_id,), passes=True)
+    return _change_refused("FORMER_MEMBER", message, (node_id,), is_transient=True)
 
 
 def _retryable(code: Code, reason: str, message: str, leader_id: NodeId | None = None) -> Refusal:
     return Refusal(code, reason, message, retryable=True, leader_id=leader_id or "")
 
 
-def _change_refused(reason: str, message: str, nodes: Iterable[NodeId], *, passes: bool = False) -> Refusal:
-    """Refuse a membership change. With `passes`, a retry may succeed, because gossip can bring news soon."""
-    wait_ms = CHANGE_BACKOFF_MS if passes else 0
+def _change_refused(reason: str, message: str, nodes: Iterable[NodeId], *, is_transient: bool = False) -> Refusal:
+    """Refuse a membership change. With `is_transient`, a retry may succeed, because gossip can bring news soon."""
+    wait_ms = CHANGE_BACKOFF_MS if is_transient else 0
     metadata = {"nodes": ",".join(sorted(nodes))}
-    return Refusal(Code.FAILED_PRECONDITION, reason, message, passes, metadata, retry_after_ms=wait_ms)
+    return Refusal(Code.FAILED_PRECONDITION, reason, message, is_transient, metadata, retry_after_ms=wait_ms)
 
 
 def _names(nodes: Iterable[NodeId]) -> str:

@@ -9,7 +9,9 @@ total reaches the next whole number. So one is due after `entries` entries at th
 bytes at the latest. Two separate counters would do the same, but their snapshots would often follow each other
 closely. The log is kept from the second newest snapshot, and would then be very short.
 
-In a cluster with history files, a snapshot costs little more than writing the accounts. There a snapshot is also due:
+*History files* store old transfers and old requests to open an account, both called *rows*, so snapshots leave them
+out. In a cluster with history files, a snapshot costs little more than writing the accounts. There a snapshot is also
+due:
 - after each entry that brings the transfers, or the requests, to a multiple of `rows`, which is half a history file.
   Rows leave the memory only with a snapshot, and a snapshot at the end of a file contains almost no rows itself. So
   the memory and the log stay near the size of one file. The snapshot in the middle of a file speeds up a start, which
@@ -83,13 +85,14 @@ class SnapshotPolicy:
 
     @property
     def _steps(self) -> Counts:
+        """The interval between two thresholds of each counter."""
         return Counts(max(1, self.rows // ENTRY_ROWS), self.rows, self.rows, max(self.rows, FILE_ROWS))
 
     def distance_to_next(self, index: LogIndex, commands_bytes: int) -> int:
-        """Return the distance from the entry at `index` to the next snapshot, with this many bytes of commands up to
-        there.
+        """Return how far the next snapshot is from the entry at `index`. `commands_bytes` is the total up to there.
 
-        In whole numbers: an entry counts `self.commands_bytes`, and each byte of its commands `self.entries`.
+        To avoid fractions, the distance between two snapshots is `self.entries * self.commands_bytes`. So an entry
+        covers a distance of `self.commands_bytes`, and each byte of its commands a distance of `self.entries`.
         """
         whole = self.entries * self.commands_bytes
         return whole - (index * self.commands_bytes + commands_bytes * self.entries) % whole

@@ -1,5 +1,8 @@
 """Take snapshots when they are due, and compact the log after them.
 
+`Replica` (core.py) calls this module, and its *driver* does the I/O. To *freeze* the state is to take a view of the
+ledger that later entries do not change, so that it can be written in the background.
+
     a snapshot is due or requested          freeze the state, and pass `SnapshotDue` to the driver
     the driver has written it               `SnapshotSealed`: it can be sent to followers, and the log is compacted
     the driver could not write it           `SnapshotFailed`: the next try is when the next snapshot is due
@@ -50,20 +53,20 @@ class Snapshots:
     is none.
     """
 
-    def __init__(self, raft: Raft, applying: Applier, newest: SnapshotRef | None) -> None:
+    def __init__(self, raft: Raft, applier: Applier, newest: SnapshotRef | None) -> None:
         self.newest = newest
         self.in_progress_index: LogIndex | None = None  # the index of the snapshot that is being written
         self._raft = raft
-        self._applier = applying
+        self._applier = applier
         self.can_forget = False  # the ledger has transfers in memory that are in history files
         self._next: SnapshotDue | None = None  # frozen, to write after the one in progress
-        self._newest_is_lost = False
+        self._newest_is_lost = False  # The newest snapshot is damaged, and must be replaced.
         self._calls: list[tuple[LogIndex, SnapshotCall]] = []  # with the index that each needs
 
     @property
     def is_due(self) -> bool:
         """Whether a state must be frozen, or a snapshot can start."""
-        if self._applier.distance_left <= 0:
+        if self._applier.distance_left <= 0:  # The applier has stopped at an index where the policy wants a snapshot.
             return True
         is_wanted = self._next is not None or self._newest_is_lost or (bool(self._calls) and self._is_asked_for)
         return is_wanted and self._can_begin
@@ -73,6 +76,7 @@ class Snapshots:
         """Whether applying the entries since the newest snapshot is a large part of the startup time."""
         ledger = self._applier.ledger
         index = LogIndex(0) if self.newest is None else self.newest.index
+        # Estimate the work in rows (transfers): replaying an entry costs as much as ENTRY_ROWS of them.
         replayed = ledger.rows_since(index) + ENTRY_ROWS * (ledger.applied_index - index)
         return replayed >= max(REPLAYED_ROWS_MIN, (ledger.account_count + ledger.open_hold_count) // 4)
 
@@ -85,7 +89,8 @@ class Snapshots:
         return min(index for index, _ in self._calls) <= self._applier.applied_index
 
     def ask(self, call: SnapshotCall, answer: AnswerCall) -> None:
-        newest, applied = self.newest, self._applier.applied_index
+        newest = self.newest
+        applied = self._applier.applied_index
         index = call.at_least or applied
         if not applied:
             answer(call.reply_to, snapshot_failed("this node has no state yet (it waits for a leader)"))
@@ -101,7 +106,8 @@ class Snapshots:
             self._applier.schedule_next_snapshot()
         if not self._can_begin:
             return None
-        due, self._next = self._next or self._freeze(ledger), None
+        due = self._next or self._freeze(ledger)
+        self._next = None
         self.in_progress_index = due.index
         self._newest_is_lost = False
         return due

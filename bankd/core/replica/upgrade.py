@@ -1,9 +1,9 @@
 """Raise the cluster version: the leader's side of `bankctl cluster upgrade` (see `core.versions`).
 
-The leader raises the version to the newest one that its release supports. It refuses unless every other member is
-connected and supports that version, too, because a voter or learner with an older release would be locked out. Each
-node announces its newest version in the handshake (Hello), and the driver reports it for each connected peer
-(`PeerConnected`, `PeerUnreachable`).
+The cluster version decides which formats the nodes write. The leader raises it to the newest one that its release
+supports. It refuses unless every other member is connected and supports that version, too, because a voter or learner
+with an older release would be locked out. Each node announces its newest version in the handshake (Hello), and the
+driver reports it for each connected peer (`PeerConnected`, `PeerUnreachable`).
 
 A call is answered when the new version is committed. If that takes long, a refusal asks the caller to retry
 (`waiting_calls`). A retry waits for the same upgrade, whichever leader began it, and is answered immediately if the
@@ -11,8 +11,8 @@ cluster already has that version.
 
 The leader of a new cluster raises the version by itself, so that its operator need not know of versions. Raising the
 version prevents a downgrade, so a cluster that has ever run another release is left to its operator. The nonces of each
-node's starts show which releases it has run (`core.replica.past_programs`), and they outlast restarts and changes of
-leader.
+node's starts show which releases it has run, its *past* (`core.replica.past_programs`), and they outlast restarts and
+changes of leader.
 
     what the leader knows (the first match applies)     it raises the version, once all members are connected
     a member has run another release                    never
@@ -21,8 +21,9 @@ leader.
     all members have only ever run this release         before or after the first write
     the past of another member is unknown               only before the first write
 
-A node that requires TLS cannot be reached by the oldest releases, so all its peers support `version_of_all`. Before the
-first write, such a leader always raises the version at least that far, which enables the permission checks on clients.
+A node that requires TLS cannot be reached by the oldest releases, so all its peers support a known minimum version,
+`version_of_all`. Before the first write, such a leader always raises the version at least that far, which enables the
+permission checks on clients.
 
 Limits: a node can be started with its old release between the check and the commit. Its peers then refuse it, as after
 any upgrade. An older release that ran on a lost disk leaves no trace in a leader that never met that node.
@@ -63,7 +64,7 @@ class Upgrade(WaitingCalls[UpgradeCall]):
         self._peers.pop(peer, None)
 
     def follow(self, now_ns: int, answer: AnswerCall) -> None:
-        """Raise the version if that is possible now, and answer the calls that are done or due."""
+        """Raise the version if that is possible now, and answer the calls that are done, or have waited too long."""
         result = self._advance()
         not_yet = refusals.upgrade_in_progress(self._version_max)
         self.answer_each(lambda _, is_due: result or (not_yet if is_due else None), now_ns, answer)
@@ -106,6 +107,7 @@ class Upgrade(WaitingCalls[UpgradeCall]):
         return not have_members_changed
 
     def _old_members(self) -> set[NodeId]:
+        """Return the connected members whose release does not support this node's newest version."""
         wanted = self._version_max
         return {peer for peer in self._raft.configuration.members if self._peers.get(peer, wanted) < wanted}
 

@@ -1,4 +1,4 @@
-"""Calls of operators that wait for the cluster to change: its members, or its version.
+"""The base class of `MembershipChanges` and `Upgrade`, which keeps operators' calls until their change is done.
 
 A call is answered when the change is done, or after `REPORT_NS` with the progress so far.
 The caller can then show the progress, and retry.
@@ -33,7 +33,8 @@ class WaitingCalls(Generic[C]):
     def answer_each(self, result_of: Callable[[C, bool], Result | None], now_ns: int, answer: AnswerCall) -> None:
         """Answer the calls for which `result_of` has a result.
 
-        `result_of(call, is_due)` must return a result if `is_due` is true.
+        `result_of(call, is_due)` returns None to let the call wait. `is_due` means that the call's time is up, and then
+        it must return a result.
         """
         waiting = []
         for until_ns, call in self.calls:

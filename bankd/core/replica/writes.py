@@ -7,6 +7,8 @@ entries.
 Invariant: a queued write is in no log, so it can be refused as UNAVAILABLE.
 Invariant: a proposed write is answered with its outcome or with "outcome unknown", never with a refusal.
 Invariant: `count` is the number of calls that have no answer yet.
+
+See docs/reference/rules.md for K21.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -27,7 +29,7 @@ class ProposedEntry:
     """The calls of one proposed entry. Those that were answered at their deadline have no `reply_to` any more."""
 
     term: Term
-    time_ns: TimeNs
+    time_ns: TimeNs  # the entry's timestamp
     proposed_ns: int  # by the monotonic clock
     calls: list[WriteCall]
     waiting: int  # calls without an answer
@@ -40,7 +42,7 @@ class Writes:
         self.queued: list[WriteCall] = []  # not proposed yet
         self._proposed: dict[LogIndex, ProposedEntry] = {}
         self.queued_bytes = 0
-        self.queued_calls = 0  # of clients: a bundle counts as all its calls
+        self.queued_calls = 0  # calls of clients; one `WriteCall` may merge several
         self.count = 0
         self.last_proposed_ns = 0  # when this node proposed the last of its entries that it has applied
 
@@ -125,8 +127,8 @@ def split_into_entries(calls: Sequence[WriteCall], bytes_max: int) -> Iterator[S
 
     A batch has at most as many legs as one call may have, because legs are small but take long to apply.
 
-    A `CreateAccount` that follows a transfer begins a new batch, because the list of changes has the openings of an
-    entry first (K21).
+    A `CreateAccount` that follows a transfer begins a new batch, because the change feed lists an entry's account
+    openings before its transfers (K21), and would otherwise show the two in the wrong order.
     """
     start = size = legs = 0
     for at, call in enumerate(calls):
