@@ -11,6 +11,8 @@ Configurations older than the newest committed one are dropped. An entry that ca
 node alike; no correct leader writes one.
 
 Sources: paper section 6; thesis 4.2.2, figure 4.6 (a leader that its newest configuration excludes).
+
+See tests/FAULTS.md for R09.
 """
 
 from collections.abc import Callable, Iterable, Mapping

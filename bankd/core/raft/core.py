@@ -21,6 +21,8 @@ Appends and read heartbeats are created by `ready()`, so that everything that ar
 `Ready` is one shared object, so calling `ready()` often is cheap.
 
 Limits: the log after its base index is in memory.
+
+See tests/FAULTS.md for R13.
 """
 
 from collections.abc import Sequence

@@ -77,7 +77,9 @@ class Election:
         self._reads = reads
         self._transfer = transfer
         self._votes: dict[NodeId, bool] = {}
-        self._take_over_until_tick = 0  # the leader waits until then for this node to campaign; 0: it does not
+        # After a TimeoutNow, this node campaigns if it has applied its backlog before this tick. 0: no transfer is
+        # pending.
+        self._take_over_until_tick = 0
 
     # Time
 
@@ -193,7 +195,11 @@ class Election:
     # Votes
 
     def on_vote_request(self, message: VoteRequest) -> None:
-        """Vote, or answer whether this node would vote (pre-vote)."""
+        """Vote, or answer whether this node would vote (pre-vote).
+
+        The vote is free if this node has already given it to the sender, or has neither voted nor heard a leader in
+        this term. A pre-vote for a later term does not depend on the vote in this term.
+        """
         state = self._state
         is_free = state.refill is None and (
             state.voted_for == message.sender
@@ -257,6 +263,7 @@ class Election:
         )
 
     def _may_campaign(self) -> bool:
+        """Whether this node is a voter that has lost no entries, and whose disk works."""
         state = self._state
         return state.is_voter and state.refill is None and not state.is_disk_stalled
 

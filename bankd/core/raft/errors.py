@@ -2,6 +2,10 @@
 
 `Raft.propose`, `change_members`, `revert_change` and `transfer_leadership` raise them before anything changes, so a
 retry is always safe. The replica catches them and answers its callers. Messages from peers never raise.
+
+A *refilling* node has lost entries from its disk, and counts in no quorum until it has them again (refill.py).
+
+See tests/FAULTS.md for R07.
 """
 
 from collections.abc import Iterable
@@ -26,7 +30,7 @@ class ProposalRefused(Exception):
 
 
 class ChangeRefused(Exception):
-    """The members stay as they are. `reason`, and the `nodes` that caused it:
+    """A membership change was refused. `nodes` are the nodes that caused it, and `reason` is one of these:
 
     "leadership_transfer"    a leadership transfer is in progress
     "not_serving_yet"        the leader has not committed an entry of its term: there may be a change it does not
@@ -45,7 +49,7 @@ class ChangeRefused(Exception):
 
 
 class InvalidTransferTarget(Exception):
-    """Leadership can only go to another voter that is not refilling. `target` None: there is none."""
+    """Leadership can only go to another voter that is not refilling. `target` is None if no voter qualifies."""
 
     def __init__(self, target: NodeId | None, *, is_refilling: bool = False) -> None:
         problem = "is refilling" if is_refilling else "is not another voter"

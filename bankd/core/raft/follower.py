@@ -10,9 +10,13 @@ lost the end of the log (`AcknowledgedEntriesLost`). A peer must not be able to 
 ignored and reported (`MessageIgnored`). Entries up to the commit index are never compared, so no message can truncate
 them.
 
-A follower without room for more data (`State.takes_commands`) answers heartbeats, and ignores appends with commands and
-snapshots, as it does while its disk is stalled. So it confirms reads, and counts for no write. There are two
-exceptions. Without them, a cluster in which most nodes lack room could neither serve reads nor add a node:
+`state.refill` is set while this node recovers entries that its disk has lost. It counts in no quorum until its log
+reaches the *barrier*, an index that the leader sends in a heartbeat (refill.py).
+
+A follower without *room*, that is disk space or memory, (`State.takes_commands`) answers heartbeats, and ignores
+appends with commands and snapshots, as it does while its disk is stalled. So it confirms reads, and counts for no
+write. There are two exceptions. Without them, a cluster in which most nodes lack room could neither serve reads nor add
+a node:
 
 - A new leader serves no read before its first entry is committed, and may need this node for that. So the follower
   takes everything until it has an entry of the leader's term, while it has room for that much (`State.catches_up`).
@@ -20,6 +24,8 @@ exceptions. Without them, a cluster in which most nodes lack room could neither 
   it takes them from the next leader.
 
 Source: paper 5.3 and figure 2, AppendEntries RPC, receiver rules 2 to 5.
+
+See docs/reference/guarantees.md for B1, and tests/FAULTS.md for R15.
 """
 
 from typing import Final
@@ -48,7 +54,7 @@ def handle_append(state: State, message: AppendRequest) -> None:
     While the disk is stalled the message is dropped. The answer could not leave, and answers would pile up with every
     heartbeat (B1). The leader sends the append again.
     """
-    if state.is_disk_stalled or not (has_room(state, message.term) or _is_small(state, message)):
+    if state.is_disk_stalled or not (has_room(state, message.term) or _fits_without_room(state, message)):
         return
     log = state.log
     prev_index = message.prev_index
@@ -133,10 +139,11 @@ def install_snapshot(state: State, snapshot: SnapshotRef, configuration: bytes) 
 
 
 def has_room(state: State, term: Term) -> bool:
+    """Whether this follower stores commands and snapshots from the leader of `term`."""
     return state.takes_commands or (state.catches_up and state.log.last_term < term)
 
 
-def _is_small(state: State, message: AppendRequest) -> bool:
+def _fits_without_room(state: State, message: AppendRequest) -> bool:
     """Whether a follower without room for commands can store the message.
 
     A message that does not match the log gets no answer: the leader would send the ignored entries again,

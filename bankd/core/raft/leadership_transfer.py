@@ -8,6 +8,10 @@
    named, the leader prefers a voter without a backlog.
 3. The target's vote request has a newer term, and the old leader steps down. If that does not happen within an
    election timeout, the leader continues as before.
+
+A *refilling* voter, which is still recovering entries that its disk lost (refill.py), cannot be the target.
+
+See tests/FAULTS.md for R13.
 """
 
 from bankd.core.raft.errors import InvalidTransferTarget
@@ -80,6 +84,7 @@ class LeadershipTransfer:
         return sorted(self._state.configuration.voters - {self._state.node_id})
 
     def _soonest_ready(self) -> NodeId | None:
+        """Return the voter that can lead soonest, or None. The sort key lists the criteria by priority."""
         active = self._replication.active_members
         progress = self._replication.progress
         preferred = self._state.options.preferred_leaders

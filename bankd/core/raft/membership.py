@@ -32,6 +32,8 @@ Limits: if the leader is lost while the new voters have no quorum, and a majorit
 leader can be elected until enough of the new voters are back.
 
 Sources: paper section 6; thesis 4.2.1 to 4.2.3, 4.3.
+
+See tests/FAULTS.md for codes such as R07.
 """
 
 import attrs

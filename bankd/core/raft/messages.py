@@ -3,6 +3,9 @@
 Each message names its sender, its receiver and the sender's term. `wire/peers/raft_codec.py` encodes them, and
 `proto/raft.proto` documents the format.
 
+A node that is *refilling* has lost entries from its disk. It marks its responses with a random nonce, and counts in no
+quorum until its log reaches the *barrier*, an index that the leader sets (refill.py).
+
 Sources: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014), figure 2;
 Ongaro's thesis (2014): leadership transfer 3.10, ReadIndex 6.4, pre-vote 9.6.
 """
@@ -151,7 +154,7 @@ class HeartbeatResponse:
     term: Term
     read_round: int = 0
     refilling: int = 0
-    applies_backlog: bool = False  # the sender could not serve for a while if it led (`State.applies_backlog`)
+    applies_backlog: bool = False  # The sender has too many entries to apply to be a good leader now.
 
 
 @value_class
@@ -187,7 +190,8 @@ class ReadIndexRequest:
     sender: NodeId
     term: Term
     read_id: int
-    confirms: bool = False  # the sender counts in quorums, and follows the leader now
+    # The request also confirms the leader, as a heartbeat response would. False while refilling.
+    confirms: bool = False
 
 
 @value_class

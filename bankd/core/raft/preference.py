@@ -1,11 +1,14 @@
 """Decide when a leader hands over to one of `raft.preferred_leaders`.
 
+`raft.preferred_leaders` is a setting that names the nodes which should lead. A task of the node calls `check`
+periodically, and starts the transfer that it suggests.
+
 The handover is an ordinary leadership transfer, so elections and the protocol know nothing of the preference. Each
 transfer pauses the writes, so two rules prevent flapping:
 
-- The target must have kept up for PROMPT_S. At each check, it had acknowledged all that was committed at the check
-  before. That excludes a node that is down, has just restarted, or has a slow disk or link. In a quiet bank even a
-  slow node has everything most of the time. So a node that was late must first acknowledge a new entry in time.
+- The target must have been *prompt* for PROMPT_S: at each check, it had acknowledged all that was committed at the
+  check before. That excludes a node that is down, has just restarted, or has a slow disk or link. In a quiet bank even
+  a slow node has everything most of the time. So a node that was late must first acknowledge a new entry in time.
 - Some faults show only once the target leads, and the target's own configuration may prefer another node. So this node
   doubles its wait after a handover that fails, or whose target loses the lead within PROBATION_S. A handover that lasts
   resets the wait.
@@ -38,14 +41,14 @@ class LeaderPreference:
     def __init__(self, raft: RaftStatus, preferred: Sequence[NodeId]) -> None:
         self._raft = raft
         self._preferred = list(dict.fromkeys(preferred))  # A target that has failed moves to the end.
-        self._prompt_since_s: dict[NodeId, float] = {}
+        self._prompt_since_s: dict[NodeId, float] = {}  # since when each candidate is prompt, in order of preference
         self._due_index = LogIndex(0)  # the commit index at the last check
         self._is_due_index_new = False  # whether the commit index advanced between the last two checks
         self._late: set[NodeId] = set()  # peers that responded, but lacked the newest entry when it was due
-        self._on_probation: Handover | None = None
+        self._on_probation: Handover | None = None  # the last handover, until it has failed or lasted
         self.wait_s = WAIT_S_MIN  # between a failed handover and the next attempt
         self.failures = 0
-        self._not_before_s = 0.0
+        self._not_before_s = 0.0  # the earliest time for the next attempt
 
     def check(self, now_s: float, unfit: Set[NodeId]) -> NodeId | None:
         """Return the node to hand over to now, if any. Call this regularly, but not while that transfer runs.
@@ -56,10 +59,13 @@ class LeaderPreference:
         if self._on_probation is not None:
             self._review(self._on_probation, now_s)
         if self._is_due_index_new:
-            responding = {peer: one for peer, one in raft.progress.items() if one.recent_active and peer not in unfit}
+            responding = {
+                peer: view for peer, view in raft.progress.items() if view.recent_active and peer not in unfit
+            }
             self._late = {peer for peer, progress in responding.items() if progress.match_index < self._due_index}
         self._prompt_since_s = {peer: self._prompt_since_s.get(peer, now_s) for peer in self._prompt_voters(unfit)}
-        self._is_due_index_new, self._due_index = raft.commit_index > self._due_index, raft.commit_index
+        self._is_due_index_new = raft.commit_index > self._due_index
+        self._due_index = raft.commit_index
         is_changing_members = raft.configuration_index > raft.commit_index or raft.configuration.voters_outgoing
         if now_s < self._not_before_s or is_changing_members:
             return None
@@ -92,6 +98,7 @@ class LeaderPreference:
             self.wait_s = min(2 * self.wait_s, WAIT_S_MAX)
             self.failures += 1
             self._not_before_s = now_s + self.wait_s
+            # The stable sort moves only the target to the end.
             self._preferred.sort(key=lambda peer: peer == handover.target)
         elif now_s - handover.began_s >= PROBATION_S:
             self._on_probation = None

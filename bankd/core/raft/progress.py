@@ -8,6 +8,9 @@ Every answer can change the state. So can the answer to a heartbeat while an app
 (`is_response_overdue`), so replication to a follower never stops. The window limits the memory that a stuck follower
 can occupy. Each follower has its own window.
 
+A *refilling* follower has lost entries from its disk. It identifies that loss by a random nonce, and counts in no
+quorum until its log reaches the *barrier*, an index that the leader sets (refill.py).
+
 Sources: thesis 10.2.1 (pipelining), paper section 7 (snapshots); the states are those of etcd-io/raft.
 """
 
@@ -82,7 +85,9 @@ class Progress:
     snapshot_received_bytes_max: int = 0  # the most that the follower ever had of the snapshot
     chunk_offset: int | None = None  # of the chunk that is being read or is unanswered
     receiving_until_tick: int = 0  # until then it counts as receiving data over a slow link, and so as alive
-    kept_entries_max: int = 0  # after its snapshot, the log is kept for it while it lacks fewer entries than this
+    # Once the follower has installed a snapshot, the leader delays compaction for it only while it lags by fewer
+    # entries than this.
+    kept_entries_max: int = 0
     refilling: int = 0  # its nonce if it is refilling (see `refill`), else 0
     barrier_index: LogIndex = LogIndex(0)  # the refill is complete at this index
     barrier_round: int = 0  # the heartbeat round that must confirm the barrier; 0: none yet
@@ -90,7 +95,7 @@ class Progress:
     round_index: LogIndex = LogIndex(0)  # a learner's catch-up round ends at this index; 0: no round has begun
     round_started_tick: int = 0
     is_caught_up: bool = False  # the last catch-up round was fast enough
-    applies_backlog: bool = False  # as its last answer to a heartbeat says
+    applies_backlog: bool = False  # Its last heartbeat response said that it has many entries left to apply.
 
     @property
     def can_send(self) -> bool:
@@ -150,6 +155,7 @@ class Progress:
         if self.state is ProgressState.REPLICATE:
             self.become_probe()
         elif self.state is ProgressState.PROBE and prev_index == self.next_index - 1:
+            # Go back by at least one entry, or as far as the hint says, but never to an acknowledged entry.
             self.next_index = LogIndex(max(min(prev_index, agree_index + 1), self.match_index + 1))
             self.probe_sent = False
 
@@ -182,10 +188,11 @@ class Progress:
         self.state = ProgressState.SNAPSHOT
         self.window.clear()
         self.snapshot = snapshot
-        self.snapshot_advanced_tick, self.snapshot_received_bytes_max = now_tick, 0
+        self.snapshot_advanced_tick = now_tick
+        self.snapshot_received_bytes_max = 0
         self.next_index = LogIndex(snapshot.index + 1)
 
-    def record_question(self, now_tick: int) -> None:
+    def record_offset_request(self, now_tick: int) -> None:
         """Record that the follower was asked how much of the snapshot it has. Earlier chunks no longer count."""
         self.chunk_offset = None
         self.probe_sent = True

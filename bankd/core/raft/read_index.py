@@ -23,10 +23,13 @@ changes or does not answer within an election timeout. Every read gets an answer
 
 If leader and follower are a quorum, as in a cluster of three, the request replaces the round. When the follower sent
 it, the follower had not voted in a newer term, and neither has the leader when it arrives. So no newer leader can have
-committed anything before the read. A refilling follower may have forgotten its vote: its request confirms nothing.
+committed anything before the read. A *refilling* follower, whose disk has lost entries (refill.py), may have forgotten
+its vote: its request confirms nothing.
 
 Limits: if the followers answer heartbeats but cannot write, reads wait for the no-op without a time limit. Their
 number is limited by `reads_waiting_max`.
+
+See tests/FAULTS.md for R02 and R03.
 """
 
 from collections import deque
@@ -46,14 +49,14 @@ READ_NUMBER_START_BOUND: Final = 1 << 62  # leaves enough numbers to count up wi
 
 @value_class
 class ReadRequest:
-    origin: NodeId
+    origin: NodeId  # the node on which the read was requested
     read_id: int
 
 
 @value_class
 class HeartbeatRound:
     number: int
-    index: LogIndex
+    index: LogIndex  # the commit index when the round started
     reads: list[ReadRequest]
 
 
@@ -90,7 +93,7 @@ class ReadIndex:
         self._replication = replication
         self.waiting: list[ReadRequest] = []  # for the next round
         self._rounds: deque[HeartbeatRound] = deque()
-        self._confirmed: dict[NodeId, int] = {}
+        self._confirmed: dict[NodeId, int] = {}  # the newest round that each member has confirmed
         self._quickest: Set[NodeId] = frozenset()  # the voters that confirmed the last round before all others
         self._read_count = 0  # reads in waiting and _rounds
         self._forwarded: dict[int, ForwardedRead] = {}  # by the number in the message, oldest first

@@ -20,6 +20,8 @@ durable, so late, repeated and reordered calls are harmless.
 Writes have numbers because (index, term) is not enough. Entry (5, term 1) can be overwritten by (5, term 2), and then
 return as (5, term 1) when the first leader is elected again. The completion of the first write must not count for the
 third (etcd's "ABA race", see `state.DiskWrites`).
+
+See tests/FAULTS.md for D10.
 """
 
 from collections.abc import Mapping

@@ -8,7 +8,9 @@ read; no message is sent for it alone.
 Rules:
 - A new leader first appends a no-op. Until it is committed, the commit index may be too low (5.4.2, 6.4).
 - The leader counts replicas only for entries of its own term. Older entries are committed with them (5.4.2, figure 8).
-- A refilling follower receives everything, and counts in no quorum.
+- A *refilling* follower has lost entries from its disk, and says so with a nonce in its responses. It receives
+  everything, but counts in no quorum until it reaches its *barrier*: the leader's last index when the nonce first
+  arrived. The leader sends the barrier only after a round of heartbeats has confirmed its leadership (refill.py).
 - A lost append is noticed when a heartbeat is answered and the append has been unanswered for `heartbeat_ticks`. The
   leader then sends an append without entries, and the follower's answer says what is missing.
 
@@ -109,7 +111,7 @@ class Replication:
         return self.active_members - {peer for peer, progress in self.progress.items() if progress.refilling}
 
     def is_spare(self, peer: NodeId) -> bool:
-        """Whether this leader's last commit did not wait for a member."""
+        """Whether this leader's last commit reached its quorum without `peer`."""
         return self.can_serve and self._reached_at_commit.get(peer, 0) < self._state.log.commit_index
 
     def progress_views(self) -> dict[NodeId, ProgressView]:
@@ -280,6 +282,7 @@ class Replication:
         progress = self.progress.get(wanted.to)
         if progress is not None and progress.snapshot == wanted.snapshot:
             progress.become_probe()
+            # Act as if a probe were in flight, so that the leader waits for a response before it tries again.
             progress.record_append(progress.match_index, 0, self._state.now_tick)
 
     @property

@@ -12,13 +12,16 @@ The follower says where to continue, so nothing depends on the leader's memory. 
 connection or a change of leader, the leader asks again, and a snapshot with the same content id continues where it
 stopped. Only one chunk is in flight to a follower, so that a snapshot does not fill the link and the disks.
 
-The driver reads the chunks (`ChunkWanted`, then `send_chunk`). The leader finishes a snapshot that it has begun to
-send, even when it has a newer one. The driver keeps the snapshot readable, and `compactable_index` keeps the entries
-after it, so that a slow follower never has to start over (R16). On a slow link, it also keeps them while they are
-sent. A follower no longer delays compaction (B1) if it is silent, if its snapshot makes no progress for long, or if it
-falls much further behind after the snapshot. It gets a newer snapshot later.
+`Replication` calls these functions. The *driver*, the I/O code around Raft, reads the chunks (`ChunkWanted`, then
+`send_chunk`). The leader finishes a snapshot that it has begun to send, even when it has a newer one. The driver keeps
+the snapshot readable, and `compactable_index` keeps the entries after it, so that a slow follower never has to start
+over (R16). On a slow link, it also keeps them while they are sent. A follower no longer delays compaction (B1) if it is
+silent, if its snapshot makes no progress for long, or if it falls much further behind after the snapshot. It gets a
+newer snapshot later.
 
 Source: paper section 7, InstallSnapshot RPC; thesis 5.1 for offsets chosen by the receiver.
+
+See docs/reference/guarantees.md for B1, and tests/FAULTS.md for R16.
 """
 
 from collections.abc import Mapping
@@ -48,7 +51,7 @@ def start(state: State, peer: NodeId, progress: Progress) -> None:
 def ask_received_bytes(state: State, peer: NodeId, progress: Progress) -> None:
     """Ask a follower how much of its snapshot it has: at the start, and when an answer is missing."""
     assert progress.snapshot is not None, f"no snapshot is being sent to {peer}"
-    progress.record_question(state.now_tick)
+    progress.record_offset_request(state.now_tick)
     state.send(SnapshotRequest(peer, state.node_id, state.term, progress.snapshot))
 
 
@@ -90,8 +93,8 @@ def _kept_after(state: State, progress: Progress, *, is_active: bool) -> LogInde
     """
     is_receiving = state.now_tick < progress.receiving_until_tick
     if progress.snapshot is not None:
-        moved_after = state.now_tick - STALLED_ELECTION_TIMEOUTS_MAX * state.options.election_ticks
-        advances = (is_active or is_receiving) and progress.snapshot_advanced_tick > moved_after
+        stall_cutoff_tick = state.now_tick - STALLED_ELECTION_TIMEOUTS_MAX * state.options.election_ticks
+        advances = (is_active or is_receiving) and progress.snapshot_advanced_tick > stall_cutoff_tick
         return progress.snapshot.index if advances else None
-    lacked_entries = state.log.last_index - progress.match_index
-    return progress.match_index if is_receiving and lacked_entries < progress.kept_entries_max else None
+    lag = state.log.last_index - progress.match_index
+    return progress.match_index if is_receiving and lag < progress.kept_entries_max else None

@@ -138,9 +138,10 @@ class State:
     snapshot: SnapshotRef | None  # the newest durable one on this node
     written_hard_state: HardState  # handed to the disk
     stable_hard_state: HardState  # confirmed by the disk
-    joined_with: DirectoryId | None = None  # None: this data directory is that of a first member
-    refill: Refill | None = None  # None: this node lost nothing, and counts in quorums
-    takes_commands: bool = True  # False: this node lacks room, so a follower stores little (see `follower`)
+    # The id of the data directory with which this node joined; None for a founding member.
+    joined_with: DirectoryId | None = None
+    refill: Refill | None = None  # set while this node recovers entries that its disk lost, and counts in no quorum
+    takes_commands: bool = True  # False: disk or memory is short, so a follower stores little (see `follower`)
     catches_up: bool = True  # False: there is no room even for the entries that a new leader needs
     applies_backlog: bool = False  # this node has so much to apply that another one should lead
     role: Role = Role.FOLLOWER
@@ -149,7 +150,7 @@ class State:
     now_tick: int = 0
     election_elapsed_ticks: int = 0  # since a leader was heard, a vote given or a campaign begun
     election_timeout_ticks: int = 0  # drawn again with every change of role
-    read_round: int = 0  # the newest one in a leader's heartbeat
+    read_round: int = 0  # the newest ReadIndex round that a leader's heartbeat has carried
     read_round_tick: int = -(2**62)  # when a new round last arrived, or this node last forwarded a read
     read_rounds_in_row: int = 0  # consecutive rounds up to `read_round`, each within a heartbeat of the last
     quick_until_tick: int = 0  # while there is no leader, election timeouts are short until then
@@ -175,15 +176,15 @@ class State:
 
     @property
     def _is_namesake(self) -> bool:
-        """Whether this node's name, in the configuration that it uses, means the node whose disk it replaces."""
+        """Whether the configuration means an earlier node with the same name, which this node has replaced."""
         if self.joined_with is None:
             return False
         recorded = dict(self.configuration.directory_ids).get(self.node_id)
         if recorded is not None:
             return recorded != self.joined_with
-        # A first member has no recorded id, and neither has the survivor of `force-new-cluster`. While the survivor is
-        # the only member, it starts every new term itself. So a newer term in which this node did not vote for itself
-        # shows that the configuration means another node.
+        # A founding member has no recorded id, and neither has the survivor of `force-new-cluster`. While the survivor
+        # is the only member, it starts every new term itself. So a newer term in which this node did not vote for
+        # itself shows that the configuration means another node.
         is_term_of_another = self.term > self.log.last_term and self.voted_for != self.node_id
         return is_term_of_another and self.configuration.members == {self.node_id}
 

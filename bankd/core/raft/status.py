@@ -1,4 +1,8 @@
-"""What a Raft node reports about itself: for its driver, for the replica, and for operators."""
+"""What a Raft node reports about itself: for its driver, for the replica, and for operators.
+
+The *driver* is the code that runs the pure Raft state machine, and does its I/O. A node uses the newest configuration
+in its log, committed or not. So different nodes *may use* the newest committed configuration, or any later one.
+"""
 
 from bankd.core.raft.configurations import Addresses, ConfigurationCodec, ConfigurationEntry
 from bankd.core.raft.messages import Configuration, Entry
@@ -135,9 +139,9 @@ class RaftStatus:
         return self._replication.can_serve
 
     def is_spare(self, peer: NodeId) -> bool:
-        """Whether this node leads, and its last commit did not wait for this member.
+        """Whether this node leads, and its last commit reached a quorum without `peer`.
 
-        Most likely the next one will not either.
+        The next commit will most likely not need that peer either.
         """
         return self._replication.is_spare(peer)
 
