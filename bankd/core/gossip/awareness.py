@@ -5,8 +5,9 @@ An answered probe lowers the score. A probe that fails without a single nack rai
 and so does having to refute a suspicion.
 
 **The awake clock** is our addition. It leaves out the time in which this node was paused (stopped, swapped out, or
-busy). The driver promises to call at the start of each period. If it calls much later, deadlines have passed while
-answers were waiting to be read. The clock then grants one probe timeout to read them.
+busy). The *driver*, the I/O code around the gossip protocol, calls `Mesh.tick` at the start of each probe period. If it
+calls much later, deadlines have passed while answers were waiting to be read. The clock then grants one probe timeout
+to read them.
 """
 
 from typing import Final
@@ -39,13 +40,15 @@ class AwakeClock:
     def __init__(self, grace_ns: int) -> None:
         self._grace_ns = grace_ns
         self._late_ns_max = grace_ns // 2  # a delay by the scheduler or the garbage collector counts as on time
-        self._grace_given_ns = -1  # the latest due time that has had its grace
-        self.lost_ns = 0
+        self._grace_given_ns = -1  # the latest due time that has had its grace; -1: none
+        self.lost_ns = 0  # the total pause: how far the awake clock is behind the driver's
 
     def read(self, now_ns: int, due_ns: int) -> int:
         """Return the awake time. `due_ns`: the awake time at which the next period begins, or should have begun."""
         late_ns = now_ns - self.lost_ns - due_ns
         if late_ns > self._late_ns_max:
+            # Set the clock back to the due time, and then by the grace period. Each due time gets the grace only once,
+            # or a driver that is always late would stop the clock.
             self.lost_ns += late_ns
             if due_ns > self._grace_given_ns:
                 self.lost_ns += self._grace_ns

@@ -1,7 +1,8 @@
-"""The mesh of one node: messages and time go in, messages and events come out.
+"""One node's part in the gossip protocol: messages and time go in, messages and events come out.
 
-Membership by SWIM with the refinements of Lifeguard (docs/internals/gossip.md). `Mesh` owns the shared state, and
-passes each message and each tick to its parts:
+The *mesh* is the set of nodes that track each other with SWIM and the refinements of Lifeguard
+(docs/internals/gossip.md). They exchange *claims*: statements about one member's incarnation, state and address. `Mesh`
+owns the shared state, and passes each message and each tick to its parts:
 
     local_member   what this node says about itself: joining, refuting              (SWIM 4.2)
     merge          merges the claims of others into the table (`member_table`)
@@ -13,9 +14,10 @@ passes each message and each tick to its parts:
     push_pull      exchanges whole tables, for what the broadcasts did not reach
     discovery      seeds, dead members, and the other half of a network partition
 
-The driver calls `tick` when `due_ns` has come, `step` with each message, and `ready` after either. All calls come from
-one thread. Nothing here blocks, reads a clock or does I/O. The same calls and the same random numbers give the same
-run. Messages may be lost, repeated, late and out of order, and no message raises an exception.
+The *driver*, which does the I/O, calls `tick` when `due_ns` has come, `step` with each message, and `ready` after
+either. All calls come from one thread. Nothing here blocks, reads a clock or does I/O. The same calls and the same
+random numbers give the same run. Messages may be lost, repeated, late and out of order, and no message raises an
+exception.
 
 The mesh says which nodes answer, and where. It changes no voter and decides no quorum.
 """
@@ -184,6 +186,7 @@ class Mesh:
     def _handle(self, message: GossipMessage) -> None:
         """Merge the claims of a message from another member, then act on its body."""
         known = self._state.members.get(message.sender)
+        # True if no member has mentioned the sender, or if it is dead or has left according to this node's table.
         was_unknown = message.sender not in self._unconfirmed if known is None else not known.is_live
         self._unconfirmed.confirm(message.sender)
         sender = self._merger.merge_sender(message.claims[0])
@@ -229,7 +232,10 @@ class Mesh:
     # Time
 
     def _read_clock(self, now_ns: int) -> None:
-        """Update the clocks, and forget all members if this node was paused for long."""
+        """Update the clocks, and forget all members if this node was paused for long.
+
+        Deadlines use `awake_ns`, which is the driver's time minus `lost_ns`, the time in which this node was paused.
+        """
         state = self._state
         state.now_ns = now_ns
         if not state.options.lifeguard:

@@ -1,4 +1,6 @@
-"""Discovery: find the first members, and find the other half again after a network partition.
+"""Find the first members of the gossip protocol, and find the other half again after a network partition.
+
+`Mesh` (core.py) calls `begin_period` once per SWIM period. A `Claim` has a member's name, address and state.
 
 A node that has not joined requests the member table from a seed (a configured address) in each period. After that,
 every `seek_periods`, it pings
@@ -38,8 +40,8 @@ class Discovery:
         self._push_pulls = push_pulls
         self._seeds: dict[str, NodeId | None] = dict.fromkeys(seeds)  # with the node that answered there
         self._former_addresses: list[str] = []  # of members that this node has forgotten
-        self._pinged_seed = (-1, "")  # the sequence and address of the last ping to a seed
-        self._periods_left = 0
+        self._pinged_seed = (-1, "")  # the sequence number and address of the last ping to a seed; -1: none yet
+        self._periods_left = 0  # until the next attempt
         self._round_robin = count()
 
     def add_seed(self, address: str) -> None:
@@ -76,11 +78,12 @@ class Discovery:
     def _ping_seed(self) -> None:
         if address := self._next([seed for seed in self._seeds if not self._is_live(seed)]):
             self._pinged_seed = (self._state.next_sequence(), address)
+            # The empty target lets any node at that address answer.
             self._state.send_to_seed(address, Ping(self._pinged_seed[0], NodeId("")))
 
     def _ping_dead_member(self) -> None:
         state = self._state
-        if len(state.members) == state.live_count + 1:
+        if len(state.members) == state.live_count + 1:  # All are live: the others, and this node.
             return
         dead = [record for record in state.members.values() if record.claim.state is MemberState.DEAD]
         if dead:
@@ -99,7 +102,7 @@ class Discovery:
         return False
 
     def _next(self, addresses: list[str]) -> str | None:
-        """Return the addresses in turn, without this node's own."""
+        """Return the next address in round-robin order, skipping this node's own, or None if there is no other."""
         own = self._state.local.claim.address
         others = [address for address in addresses if address != own]
         return others[next(self._round_robin) % len(others)] if others else None

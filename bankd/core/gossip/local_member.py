@@ -1,5 +1,9 @@
 """The claim that this node makes about itself: how it joins, and when it raises its incarnation.
 
+A *claim* is a gossiped statement about one member: its SWIM incarnation, state and address. Its `directory_id`
+identifies the member's data directory, and so tells apart two nodes with the same name. The *mesh* is the set of
+gossiping nodes.
+
 Only a member itself raises its incarnation. It does so when a claim of others would win against its own:
 
     others call it suspect or dead             it refutes that (SWIM, 4.2)
@@ -42,7 +46,7 @@ class LocalMember:
 
     def __init__(self, state: State) -> None:
         self._state = state
-        self._believed_max = INCARNATION_AT_START_MAX
+        self._believed_max = INCARNATION_AT_START_MAX  # the highest incarnation that others may attribute to this node
         self._is_name_taken = False  # by another live node, in the table that is being read
         # This node's incarnation after it last saw its own directory id at another address.
         self._incarnation_elsewhere = 0
@@ -106,6 +110,7 @@ class LocalMember:
         self._is_name_taken = False
 
     def _merge_other_node(self, claim: Claim) -> None:
+        """Handle a claim about a node that has this node's name, but another data directory."""
         mine = self._state.local.claim
         if claim.state not in LIVE_STATES:
             if claim.incarnation >= mine.incarnation:
@@ -132,6 +137,7 @@ class LocalMember:
         self.set_claim(attrs.evolve(self._state.local.claim, incarnation=claim.incarnation + 1))
 
     def _report_conflict(self, rival: Claim, *, keeper: Claim, other: Claim) -> None:
+        """Report once that `rival` uses this node's name. Of the two nodes, `keeper` keeps it and `other` does not."""
         local = self._state.local
         if local.rival_directory_id != rival.directory_id:
             local.rival_directory_id = rival.directory_id

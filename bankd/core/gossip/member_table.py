@@ -1,6 +1,8 @@
 """The member table: what this node knows about each other member.
 
-Each change of another member goes through it, and updates the live count, suspicions, events and broadcasts.
+The table has one `Record` per member, with the latest *claim*: the gossiped statement of that member's incarnation,
+state and address. A member is *live* while it is alive or suspect. Each change of another member goes through this
+module, which updates the live count, suspicions, events and broadcasts.
 
 `merge` decides what changes, and why. The table keeps dead members for a time, so that old messages do not revive them.
 """
@@ -17,7 +19,7 @@ class MemberTable:
     def __init__(self, state: State, suspicions: Suspicions) -> None:
         self._state = state
         self._suspicions = suspicions
-        self._forget_due_ns = 0
+        self._forget_due_ns = 0  # No dead member expires before this time.
 
     def add(self, claim: Claim) -> None:
         """Add a live member."""
@@ -76,6 +78,7 @@ class MemberTable:
     def _change_state(self, record: Record, before: Claim) -> None:
         state, after = self._state, record.claim
         was_live = before.state in LIVE_STATES
+        # A node with another data directory has the name now.
         is_other_node = after.directory_id != before.directory_id
         self._suspicions.end(after.node_id)
         if after.state is not before.state:
@@ -110,7 +113,7 @@ class MemberTable:
 
         It removes half in one step because each call looks at the whole table.
         """
-        if len(self._state.members) == self._state.live_count + 1:
+        if len(self._state.members) == self._state.live_count + 1:  # `live_count` excludes this node.
             return False
         others = sorted(self._not_live_others(), key=lambda record: record.since_ns)
         for record in others[: (len(others) + 1) // 2]:

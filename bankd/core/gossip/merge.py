@@ -1,9 +1,11 @@
 """Merge the claims of other members into the member table.
 
-A claim states a node's incarnation, state and address. `merge_claims` says which of two claims about one node wins. But
-a claim that a member is dead, or that another node has its name, may come from a member that was cut off, paused or
-wrong. So this node does not believe such a claim about a member that is live here. It marks the member suspect and
-pings it with that claim. The member's ack refutes the claim; without an ack it is dead after the usual timeout.
+A *claim* is a gossiped statement of a node's incarnation, state and address. Its `directory_id` tells apart two nodes
+with the same name, and incarnation 0 means that the node has not joined. A member is *live* while it is alive or
+suspect. `merge_claims` says which of two claims about one node wins. But a claim that a member is dead, or that another
+node has its name, may come from a member that was cut off, paused or wrong. So this node does not believe such a claim
+about a member that is live here. It marks the member suspect and pings it with that claim. The member's ack refutes the
+claim; without an ack it is dead after the usual timeout.
 
 A node that is not in the table is pinged first, and added when it answers (`unconfirmed`).
 
@@ -94,7 +96,7 @@ class ClaimMerger:
         for suspect in dead:
             record = self._state.members[suspect]
             self._table.update(record, attrs.evolve(record.claim, state=_DEAD, suspected_by=NodeId("")))
-            if record.successor is not None:
+            if record.successor is not None:  # Another node was waiting for this name.
                 self.merge(record.successor)
                 record.successor = None
 
@@ -109,6 +111,7 @@ class ClaimMerger:
             self._table.add(claim)
 
     def _merge_known(self, record: Record, claim: Claim, from_itself: bool) -> None:
+        """Merge a claim about a name that is in the table, by the rules in the module's docstring."""
         known = record.claim
         believed_max = max(known.incarnation, INCARNATION_FROM_OTHERS_MAX)
         if claim.incarnation > believed_max + (REFUTATIONS_MISSED_MAX if from_itself else 0):

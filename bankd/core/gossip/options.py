@@ -1,6 +1,7 @@
-"""Options of the mesh, and its source of randomness.
+"""The options of the SWIM gossip protocol (the *mesh*), and its source of randomness.
 
-Times are nanoseconds of the driver's clock. The period is the basic unit: a member probes one other in each.
+Times are in nanoseconds. The period is the basic unit: in each period, a member probes one other member. If no ack
+arrives, it asks other members, the *helpers*, to ping the target.
 """
 
 from typing import Final, Protocol

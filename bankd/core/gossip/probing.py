@@ -10,6 +10,9 @@ round, so it probes each member within two rounds.
 
 A helper that gets no ack answers with a nack, which proves that the helper is reachable. If no helper answers at all,
 the prober itself may be the slow one, and its awareness score rises. With a higher score each probe takes more periods.
+
+A `Claim` has a member's name, address and state, and a `Record` is its entry in the member table. Deadlines use the
+*awake clock* (`awake_ns`), which leaves out the time in which this node was paused (awareness.py).
 """
 
 from typing import Final
@@ -115,6 +118,7 @@ class Prober:
             self._merger.suspect(probe.target)
 
     def _next_target(self) -> Record | None:
+        """Return the next live member of this round, or start a new round. New members join at random positions."""
         members = self._state.members
         for node_id in self._state.new_members:
             self._order.insert(self._state.random.below(len(self._order) + 1), node_id)

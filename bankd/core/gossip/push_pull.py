@@ -1,5 +1,8 @@
 """Push/pull: two members exchange their whole tables (anti-entropy). This finds what no broadcast reached.
 
+A member's *table* has one *claim* for each node that it knows: that node's incarnation, state and address. The *mesh*
+is the set of all gossiping nodes. `PushPull` messages come in three forms:
+
     table request    PushPull without members, reply wanted            from a node that joins, to a seed
     table            all members that the sender knows, reply wanted   the answer to a request; also at intervals
     missing claims   no reply wanted                                   the answer to a table
@@ -51,7 +54,7 @@ class PushPulls:
         self._state.send(to, PushPull(self._table(), reply_wanted=True))
 
     def handle(self, sender: Claim, push_pull: PushPull) -> None:
-        if push_pull.members or not push_pull.reply_wanted:
+        if push_pull.members or not push_pull.reply_wanted:  # anything but a table request
             for claim in push_pull.members:
                 self._merger.merge(claim)
             self._local.finish_table()
@@ -73,6 +76,7 @@ class PushPulls:
         )
 
     def _missing_in(self, theirs: tuple[Claim, ...]) -> tuple[Claim, ...]:
+        """Return this node's claims that would add something to the table `theirs`."""
         known = {claim.node_id: claim for claim in theirs}
         return tuple(claim for claim in self._table() if _is_newer(claim, known.get(claim.node_id)))
 

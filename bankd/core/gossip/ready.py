@@ -1,4 +1,4 @@
-"""The output of the mesh: messages for the driver to send, and events for it to log.
+"""The output of the gossip protocol (the *mesh*): messages for its I/O *driver* to send, and events to log.
 
 `Mesh.ready()` returns each item once. The protocol tolerates loss, so the driver drops a message that it cannot
 send immediately.
@@ -14,7 +14,7 @@ from bankd.types import DirectoryId, NodeId
 class Member:
     """What this node knows about a member. The mesh owns and changes it: only read it, and keep no reference."""
 
-    claim: Claim
+    claim: Claim  # the latest statement of its incarnation, state and address
     since_ns: int  # when this node put the member into its present state
     last_heard_ns: int  # when the latest message from it arrived
     rtt_ns: int | None = None  # of the latest probe that it answered directly
@@ -34,7 +34,7 @@ class StateChanged:
     node_id: NodeId
     incarnation: int
     before: MemberState
-    state: MemberState
+    state: MemberState  # the new state
     suspected_by: NodeId = NodeId("")  # the member that got no ack from a suspect; empty: not known
 
 
@@ -60,7 +60,8 @@ class Refuted:
 class NameTaken:
     """Two nodes use one name.
 
-    `directory_id` keeps it. The other node, at `address`, cannot join until the first one is dead.
+    The node whose data directory has `directory_id` keeps the name. The other node, at `address`, cannot join until the
+    first one is dead.
 
     Equal directory ids: two processes run with copies of one data directory, and the members see sometimes one,
     sometimes the other.

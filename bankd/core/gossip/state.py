@@ -1,6 +1,7 @@
-"""The state that the parts of one mesh share: members, time, and the messages to send.
+"""The state that the modules of one node's gossip protocol share: members, time, and the messages to send.
 
-Each part owns what only it needs. This module makes no decisions.
+`Mesh` (core.py) creates the state, and passes it to each module. This module makes no decisions. A *claim* is a
+statement of one member's incarnation, state and address, and every message carries some claims.
 """
 
 from typing import Final
@@ -40,14 +41,15 @@ class State:
     cluster_id: ClusterId
     options: MeshOptions
     random: RandomSource
-    local: Record
+    local: Record  # this node
     members: dict[NodeId, Record]  # including `local`
-    now_ns: int  # by the driver's clock
-    awake_ns: int  # by the awake clock, which all deadlines use
+    now_ns: int  # the time that the caller of `Mesh` passed in last
+    # The same without the time in which this node was paused; the deadlines of probes and suspicions use it.
+    awake_ns: int
     live_count: int = 0
     new_members: list[NodeId] = attrs.field(factory=list)  # not yet in the order of probes
     sender: NodeId = NodeId("")  # of the message that is being handled
-    sequence: int
+    sequence: int  # the sequence number of the last ping
     messages_with_broadcasts: int = 0  # sent in this period
     awareness: Awareness = attrs.field(factory=Awareness)
     broadcasts: Broadcasts = attrs.field(factory=Broadcasts)

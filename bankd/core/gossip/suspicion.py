@@ -25,12 +25,12 @@ from bankd.types import NodeId
 
 @attrs.define(eq=False)
 class _Suspicion:
-    since_ns: int  # all times are by the awake clock
+    since_ns: int  # All times are by the awake clock, which leaves out this node's own pauses (awareness.py).
     shortest_ns: int
     confirmations_wanted: int  # for the shortest timeout
     due_ns: int
     suspected_by: set[NodeId]
-    has_final_ping: bool = False
+    has_final_ping: bool = False  # The final ping was sent, and the suspect is dead at `due_ns`.
 
 
 class Suspicions:
@@ -100,7 +100,7 @@ class Suspicions:
             suspicion.due_ns = suspicion.since_ns + self._timeout_ns(suspicion)
 
     def _timeout_ns(self, suspicion: _Suspicion) -> int:
-        confirmed = len(suspicion.suspected_by) - 1
+        confirmed = len(suspicion.suspected_by) - 1  # The first member raised the suspicion, and does not confirm it.
         if confirmed >= suspicion.confirmations_wanted:
             return suspicion.shortest_ns
         longest_ns = suspicion.shortest_ns * self._options.suspicion_max_mult

@@ -1,9 +1,10 @@
 """Unconfirmed members: nodes that other members mention, and that have not answered this node yet.
 
-One message can name a thousand nodes that do not exist. If they entered the table, it would have no room for real
-members, and probes would find a dead member late. So this node pings each node that it only hears about, and adds it to
-the table when it answers. It does the same with a member that allegedly has an incarnation too high to believe from
-others: the member may have refuted a false claim, and this node may have a false address of it.
+Gossip messages carry *claims*, which state a node's incarnation, state and address. One message can name a thousand
+nodes that do not exist. If they entered the table, it would have no room for real members, and probes would find a dead
+member late. So this node pings each node that it only hears about, and adds it to the table when it answers. It does
+the same with a member that allegedly has an incarnation too high to believe from others: the member may have refuted a
+false claim, and this node may have a false address of it.
 
 **The number of pings** follows the answers, as a TCP sender's window does. This node sends a few in each period. Each
 answer allows two more immediately, so a new node knows a large mesh after a few round trips. After a period without
