@@ -1,6 +1,7 @@
 """The table of columns, which describes each field of a row of the history once.
 
-Every row has the REQUIRED columns. The ledger's rules are written in their terms, and it stores them in arrays.
+A *row* is one recorded transfer, or one leg of a transaction. Every row has the REQUIRED columns. The ledger's rules
+are written in their terms, and it stores them in arrays.
 
 Few rows have a value in an OPTIONAL column. The code that validates, stores, compares, hashes, encodes and prints such
 values loops over this table, and does not name a column. The values travel in a mapping from the name of a column,
@@ -15,6 +16,8 @@ tests/core/test_columns.py compares them with this table. docs/internals/develop
 
 The table is a stored format, because digests, snapshots and history files follow from it. A released column never
 changes, and a new column is added at the end.
+
+See docs/reference/rules.md for K3 and K63.
 """
 
 from collections.abc import Mapping, Sequence
@@ -108,12 +111,12 @@ def _of_legs(
 # proto/ledger.proto says what most of them mean.
 OF_LEGS: Final = (
     _of_legs(9, "kind", Kind.ROW_KIND, 16),  # a transfer has no value
-    _of_legs(10, "leg", Kind.NUMBER, LEGS_MAX),
-    _of_legs(11, "legs", Kind.NUMBER, LEGS_MAX),
+    _of_legs(10, "leg", Kind.NUMBER, LEGS_MAX),  # its number in the transaction, from 1
+    _of_legs(11, "legs", Kind.NUMBER, LEGS_MAX),  # how many legs the transaction has
     _of_legs(12, "value_date", Kind.DATE, 10),
     _of_legs(13, "labels", Kind.LABELS, LABELS_BYTES_MAX),
     _of_legs(14, "caller", Kind.TEXT, ID_BYTES_MAX, compared=False),  # a node adds it, also to a batch of transfers
-    _of_legs(15, "asked", Kind.NUMBER, compared=False),  # a retry is compared with this instead of the amount
+    _of_legs(15, "asked", Kind.NUMBER, compared=False),  # the requested amount, with which a retry is compared
     _of_legs(16, "up_to", Kind.FLAG, 1),
     _of_legs(17, "sweep", Kind.FLAG, 1),
     _of_legs(18, "force", Kind.FLAG, 1),
@@ -132,7 +135,7 @@ OF_LEGS: Final = (
     # same transaction. That opening was undone, so the account has no number. 1 means the source, and 2 the target.
     _of_legs(30, "undone", Kind.NUMBER, 2, compared=False),
     _of_legs(31, "hold", Kind.ID, ID_BYTES_MAX, since=8),
-    _of_legs(32, "held", Kind.NUMBER, compared=False, since=8),
+    _of_legs(32, "held", Kind.NUMBER, compared=False, since=8),  # what the hold still reserves after this row
     _of_legs(33, "released", Kind.NUMBER, compared=False, since=8),
     _of_legs(34, "rest", Kind.FLAG, 1, since=8),
     _of_legs(35, "keep_open", Kind.FLAG, 1, since=8),
@@ -145,11 +148,13 @@ OF_LEGS: Final = (
     _of_legs(41, "continues", Kind.FLAG, 1, since=10),
     _of_legs(42, "spend_until", Kind.TIME, since=10),
     _of_legs(43, "to_ceiling", Kind.FLAG, 1, since=11),
-    _of_legs(44, "at_most", Kind.SIGNED, since=11),  # It is never negative, but a seal keeps a 0 only in this kind.
-    # Without it, a row alone could not tell the refused end of a waterfall from that of a chain of sources.
+    # It is never negative, but an audit seal (books/seal) keeps the value 0 only in a SIGNED column.
+    _of_legs(44, "at_most", Kind.SIGNED, since=11),
+    # What a refused waterfall (one source, several targets) could not pay to any target. Without it, its last row would
+    # look like that of a refused payment from several sources.
     _of_legs(45, "left_over", Kind.NUMBER, compared=False, since=11),
     _of_legs(46, "beyond_hold", Kind.FLAG, 1, since=12),
-    _of_legs(47, "beyond", Kind.NUMBER, compared=False, since=12),
+    _of_legs(47, "beyond", Kind.NUMBER, compared=False, since=12),  # the part of a capture that its hold did not cover
     # It replaces `hold` in a capture with `beyond_hold` that took nothing from a hold. Indexes and readers follow only
     # `hold`, so such a row cannot be attached to the hold of another tenant (K63).
     _of_legs(48, "named_hold", Kind.ID, ID_BYTES_MAX, since=12),

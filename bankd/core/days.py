@@ -16,6 +16,7 @@ _LAST_ZONE_HOURS: Final = 12  # a day ends last at UTC-12
 
 
 def is_day(text: str) -> bool:
+    """Whether the text is a valid date in the form YYYY-MM-DD."""
     if (found := _DAY.fullmatch(text)) is None:
         return False
     year, month, day = map(int, found.groups())
@@ -36,6 +37,7 @@ def month_days(year: int, month: int) -> int:
 def ended_everywhere_ns(day: str) -> int:
     """Return the time from which this day is over in every time zone: noon of the next day in UTC."""
     year, month, day_of_month = map(int, day.split("-"))
+    # Count the days from 1970 up to and including this one, which gives the midnight at its end in UTC.
     days = 365 * (year - 1970) + _leap_days_before(year) - _leap_days_before(1970)
     days += sum([month_days(year, earlier) for earlier in range(1, month)]) + day_of_month
     return (24 * days + _LAST_ZONE_HOURS) * _HOUR_NS

@@ -1,7 +1,8 @@
 """Tell from round-trip times whether the quorum is far away, so that more requests should be in flight.
 
-Near the quorum, calls gather while one or two requests are in flight, and then share the next one. That saves CPU time.
-Far from it, the same wait would cost each call up to another round trip.
+The client uses this for its batches of calls, and the replica for its ReadIndex rounds. Near the quorum, calls
+accumulate while one or two requests are in flight, and then share the next one. That saves CPU time. Far from it, the
+same wait would cost each call up to another round trip.
 
 A busy cluster is slow, too, and more requests would make it slower. Two signs tell load from distance:
 
@@ -15,10 +16,10 @@ from collections import deque
 from math import inf
 from typing import Final
 
-FAR_S: Final = 0.01  # Zones of one region are 1 or 2 ms apart.
+FAR_S: Final = 0.01  # A shorter round trip is near. Zones of one region are 1 or 2 ms apart.
 FAR_IN_FLIGHT_MAX: Final = 32
-SAMPLES_MIN: Final = 3
-QUEUEING_FACTOR_MAX: Final = 1.5
+SAMPLES_MIN: Final = 3  # consecutive slow round trips before the quorum counts as far
+QUEUEING_FACTOR_MAX: Final = 1.5  # An average above this multiple of the shortest round trip means load.
 AVERAGED_SAMPLES: Final = 8
 
 
@@ -45,6 +46,7 @@ class Distance:
             samples_s.clear()
             return
         samples_s.append(round_trip_s)
+        # The plain mean of the first AVERAGED_SAMPLES samples, and an exponential moving average after that.
         self._average_s += (round_trip_s - self._average_s) / min(len(samples_s), AVERAGED_SAMPLES)
         self.is_far = (
             now_s >= self._near_until_s

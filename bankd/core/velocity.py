@@ -2,8 +2,14 @@
 
 A velocity limit caps the amount or the number of an account's payments per day, week or month (K43).
 
+A packed limit is `direction,period,UTC offset in minutes,amount,count`, where an empty field means no cap. For example,
+`out,day,60,5000,` caps the outgoing amount at 5000 a day in UTC+1. Limits are joined by `;`. A packed `LimitUse`, which
+says how much of a limit is used, is `limit;amount;count;resets_ns`.
+
 The ledger does not use `datetime`, which has a clock. So the ends of periods are computed here, in the Gregorian
 calendar. A week begins on Monday.
+
+See docs/reference/rules.md for K43.
 """
 
 import re
@@ -95,8 +101,8 @@ def is_use(packed: str) -> bool:
 
 
 def _is_valid(limit: Limit) -> bool:
-    named = [figure for figure in (limit.amount, limit.count) if figure is not None]
-    return bool(named) and max(named) <= BALANCE_MAX and limit.utc_offset_minutes in UTC_OFFSETS_MINUTES
+    caps = [figure for figure in (limit.amount, limit.count) if figure is not None]
+    return bool(caps) and max(caps) <= BALANCE_MAX and limit.utc_offset_minutes in UTC_OFFSETS_MINUTES
 
 
 def _pack_limit(limit: Limit) -> str:

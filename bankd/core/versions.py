@@ -22,8 +22,8 @@ Rules:
 
 The value `version_max` is the newest version that a release reads. It is passed in where a node starts, so that tests
 and the simulator can run old and new nodes together: a node with `version_max` 1 behaves as bank-cluster 0.1.0.
-No published release has `version_max` 7 or 8. So clients do not tell such builds apart, but clusters may have these
-versions.
+No published release has `version_max` 7 or 8. So clients need not recognize such nodes, although a cluster may still be
+at version 7 or 8.
 """
 
 from collections.abc import Mapping
@@ -75,7 +75,7 @@ PERIODS_SINCE: Final = 9  # closed periods
 SPENDING_SINCE: Final = 10  # chains of legs, and `spend_until`
 WATERFALLS_SINCE: Final = 11  # `to_ceiling` and `at_most`
 CARDS_SINCE: Final = 12  # extensions of holds, and captures beyond them
-CALLS_CHECKED_SINCE: Final = 3  # every node checks what its clients may do, so `auth.required` counts
+CALLS_CHECKED_SINCE: Final = 3  # every node checks its clients' permissions, so `auth.required` takes effect
 
 KINDS_OF_HOLDS: Final = frozenset({LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE, LegKind.EXPIRE})
 
