@@ -1,5 +1,9 @@
 """The flags of `bankd sim`, and which of them can be combined.
 
+A *plan* lists the nodes, faults and client calls of one simulated run. It is generated ("drawn") from a seed, or read
+from a file. `bankd sim` runs either one plan (`one.py`) or the plans of many seeds (`many.py`). With `--mesh`, it
+simulates only the gossip protocol, instead of a cluster of Raft replicas.
+
 The exit code is 0 if nothing failed, 8 if something did, 130 after Ctrl-C, SIGTERM and SIGHUP, and 2 if the output or a
 file cannot be written.
 """
@@ -20,10 +24,10 @@ JOBS_MAX: Final = 1_000  # each is a process
 DAY_S: Final = 86_400
 
 # Flags that apply only to one run, to many runs, to plans drawn from seeds, and to clusters of replicas.
-ONE_RUN: Final = ("shrink", "transcript", "history", "trace")
-MANY_RUNS: Final = ("count", "hours", "jobs", "failures")
-SEEDS: Final = ("nodes", "seconds", "members")
-OF_CLUSTERS: Final = ("nodes", "seconds", "history")
+ONE_RUN_FLAGS: Final = ("shrink", "transcript", "history", "trace")
+MANY_RUNS_FLAGS: Final = ("count", "hours", "jobs", "failures")
+SEED_FLAGS: Final = ("nodes", "seconds", "members")
+CLUSTER_FLAGS: Final = ("nodes", "seconds", "history")
 
 
 def declare(parser: Parser) -> None:
@@ -71,13 +75,13 @@ def one_run(options: argparse.Namespace) -> int:
     from bankd.simulator.campaign import one
     from bankd.simulator.campaign.run import CLUSTERS, GOSSIP, SECONDS, Seed
 
-    wanted = one.RunOptions(options.shrink, options.transcript, options.history, options.trace, options.json)
+    run_options = one.RunOptions(options.shrink, options.transcript, options.history, options.trace, options.json)
     if options.plan is None:
         nodes = options.members if options.mesh else options.nodes
-        return one.run_drawn(Seed(options.seed, nodes, options.seconds or SECONDS, options.mesh), wanted)
+        return one.run_drawn(Seed(options.seed, nodes, options.seconds or SECONDS, options.mesh), run_options)
     if options.mesh:
-        return one.run_file(GOSSIP, options.plan, wanted)
-    return one.run_file(CLUSTERS, options.plan, wanted)
+        return one.run_file(GOSSIP, options.plan, run_options)
+    return one.run_file(CLUSTERS, options.plan, run_options)
 
 
 def many_runs(options: argparse.Namespace) -> int:
@@ -111,12 +115,12 @@ def refuse_misplaced(options: argparse.Namespace) -> None:
     if options.json and options.trace:
         raise UsageError("--trace is for people and --json for programs: leave one out (see bankd sim --help)")
     if options.mesh:
-        refuse(OF_CLUSTERS, "clusters")
+        refuse(CLUSTER_FLAGS, "clusters")
     else:
         refuse(("members",), "meshes")
     if options.plan is not None:
-        refuse(SEEDS, "seeds, a plan says its own")
+        refuse(SEED_FLAGS, "seeds, a plan says its own")
     if options.plan is not None or options.seed is not None:
-        refuse(MANY_RUNS, "many seeds")
+        refuse(MANY_RUNS_FLAGS, "many seeds")
     else:
-        refuse(ONE_RUN, "one run, of --seed or --plan")
+        refuse(ONE_RUN_FLAGS, "one run, of --seed or --plan")

@@ -25,7 +25,7 @@ from bankd.simulator.campaign.run import GAP, NS, SECONDS, Result, Seed, run_see
 from bankd.simulator.campaign.workers import Lost, results
 
 REPORT_S: Final = 30.0  # between two lines of progress, if they are not redrawn
-SEEDS_END: Final = 10**12  # short enough to type
+SEEDS_END: Final = 10**12  # A random first seed is below this, so that it is short enough to type.
 HOUR_S: Final = 3600
 
 
@@ -33,14 +33,14 @@ HOUR_S: Final = 3600
 class CampaignOptions:
     """The settings of a campaign. If `count` or `hours` is None, that limit does not apply."""
 
-    first: int
+    first: int  # the first seed
     count: int | None
     hours: float | None
-    jobs: int
-    failures: Path
-    nodes: int | None = None
-    seconds: int = SECONDS
-    mesh: bool = False
+    jobs: int  # the number of worker processes
+    failures: Path  # the file to which failing seeds are appended
+    nodes: int | None = None  # None lets each seed choose the number of nodes.
+    seconds: int = SECONDS  # how long each run injects faults, in simulated time
+    mesh: bool = False  # whether to simulate only the gossip protocol
 
     def seed(self, number: int) -> Seed:
         return Seed(number, self.nodes, self.seconds, self.mesh)
@@ -59,9 +59,9 @@ class Failure:
     """A seed that broke an invariant, or that has no result (`LOST`)."""
 
     seed: Seed
-    invariant: str
-    at_ns: int | None
-    sentence: str
+    invariant: str  # its id in docs/reference/guarantees.md, "CRASH", or "LOST"
+    at_ns: int | None  # the simulated time of the violation; None if the run has no result
+    sentence: str  # a one-line description
 
 
 class Campaign:
@@ -78,7 +78,7 @@ class Campaign:
         self.all_saved = True  # every failing seed is in the file
         self._run = run
         self._in_progress: set[int] = set()
-        self._next = options.first
+        self._next_seed = options.first
         self._began_s = time.monotonic()
 
     @property
@@ -88,14 +88,14 @@ class Campaign:
     @property
     def resume_at(self) -> int:
         """All seeds before this one have been run."""
-        return min(self._in_progress, default=self._next)
+        return min(self._in_progress, default=self._next_seed)
 
     def carry_out(self, progress: "Progress") -> None:
         """Run the seeds. Ctrl-C, SIGTERM and SIGHUP end it early, with `interrupted`."""
         with end_signals_interrupt(), closing(results(self._run, self._seeds(), jobs=self.options.jobs)) as completed:
             try:
                 for seed, result in completed:
-                    self._take(seed, result, progress)
+                    self._add_result(seed, result, progress)
                     progress.show(self)
             except KeyboardInterrupt:
                 ignore_end_signals()
@@ -106,22 +106,24 @@ class Campaign:
     def _seeds(self) -> Iterator[Seed]:
         for seed in self.options.seeds():
             self._in_progress.add(seed.number)
-            self._next = seed.number + 1
+            self._next_seed = seed.number + 1
             yield seed
 
-    def _take(self, seed: Seed, result: Result | Lost, progress: "Progress") -> None:
+    def _add_result(self, seed: Seed, result: Result | Lost, progress: "Progress") -> None:
         self._in_progress.discard(seed.number)
         if isinstance(result, Lost):
-            self._record(Failure(seed, "LOST", None, result.why.strip().splitlines()[-1]), result.why, progress)
+            self._record_failure(Failure(seed, "LOST", None, result.why.strip().splitlines()[-1]), result.why, progress)
             return
         self.runs += 1
         self.sizes[result.nodes] += 1
         self.faults.update(result.faults)
         self.counts.update(result.counts)
         if (broken := result.broken) is not None:
-            self._record(Failure(seed, broken.invariant, broken.at_ns, broken.sentence), broken.report, progress)
+            self._record_failure(
+                Failure(seed, broken.invariant, broken.at_ns, broken.sentence), broken.report, progress
+            )
 
-    def _record(self, failure: Failure, report: str, progress: "Progress") -> None:
+    def _record_failure(self, failure: Failure, report: str, progress: "Progress") -> None:
         self.failures.append(failure)
         # Write the file before printing, so that the seed is saved even if the process is killed meanwhile.
         try:
@@ -248,8 +250,13 @@ def table(campaign: Campaign) -> str:
         return "\n".join([*lines, "", "No invariant broke." if campaign.runs else "Nothing was run."])
     failures = sorted(campaign.failures, key=lambda failure: failure.seed.number)
     cells = [
-        (str(one.seed.number), one.invariant, "-" if one.at_ns is None else f"{one.at_ns / NS:.3f}s", one.sentence)
-        for one in failures
+        (
+            str(failed.seed.number),
+            failed.invariant,
+            "-" if failed.at_ns is None else f"{failed.at_ns / NS:.3f}s",
+            failed.sentence,
+        )
+        for failed in failures
     ]
     lines += ["", *aligned([("SEED", "BROKE", "AT", "WHAT"), *cells], right=(0, 2)), ""]
     return "\n".join([*lines, "To see one of them again:", *(f"  {failure.seed.command}" for failure in failures)])
@@ -260,8 +267,8 @@ def aligned(rows: Sequence[Sequence[str]], *, right: Sequence[int]) -> list[str]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return [
         GAP.join(
-            cell.rjust(width) if place in right else cell.ljust(width)
-            for place, (cell, width) in enumerate(zip(row, widths, strict=True))
+            cell.rjust(width) if column_index in right else cell.ljust(width)
+            for column_index, (cell, width) in enumerate(zip(row, widths, strict=True))
         ).rstrip()
         for row in rows
     ]

@@ -1,4 +1,9 @@
-"""Run one plan and print its result. If it breaks an invariant, optionally shrink it."""
+"""Run one plan and print its result. If it breaks an invariant, optionally shrink it.
+
+This implements `bankd sim --seed` and `bankd sim --plan`. A *plan* lists the nodes, faults and client calls of a
+simulated run. *Shrinking* removes as much of a plan as possible while the same invariant still breaks. A *transcript*
+is a plan saved as text. A *history* has the clients' calls and responses, for `bankd check-history`.
+"""
 
 import json
 import sys
@@ -26,7 +31,7 @@ P = TypeVar("P", bound=Plan | GossipPlan)
 
 PLAN_BYTES_MAX: Final = 256 << 20  # A plan takes some kilobytes for each simulated second.
 SHRINK_RUNS_MAX: Final = 1_000
-FROM: Final = "# from: "  # in a transcript, before the command that drew the plan
+ORIGIN_PREFIX: Final = "# from: "  # in a transcript, before the command that drew the plan
 
 
 @attrs.frozen
@@ -62,7 +67,9 @@ def run_file(simulator: Simulator[P], file: Path, options: RunOptions) -> int:
     command = shell_command(simulator.command, file)
     # If the transcript overwrites this file, keep the file's "from" line, so that it does not refer to itself.
     is_replaced = options.transcript is not None and options.transcript.resolve() == file.resolve()
-    origins = (line.removeprefix(FROM) for line in text.splitlines() if is_replaced and line.startswith(FROM))
+    origins = (
+        line.removeprefix(ORIGIN_PREFIX) for line in text.splitlines() if is_replaced and line.startswith(ORIGIN_PREFIX)
+    )
     return run(simulator, simulator.loads(text), command, next(origins, command), options)
 
 
@@ -100,6 +107,7 @@ def run(simulator: Simulator[P], plan: P, command: str, origin: str, options: Ru
 
 
 def described(plan: Plan | GossipPlan, result: Result) -> list[str]:
+    """Return the lines that summarize a run, preceded by the report of its violation if it has one."""
     faults = ", ".join(f"{count} {kind}" for kind, count in sorted(result.faults.items()))
     sizes = GAP.join(counted(count, what) for what, count in sizes_of(plan).items() if what != "fault")
     work, *others = work_of(result.counts)
@@ -173,13 +181,14 @@ class Search(Generic[P]):
         except RunsSpent:
             self.unfinished = RUNS_SPENT
         end = self.unfinished or "nothing more can go"
-        tell(f"{_clear()}{before} became {self._sizes()} in {counted(self.runs, 'run')}; {end}\n")
+        tell(f"{_clear_line()}{before} became {self._sizes()} in {counted(self.runs, 'run')}; {end}\n")
 
     def _breaks(self, candidate: P) -> bool:
+        """Run a smaller plan, and return whether it has the same kind of violation. Raises RunsSpent."""
         if self.runs >= SHRINK_RUNS_MAX:
             raise RunsSpent
-        if _clear():
-            tell(f"{_clear()}{counted(self.runs, 'run')}: {self._sizes()} are left", verbatim=True)
+        if _clear_line():
+            tell(f"{_clear_line()}{counted(self.runs, 'run')}: {self._sizes()} are left", verbatim=True)
         broken = self._simulator.run_fast(candidate).broken
         self.runs += 1
         if broken is None or broken.kind != self.broken.kind:
@@ -192,7 +201,8 @@ class Search(Generic[P]):
         return f"{', '.join(sizes)} and {last}"
 
 
-def _clear() -> str:
+def _clear_line() -> str:
+    """Return the escape sequence that erases the progress line, or "" if stderr is not a terminal."""
     return CLEAR_LINE if sys.stderr.isatty() else ""
 
 
@@ -202,7 +212,7 @@ def _clear() -> str:
 def transcript(plan: str, broken: Broken | None, origin: str, search: Search[P] | None) -> str:
     """A plan as text, with what it breaks and where it comes from."""
     lines = [] if broken is None else [f"# {broken.invariant}: {broken.sentence}"]
-    lines.append(f"{FROM}{origin}")
+    lines.append(f"{ORIGIN_PREFIX}{origin}")
     if search is not None and search.unfinished:
         lines.append(f"# shrunk in {counted(search.runs, 'run')}; {search.unfinished}")
     return "\n".join([*lines, plan])

@@ -1,6 +1,10 @@
-"""One run of a cluster or of a gossip cluster: how it is drawn, carried out and described.
+"""Generate, run and summarize one simulated run, behind one interface for both kinds of cluster.
 
-Results are small values, because they cross from a worker's process to the campaign's.
+`CLUSTERS` simulates Raft replicas, and `GOSSIP` simulates members that only gossip. Each generates ("draws") a *plan*
+from a seed: the nodes, faults and client calls of the run. `one.py` and `many.py` are the callers. A *trace* describes
+the events of a run, in one column of notes for each node.
+
+Results are small values, because a worker process sends them to its parent.
 """
 
 import re
@@ -81,11 +85,14 @@ class Broken:
 
     @property
     def sentence(self) -> str:
+        """The first line of `text`."""
         return self.text.partition("\n")[0]
 
 
 @attrs.frozen
 class Result:
+    """The summary of a run. `broken` is None if it passed. `digest` is the hash of its trace, if it was traced."""
+
     nodes: int
     faults: Mapping[str, int]  # by kind, as drawn; some of them never happen
     counts: Mapping[str, int]  # by the names that `--json` prints
@@ -113,7 +120,7 @@ class Simulator(Generic[P]):
     draw: Callable[[Seed], P]
     dumps: Callable[[P], str]
     loads: Callable[[str], P]  # raises PlanInvalid
-    make_trace: Callable[[Sequence[str], int], Trace]
+    make_trace: Callable[[Sequence[str], int], Trace]  # takes the nodes, and how many notes to keep for each
     carry_out: Callable[[P, Any], Outcome]  # runs all checkers; the second argument is a trace or None
 
     def run(self, plan: P, *, trace: bool = False) -> Run:
@@ -140,8 +147,8 @@ def _result(plan: Plan | GossipPlan, outcome: Outcome, notes: Trace | None = Non
         "acknowledged": outcome.acknowledged,
         "elections": outcome.elections,
         "operations": outcome.operations,
-        "unjudged": outcome.unjudged,
-        "letters": outcome.messages,
+        "unjudged": outcome.unjudged,  # operations that the history checker could not check
+        "letters": outcome.messages,  # gossip messages
     }
     faults = Counter(word_of(type(fault)) for fault in plan.faults)
     return Result(len(plan.nodes), faults, counts, broken, outcome.digest)

@@ -61,6 +61,7 @@ def results(
                     pending, running, pool = list(running.values()), {}, _make_pool(jobs)
                     for item in pending:
                         yield item, _call_alone(call, item, cpu_s_max)
+                # If the pool broke, `running` is empty now, and these items were yielded above.
                 for future in done & running.keys():
                     yield running.pop(future), future.result()
     finally:
@@ -79,7 +80,7 @@ def _kill_at_the_end() -> Iterator[None]:
 
 
 def _make_pool(jobs: int) -> ProcessPoolExecutor:
-    return ProcessPoolExecutor(jobs, multiprocessing.get_context("spawn"), _prepare)
+    return ProcessPoolExecutor(jobs, multiprocessing.get_context("spawn"), _init_worker)
 
 
 def _call_alone(call: Callable[[T], R], item: T, cpu_s_max: float) -> R | Lost:
@@ -93,10 +94,10 @@ def _call_alone(call: Callable[[T], R], item: T, cpu_s_max: float) -> R | Lost:
 # In a worker
 
 
-def _prepare() -> None:
+def _init_worker() -> None:
     for number in END_SIGNALS:
         signal.signal(number, signal.SIG_IGN)
-    signal.signal(signal.SIGPROF, _stop)
+    signal.signal(signal.SIGPROF, _raise_time_used)
     Thread(target=_end_with_parent, daemon=True).start()
     gc.collect()
     gc.freeze()
@@ -104,6 +105,7 @@ def _prepare() -> None:
 
 
 def _end_with_parent() -> None:
+    """Exit when the parent process ends, so that a killed parent leaves no workers behind."""
     parent = multiprocessing.parent_process()
     assert parent is not None, "a worker has a parent"
     parent.join()
@@ -126,5 +128,5 @@ class _TimeUsed(BaseException):
     """A call has exceeded its CPU time."""
 
 
-def _stop(number: int, frame: FrameType | None) -> None:
+def _raise_time_used(number: int, frame: FrameType | None) -> None:
     raise _TimeUsed
