@@ -56,11 +56,11 @@ class AllOrders:
     """A depth-first search for a linearization of one part."""
 
     part: Part
-    work_left: int
+    work_left: int  # how many more calls the search may run
     work_earned: int = 0  # added to `work_left` whenever the search reaches a new return
     # the states that were entered, by the number of returns passed
     _entered: list[list[State]] = attrs.field(factory=list)
-    farthest: int = -1  # the number of the latest return that the search has reached
+    farthest: int = -1  # the index in `part.returns` of the latest return that the search has reached; -1 at first
     # The state before the return `farthest`, or the final state if an order was found.
     last: State = attrs.Factory(lambda own: State(own.part.bank()), takes_self=True)
     _calls: dict[int, HistoryCall] = attrs.field(factory=dict)
@@ -70,7 +70,7 @@ class AllOrders:
         if self._passes_all():
             return True
         bank = self.last.bank
-        # If the bank had to guess a log time that matters, the failed search proves nothing.
+        # If the bank had to guess the timestamp of a write, say near a hold's expiry, the failed search proves nothing.
         if isinstance(bank, FullBank) and bank.doubt.from_ns <= min(self._latest_ns(), NEVER - 1):
             raise WorkExhausted
         return False
@@ -84,6 +84,7 @@ class AllOrders:
         if not returns:
             return True
         self._calls = {call.number: call for call in self.part.calls}
+        # `stack[n]` yields the states that have passed return n, so `len(stack)` is the index of the next return.
         stack = [self._states_after(0, self.last)]
         self._entered = [[] for _ in returns]
         while stack:
@@ -117,6 +118,7 @@ class AllOrders:
                 yield self._without(call, last)
             for other in in_progress:
                 after = None if other is call or other.number in before.ordered else self._run_call(before, other)
+                # A call that changes nothing returns the same bank object, and cannot help the returning call.
                 if after is not None and after.bank is not before.bank and after.identity not in tried:
                     tried.add(after.identity)
                     queue.append(after)
@@ -163,7 +165,7 @@ class AllOrders:
             return State(bank, state.ordered | {call.number}, state.guessed | {(call.number, answer)})
         if not agrees(call.operation, call.result, answer):
             return None
-        for read in call.together:
+        for read in call.together:  # These reads saw the same state, so nothing may run between them.
             answer, bank = read.put_to(bank)
             if read.result is None or not agrees(read.operation, read.result, answer):
                 return None

@@ -3,6 +3,8 @@
 The search tries commands in many orders, so a bank is immutable: `answer` returns a new bank. A bank holds facts that
 never change (the recorded outcome of an id, an open account), and the net amount moved for each account. To keep copies
 small, a bank stores only recent changes, and refers to a base bank for the rest.
+
+Opening an account is modelled as a payment of its initial balance from the system account `@opening`.
 """
 
 from typing import ClassVar, Final
@@ -47,6 +49,7 @@ Answer = tuple[Fact, ...] | Fact | BalanceFound | None
 
 @attrs.frozen(eq=False)
 class Bank:
+    # The search tells banks apart by this hash of their order-dependent state.
     fingerprint: ClassVar[int] = 0  # constant, because the same answers leave the same state in any order
 
     _base: "Bank | None" = None
@@ -63,6 +66,7 @@ class Bank:
         assert not isinstance(operation, Transact), "a part with a transaction has the bank of `legs`"
         after = Bank(self._base, dict(self._facts), dict(self._moved))
         facts = after._write(operation)
+        # Every change adds a fact, so an equal count means that nothing changed.
         return facts, self if len(after._facts) == len(self._facts) else after._compact()
 
     def balance(self, account: AccountId) -> int | None:
@@ -84,6 +88,7 @@ class Bank:
                 return tuple([self._decide(("transfer", tx_id), asked) for tx_id, asked in rows])
 
     def _decide(self, key: Key | None, asked: Asked) -> Fact:
+        """Return the outcome recorded under `key`, or decide and record it. An opening without an id has no key."""
         recorded = None if key is None else self._fact(key)
         if recorded is not None:
             return recorded if recorded.asked == asked else Fact(recorded.asked, ROW_ID_CONFLICT)

@@ -1,5 +1,9 @@
 """Turn the records of a history into calls, and split them into independent parts for the search.
 
+A history is the list of client calls that the checkers examine. Calls in different parts cannot affect each other, so
+each part is searched for a linearization on its own. A call's *names* are the things that it touches, such as accounts
+and ids. This module also compares a model bank's answer with the recorded one (`agrees`).
+
 Calls belong to one part if they share an account, an id or a currency code. So do all calls that close a period or have
 a value date. Every opening is paid from the account `@opening`, which would join nearly all parts. So that account
 counts as shared only if a client reads its balance, or if the openings could bring it to its limit.
@@ -78,13 +82,19 @@ class HistoryCall:
         return len(self.operation.tx_ids) if isinstance(self.operation, Move) else 1
 
     def put_to(self, bank: Bank | FullBank, latest_ns: int = NEVER) -> tuple[Answer, Bank | FullBank]:
-        """Return the bank's answer, and the bank after it. Before a read, holds may expire up to `latest_ns`."""
+        """Run this call on a model bank, and return the answer and the resulting bank.
+
+        Before a read, holds may expire up to the log time `latest_ns`.
+        """
         if isinstance(bank, FullBank) and isinstance(self.operation, Balance) and isinstance(self.result, BalanceFound):
             bank = bank.waited_for(self.operation.account, self.result, latest_ns)
         return bank.answer(self.operation)
 
     def changes_something(self, answer: Answer) -> bool:
-        """Whether any answer could differ if a write of unknown outcome has this effect."""
+        """Whether other calls could notice that this write of unknown outcome got this answer.
+
+        They could if the write succeeded, or if they use one of its ids.
+        """
         assert isinstance(answer, tuple)
         return self.asked_again or any(fact.status in (TransferStatus.COMMITTED_OK, OPENED) for fact in answer)
 
@@ -94,7 +104,7 @@ class Part:
     """Calls that share accounts or ids, directly or through other calls, in the order of their times."""
 
     calls: list[HistoryCall]
-    times: Times  # of the whole history
+    times: Times  # the timestamps of log entries, from the whole history
 
     @cached_property
     def is_plain(self) -> bool:
@@ -106,17 +116,18 @@ class Part:
 
     @cached_property
     def returns(self) -> list[HistoryCall]:
+        """The answered calls, in the order in which they returned."""
         return sorted(
             [call for call in self.calls if call.return_ns is not None], key=lambda call: (call.return_ns, call.number)
         )
 
-    def related(self, number: int) -> list[HistoryCall]:
+    def related(self, return_index: int) -> list[HistoryCall]:
         """Return the calls that are in progress at this return and connected with it. The others can run later.
 
         The calls are sorted by their returns, which is often the order in which they took effect.
         """
-        names = set(self.returns[number].names)
-        remaining = self._in_progress[number]
+        names = set(self.returns[return_index].names)
+        remaining = self._in_progress[return_index]
         related = list[HistoryCall]()
         while sharing := [call for call in remaining if not names.isdisjoint(call.names)]:
             related += sharing
@@ -169,6 +180,7 @@ def parts_of(records: Sequence[Record], *, all_reads: bool = False) -> tuple[lis
 
 
 def _call(number: int, record: Record, all_reads: bool) -> HistoryCall | None:
+    """Convert a record, without the malformed rows of a batch. Return None if `parts_of` leaves the record out."""
     operation, result = record.operation, record.result
     if isinstance(result, Refused):
         return None
@@ -185,6 +197,8 @@ def _call(number: int, record: Record, all_reads: bool) -> HistoryCall | None:
 
 
 def _some_rows(operation: Move, result: Moved, rows: Sequence[int]) -> tuple[Move, Moved]:
+    """Return a batch and its answer with only these rows, renumbered from 0."""
+
     def picked(by_row: Mapping[int, Any]) -> dict[int, Any]:
         return {new_row: by_row[row] for new_row, row in enumerate(rows) if row in by_row}
 
@@ -236,7 +250,7 @@ def _names(operation: Operation) -> Iterable[Name]:
 
 
 def _with_codes_of_their_ids(calls: Sequence[HistoryCall]) -> list[HistoryCall]:
-    """Give each call the currency codes of all calls with its ids, because they decide what is a conflict (K25)."""
+    """Give each call the currency codes of all calls with its ids, as these decide whether a retry conflicts (K25)."""
     codes: dict[Name, set[Name]] = defaultdict(set)
     for call in calls:
         if isinstance(call.operation, Move | Transact):
@@ -258,9 +272,9 @@ def _opening_account_matters(calls: Iterable[HistoryCall]) -> bool:
 
 def _asked_again(calls: Iterable[HistoryCall]) -> list[HistoryCall]:
     """Set `asked_again` on each call that shares an id with another call."""
-    carriers = Counter(name for call in calls for name in call.names)
+    calls_by_name = Counter(name for call in calls for name in call.names)
     return [
-        attrs.evolve(call, asked_again=any(kind in _IDS and carriers[kind, id_] > 1 for kind, id_ in call.names))
+        attrs.evolve(call, asked_again=any(kind in _IDS and calls_by_name[kind, id_] > 1 for kind, id_ in call.names))
         for call in calls
     ]
 
@@ -323,6 +337,7 @@ def _row_agrees(operation: Move, result: Moved, row: int, fact: Fact) -> bool:
 
 
 def _outcome_agrees(outcome: Outcome, result: Transacted) -> bool:
+    # A history may omit `leg` and `amounts`. They then match whatever the model bank says.
     recorded = (result.reason, result.leg or outcome.leg, result.amounts or outcome.amounts)
     is_same = outcome.status != ROW_ID_CONFLICT and recorded == (outcome.reason, outcome.leg, outcome.amounts)
     return is_same and result.available in (None, outcome.available)

@@ -1,4 +1,6 @@
-"""The rules for plain transfers (docs/reference/rules.md) and the report types of the log index checker, `witness`.
+"""The rules for plain transfers (docs/reference/rules.md) and the report types that `witness.py` uses.
+
+The witness is the history checker that replays clients' answers in the order of their log indexes.
 
 A decision is a row with its answer: a transfer, an opening (a payment from `@opening` to an account that does not exist
 yet), or a read of a balance. Decisions are plain tuples, because a history has millions of them.
@@ -45,7 +47,7 @@ def fits(decision: Decision, balance_of: BalanceOf) -> bool:
 
 
 def fits_somehow(decision: Decision, balance_of: BalanceOf, unknown: Collection[AccountId]) -> bool:
-    """Whether this fits for some balance of the accounts in `unknown`."""
+    """Whether the decision fits for some balance of the accounts in `unknown`. Only boundary values are tried."""
     available = decision[4]
 
     def fits_with(balance: int | None) -> bool:

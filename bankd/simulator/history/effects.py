@@ -1,5 +1,9 @@
 """Combine the answers of related calls (a `calls.Part`), to find out what each call did and when.
 
+The result is a list of `Effect`s, which the history checkers then try to put in order. A *row* is one transfer of a
+batch. An opening is a row that pays from the system account `@opening`. A read of a balance is a row whose source and
+target are the account, and whose amount is the balance.
+
 If the answer to a write was lost, a retry or a lookup of its id may still show its outcome, and that it was decided by
 then. If a lookup does not find an id, the id was decided later or never. So most writes get an outcome and a time
 interval here. Only writes that no answer mentions stay unknown.
@@ -28,6 +32,7 @@ from bankd.simulator.history.records import (
 )
 from bankd.types import OPENING_ACCOUNT, ROW_ID_CONFLICT, AccountId, TransferStatus
 
+# The statuses of the rows that stand for reads: the account was found, or was not. They extend TransferStatus.
 BALANCE_READ: Final = 1003
 NO_ACCOUNT_READ: Final = 1004
 
@@ -44,9 +49,9 @@ class Effect:
     first. `changes` has the net amount that the call adds to each account.
     """
 
-    number: int
+    number: int  # its index in the list of effects
     call: HistoryCall
-    keys: tuple[Key, ...]
+    keys: tuple[Key, ...]  # the ids that it decides
     rows: tuple[DecidedRow, ...]
     called: int
     returned: int | None
@@ -96,29 +101,30 @@ class IdAnswers:
     That is its outcome, the first return that mentions it, and the last call that did not find it.
     """
 
-    outcome: tuple[Asked, int] | None = None
-    available: int | None = None
-    by: HistoryCall | None = None  # a call whose answer has the outcome
+    outcome: tuple[Asked, int] | None = None  # (source, target, amount) and the status; None if no answer gives them
+    available: int | None = None  # the source's balance, if a refusal reported it
+    outcome_call: HistoryCall | None = None  # a call whose answer has the outcome
     first: HistoryCall | None = None  # the call that returned first among those whose answers mention the id
-    returned: int = NEVER
+    returned: int = NEVER  # when `first` returned
     absent: HistoryCall | None = None  # the latest lookup that did not find the id
-    index: int | None = None
+    index: int | None = None  # the log index at which the id was decided
     # For each set of fields that was sent with this id: the first call that sent it, and the row in that call.
-    carriers: dict[Asked, tuple[HistoryCall, int]] = attrs.field(factory=dict)
+    senders: dict[Asked, tuple[HistoryCall, int]] = attrs.field(factory=dict)
 
     def add(
         self, call: HistoryCall, outcome: tuple[Asked, int] | None, available: int | None, index: int | None
     ) -> None:
+        """Merge one answer about this id. `outcome` is None for an id conflict, which shows only that the id exists."""
         assert call.return_ns is not None
         if call.return_ns < self.returned:
             self.returned, self.first = call.return_ns, call
         if outcome is None:
             return
-        if self.by is not None and (
+        if self.outcome_call is not None and (
             self.outcome != outcome or (self.available != available and None not in (self.available, available))
         ):
-            raise Contradiction("M3", "two answers give two outcomes of one id", self.by, call)
-        self.outcome, self.by = outcome, call
+            raise Contradiction("M3", "two answers give two outcomes of one id", self.outcome_call, call)
+        self.outcome, self.outcome_call = outcome, call
         self.available = available if self.available is None else self.available
         self.index = index or self.index
 
@@ -129,24 +135,24 @@ def effects_of(part: Part) -> list[Effect]:
     ids: dict[Key, IdAnswers] = {}
     for call in part.calls:
         for row, key, asked in asked_by(call):
-            ids.setdefault(key, IdAnswers()).carriers.setdefault(asked, (call, row))  # the calls come in their order
+            ids.setdefault(key, IdAnswers()).senders.setdefault(asked, (call, row))  # the calls come in their order
     for call in part.calls:
-        _learn(call, ids)
+        _add_answers(call, ids)
     rows: dict[int, list[tuple[int, Key, DecidedRow]]] = {}  # by the call that decides them
     for key, known in ids.items():
         if known.first is not None and known.absent is not None and known.absent.call_ns > known.returned:
             raise Contradiction("S1", f"{key[0]} {key[1]} had been answered, but a later read did not find it",
                                 known.first, known.absent)  # fmt: skip
-        for asked, (call, row) in known.carriers.items():
+        for asked, (call, row) in known.senders.items():
             if known.outcome is None or known.outcome[0] == asked:
                 status = None if known.outcome is None else known.outcome[1]
                 rows.setdefault(call.number, []).append((row, key, (*asked, status, known.available)))
     effects: list[Effect] = []
     for call in part.calls:
         if isinstance(call.operation, Balance):
-            effects.append(_read(len(effects), call, call.operation.account))
+            effects.append(_read_effect(len(effects), call, call.operation.account))
         elif call.number in rows:
-            effects.append(_write(len(effects), call, sorted(rows[call.number], key=lambda row: row[0]), ids))
+            effects.append(_write_effect(len(effects), call, sorted(rows[call.number], key=lambda row: row[0]), ids))
     return effects
 
 
@@ -177,6 +183,7 @@ def _shown_open(call: HistoryCall) -> Sequence[AccountId]:
 
 
 def asked_by(call: HistoryCall) -> Iterator[tuple[int, Key, Asked]]:
+    """Yield the row number, the id and (source, target, amount) of each row that a call writes."""
     match call.operation:
         case Move(tx_ids, sources, targets, amounts):
             columns = zip(tx_ids, sources, targets, amounts, strict=True)
@@ -187,7 +194,7 @@ def asked_by(call: HistoryCall) -> Iterator[tuple[int, Key, Asked]]:
             yield 0, key, (OPENING_ACCOUNT, account, balance)
 
 
-def _learn(call: HistoryCall, ids: dict[Key, IdAnswers]) -> None:
+def _add_answers(call: HistoryCall, ids: dict[Key, IdAnswers]) -> None:
     match call.operation, call.result:
         case Move(), Moved() as moved:
             for row, key, asked in asked_by(call):
@@ -202,7 +209,7 @@ def _learn(call: HistoryCall, ids: dict[Key, IdAnswers]) -> None:
             asked = (answer.source, answer.target, answer.amount)
             known = ids.setdefault(("transfer", tx_id), IdAnswers())
             known.add(call, (asked, answer.status), answer.available, answer.decided)
-            if asked not in known.carriers:
+            if asked not in known.senders:
                 raise Contradiction("M3", "this answer names a transfer that no client asked for", call)
         case OutcomeOf(tx_id), _:
             known = ids.setdefault(("transfer", tx_id), IdAnswers())
@@ -210,15 +217,20 @@ def _learn(call: HistoryCall, ids: dict[Key, IdAnswers]) -> None:
                 known.absent = call
 
 
-def _read(number: int, call: HistoryCall, account: AccountId) -> Effect:
+def _read_effect(number: int, call: HistoryCall, account: AccountId) -> Effect:
     balance = call.result.balance if isinstance(call.result, BalanceFound) else None
     row = (account, account, balance or 0, NO_ACCOUNT_READ if balance is None else BALANCE_READ, None)
     return Effect(number, call, (), (row,), call.call_ns, call.return_ns, call.index)
 
 
-def _write(
+def _write_effect(
     number: int, call: HistoryCall, rows: Sequence[tuple[int, Key, DecidedRow]], ids: dict[Key, IdAnswers]
 ) -> Effect:
+    """Build the effect of the rows that this call is taken to have decided.
+
+    The effect happened after the last lookup that missed one of the ids was called, and before the first answer that
+    mentions one of them returned.
+    """
     known = [ids[key] for _, key, _ in rows]
     for id_answers in known:
         if id_answers.first is not None and id_answers.returned < call.call_ns:

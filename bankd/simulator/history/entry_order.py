@@ -6,6 +6,10 @@ batch keep their sequence. A hypothesis is a set of writes of unknown outcome th
 
 Two things keep the search short. Every answer says whether money moved, so the balances follow from the *set* of
 decisions placed so far: each set is examined once. And a decision that moved nothing and fits now can be placed now.
+
+`replay.py` calls this module when the decisions of an entry, its `group`, do not fit in the order in which the history
+lists them. A decision is a tuple: `[:2]` are its accounts, `[3]` is its status, and `[5]` is the number of its record
+in the history, which the rows of a batch share. To *place* a decision is to append it to the order.
 """
 
 from collections import deque
@@ -51,6 +55,7 @@ def _misfits(group: Sequence[Decision], hypothesis: Hypothesis, hypotheses: Hypo
 def _fitting(
     group: Sequence[Decision], index: int, hypothesis: Hypothesis, hypotheses: Hypotheses
 ) -> list[Hypothesis] | None:
+    """Return the hypothesis if some order fits it, or else its extensions that fit. None means the search gave up."""
     if next(_misfits(group, hypothesis, hypotheses), None) is None:
         return [hypothesis]  # nearly always the order of the records is right
     ordered = Search(group, hypotheses).any_order(hypotheses.view(hypothesis))
@@ -77,7 +82,7 @@ class Search:
         """Return whether some order fits, or None if the search reaches LOOKS_MAX."""
         self._balances = _balances(self._group, balance_of)
         everything = (1 << len(self._group)) - 1
-        path: list[tuple[int, Iterator[int]]] = []
+        path: list[tuple[int, Iterator[int]]] = []  # each placed decision, with the alternatives that are left to try
         choices = self._choices()
         while self._looks_left > 0:
             if self._placed == everything:
@@ -144,7 +149,7 @@ def _extended(
 
     Return None if there are too many to try.
     """
-    before = rows_before(group)
+    previous_row_bits = rows_before(group)
     everything = (1 << len(group)) - 1
     extended: list[Hypothesis] = []
     seen = {(0, hypothesis.added)}
@@ -157,7 +162,8 @@ def _extended(
             continue
         view = _view_after(group, placed, hypotheses.view(tried))
         for number, decision in enumerate(group):
-            if placed >> number & 1 or before[number] & ~placed:
+            # Skip a decision that is already placed, or whose previous row in the batch is not.
+            if placed >> number & 1 or previous_row_bits[number] & ~placed:
                 continue
             attempts += 1
             extensions = hypotheses.extensions(tried, [decision], index, view)
@@ -184,13 +190,13 @@ def _view_after(group: Sequence[Decision], placed: int, balance_of: BalanceOf) -
 
 def independent_parts(group: Sequence[Decision], hypotheses: Hypotheses) -> list[list[Decision]]:
     """Split the decisions into parts that share no account and no record, and that no unknown write can connect."""
-    names = [_ties(decision, hypotheses) for decision in group]
+    names = [_connecting_keys(decision, hypotheses) for decision in group]
     if OPENING_LIMIT_EXCEEDED not in [decision[3] for decision in group]:
         names = [ties - {OPENING_ACCOUNT} for ties in names]  # Its balance matters only at its limit.
     return [[group[position] for position in part] for part in connected(names)]
 
 
-def _ties(decision: Decision, hypotheses: Hypotheses) -> set[object]:
+def _connecting_keys(decision: Decision, hypotheses: Hypotheses) -> set[object]:
     """Return the keys that connect a decision with others. Decisions that share a key belong to one part."""
     source, target, _, _, _, record, _ = decision
     unknown = {UNKNOWN} if hypotheses.touches(source) or hypotheses.touches(target) else set()

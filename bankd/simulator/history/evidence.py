@@ -1,5 +1,10 @@
 """Gather from a history what is known of every id and every log index.
 
+This is the first step of `witness.py`, which checks clients' answers by their log indexes. A `Finding` reports a broken
+guarantee: M3 (an id has one outcome), S1 (no acknowledged write is lost) or R1 (linearizability). A `Decision` is the
+tuple (source, target, amount, status, available, record number, log index), so `decision[5]` is its record and
+`decision[6]` its index. `Asked` is the first three of these fields.
+
 One pass over the records; after `gather` everything is grouped by log index, ready to be replayed:
 
 - `groups`: what was decided at an index, each id once, however many answers mention it. Answers that contradict each
@@ -88,7 +93,7 @@ class Mentions:
 
     called_min: int = NEVER
     returned_min: int = NEVER
-    record: int = -1
+    record: int = -1  # the number of the record with that return; -1 until there is one
 
 
 @attrs.frozen
@@ -114,16 +119,17 @@ class Evidence:
     reads: dict[int, list[Decision]] = attrs.field(factory=dict)
     real_time: RealTime = attrs.field(factory=RealTime)
     unknown: list[UnknownWrite] = attrs.field(factory=list)
-    operations: int = 0
-    unjudged: int = 0
+    operations: int = 0  # how many operations were examined; each row of a batch counts
+    unjudged: int = 0  # how many writes cannot be checked, because their answer names no index
     record_of: dict[int, int] = attrs.field(factory=dict)
     unindexed: bool = False  # whether an answer names no index
     _records: Sequence[Record] = ()
     _decided: dict[Key, Decision] = attrs.field(factory=dict)
     _mentions: dict[Key, Mentions] = attrs.field(factory=dict)
-    _tries: dict[Key, list[tuple[Asked, int]]] = attrs.field(factory=dict)  # what was asked, and when
+    # By id: the fields and the call time of each write whose log index is unknown.
+    _attempts: dict[Key, list[tuple[Asked, int]]] = attrs.field(factory=dict)
     # By id: the numbers of further records that sent the id, and so may have decided it.
-    _carriers: dict[Key, list[int]] = attrs.field(factory=dict)
+    _senders: dict[Key, list[int]] = attrs.field(factory=dict)
     _absent: dict[Key, int] = attrs.field(factory=dict)  # the highest index as of which an id was not there
     _absences: list[tuple[Key, int, int]] = attrs.field(factory=list)  # id, index of the state, record
     _conflicts: list[IdConflict] = attrs.field(factory=list)
@@ -157,7 +163,7 @@ class Evidence:
             if result is None:
                 for row in range(rows):
                     self._add_attempt(operation.tx_ids[row], _asked(operation, row), record.call_ns)
-                    self._add_carrier(operation.tx_ids[row], number)
+                    self._add_sender(operation.tx_ids[row], number)
             return
         if index is not None:
             self.real_time.add(2 * index, record.call_ns, record.return_ns, number)
@@ -182,7 +188,7 @@ class Evidence:
             else:
                 self._compare(tx_id, decision)
                 self._mention(tx_id, self._records[number], number, carried=True)
-                self._add_carrier(tx_id, number)
+                self._add_sender(tx_id, number)
 
     def _row(self, number: int, record: Record, operation: Move, result: Moved, row: int) -> None:
         key, asked, status = operation.tx_ids[row], _asked(operation, row), result.statuses[row]
@@ -201,7 +207,7 @@ class Evidence:
         self._add_decision(key, (*asked, status, result.available.get(row), number, decided))
         if known or row in result.decided:
             self._mention(key, record, number, carried=True)
-            self._add_carrier(key, number)
+            self._add_sender(key, number)
         if row in result.decided:
             self._check_not_after(decided, record.index, number, f"transfer {key}")
 
@@ -224,10 +230,10 @@ class Evidence:
                 assert type(record.result) is Refused, record.result
 
     def _add_attempt(self, key: Key, asked: Asked, call_ns: int) -> None:
-        self._tries.setdefault(key, []).append((asked, call_ns))
+        self._attempts.setdefault(key, []).append((asked, call_ns))
 
-    def _add_carrier(self, key: Key, number: int) -> None:
-        self._carriers.setdefault(key, []).append(number)
+    def _add_sender(self, key: Key, number: int) -> None:
+        self._senders.setdefault(key, []).append(number)
 
     def _add_decision(self, key: Key, decision: Decision) -> None:
         if self._decided.setdefault(key, decision) is decision:
@@ -239,9 +245,9 @@ class Evidence:
         """Report a finding if this decision differs from the one that an earlier answer gave for the same id."""
         first = self._decided[key]
         if first[:4] != decision[:4] or first[6] != decision[6] or differ(first[4], decision[4]):
-            mentions = [f"{described(answer)} at index {answer[6]}" for answer in (first, decision)]
+            outcomes = [f"{described(answer)} at index {answer[6]}" for answer in (first, decision)]
             self._report(
-                "M3", f"{named(key)} has two outcomes: {mentions[0]}, and {mentions[1]}", first[5], decision[5]
+                "M3", f"{named(key)} has two outcomes: {outcomes[0]}, and {outcomes[1]}", first[5], decision[5]
             )
 
     def _mention(self, key: Key, record: Record, number: int, *, carried: bool) -> None:
@@ -262,7 +268,7 @@ class Evidence:
         if index is None:
             self.unindexed = True
             return
-        self._read_moment(number, record, operation.mode, index)
+        self._add_read_time(number, record, operation.mode, index)
         account = operation.account
         if type(result) is BalanceFound:
             decision = (account, account, result.balance, BALANCE_READ, None, number, index)
@@ -278,7 +284,7 @@ class Evidence:
         if index is None:
             self.unindexed = True
         else:
-            self._read_moment(number, record, operation.mode, index)
+            self._add_read_time(number, record, operation.mode, index)
         if isinstance(result, OutcomeFound):
             asked = (result.source, result.target, result.amount)
             self._add_decision(key, (*asked, result.status, result.available, number, result.decided))
@@ -287,7 +293,7 @@ class Evidence:
         elif type(result) is NotFound and index is not None:
             self._absences.append((key, index, number))
 
-    def _read_moment(self, number: int, record: Record, mode: ReadMode, index: int) -> None:
+    def _add_read_time(self, number: int, record: Record, mode: ReadMode, index: int) -> None:
         if type(mode) is AtLeast and index < mode.index:
             self._report("R1", f"a state of index {index} was read where at least {mode.index} was asked for", number)
         since = seen_since(record.call_ns, mode, self.drift_ppm_max)
@@ -305,13 +311,13 @@ class Evidence:
         for conflict in self._conflicts:
             self._check_conflict(conflict)
         for key, mentions in self._mentions.items():
-            self._place_mentions(key, mentions)
-        for key, tries in self._tries.items():
+            self._add_decision_time(key, mentions)
+        for key, tries in self._attempts.items():
             if key not in self._decided:
                 self._add_unknown(key, tries)
-        for key, carriers in self._carriers.items():
+        for key, senders in self._senders.items():
             if key in self._decided:
-                self._free_from_row_order(key, carriers)
+                self._free_from_row_order(key, senders)
 
     def _check_absence(self, key: Key, index: int, number: int) -> None:
         decision = self._decided.get(key)
@@ -329,19 +335,22 @@ class Evidence:
         key, record = conflict.key, conflict.record
         fields = OPENING_FIELDS if isinstance(key, tuple) else TRANSFER_FIELDS
         decision = self._decided.get(key)
-        known = [asked for asked, _ in self._tries.get(key, ())] if decision is None else [decision[:3]]
+        known = [asked for asked, _ in self._attempts.get(key, ())] if decision is None else [decision[:3]]
         if set(conflict.differs) not in [_differing(asked, conflict.asked, fields) for asked in known]:
-            mentions = ", ".join(conflict.differs) or "nothing"
+            reported_fields = ", ".join(conflict.differs) or "nothing"
             recorded = "nothing that was asked with it" if decision is None else described(decision)
             numbers = (record,) if decision is None else (decision[5], record)
-            self._report("M3", f"{named(key)}: reported to differ in {mentions}, recorded is {recorded}", *numbers)
+            self._report(
+                "M3", f"{named(key)}: reported to differ in {reported_fields}, recorded is {recorded}", *numbers
+            )
         elif decision is not None:
             self._mention(key, self._records[record], record, carried=False)
 
-    def _place_mentions(self, key: Key, mentions: Mentions) -> None:
+    def _add_decision_time(self, key: Key, mentions: Mentions) -> None:
+        """Tell `real_time` between which times an id was decided, or report that no client ever sent it."""
         decision = self._decided[key]
         first = self._records[decision[5]]
-        calls = [call_ns for asked, call_ns in self._tries.get(key, ()) if asked == decision[:3]]
+        calls = [call_ns for asked, call_ns in self._attempts.get(key, ()) if asked == decision[:3]]
         if type(first.operation) is not OutcomeOf:
             calls.append(first.call_ns)
         called = min([mentions.called_min, *calls])
@@ -350,11 +359,11 @@ class Evidence:
             return
         self.real_time.add(2 * decision[6], called, mentions.returned_min, mentions.record)
 
-    def _free_from_row_order(self, key: Key, carriers: Iterable[int]) -> None:
+    def _free_from_row_order(self, key: Key, senders: Iterable[int]) -> None:
         """Free a decision from the row order of its batch, if a different batch also sent its id."""
         decision = self._decided[key]
         rows = _ids(self._records[decision[5]])
-        if len(rows) > 1 and any(_ids(self._records[carrier]) != rows for carrier in carriers):
+        if len(rows) > 1 and any(_ids(self._records[sender]) != rows for sender in senders):
             new_record = len(self._records) + len(self.record_of)
             self.record_of[new_record] = decision[5]
             group = self.groups[decision[6]]

@@ -1,7 +1,10 @@
 """Track which writes of unknown outcome can have taken effect so far.
 
-A *hypothesis* is one set of such writes. All hypotheses share the balances that follow from known writes; each adds
-what its own writes moved. The replay asks for every answer whether it fits some hypothesis:
+Such a write got no answer, for example because of a timeout. `replay.py` replays the answered calls in log order, and
+must allow for these writes. A `Decision` is one answered command: `[:2]` are its source and target, and `[3]` is its
+status. A *hypothesis* is one set of unknown writes that are assumed to have taken effect. All hypotheses share the
+balances that follow from known writes; each adds what its own writes moved. The replay asks for every answer whether it
+fits some hypothesis:
 
 1. A hypothesis in which the answer fits is kept as it is.
 2. Otherwise it is extended by unknown writes on the accounts concerned, one at a time and fewest first, until the
@@ -36,7 +39,8 @@ HYPOTHESES_MAX: Final = 32
 class Hypothesis:
     """An assumption about which writes of unknown outcome took effect.
 
-    `added` has their numbers. `deltas` says how they changed balances, and `opened` which accounts they opened.
+    `added` has their indexes in `Hypotheses.unknown`. `deltas` says how they changed balances, and `opened` which
+    accounts they opened.
     """
 
     added: frozenset[int] = frozenset()
@@ -61,9 +65,9 @@ class Hypotheses:
     hypotheses: list[Hypothesis] = attrs.field(factory=lambda: [Hypothesis()])
     given_up: set[AccountId] = attrs.field(factory=set)
     special: set[AccountId] = attrs.field(factory=set)  # given up, or not the same in every hypothesis
-    _touching: dict[AccountId, list[int]] = attrs.field(factory=dict)
+    _touching: dict[AccountId, list[int]] = attrs.field(factory=dict)  # the unknown writes from or to each account
     _settled: set[int] = attrs.field(factory=set)  # unknown writes that have taken effect in every hypothesis
-    _settled_keys: set[Key] = attrs.field(factory=set)
+    _settled_keys: set[Key] = attrs.field(factory=set)  # the ids of those writes
 
     def __attrs_post_init__(self) -> None:
         for number, write in enumerate(self.unknown):
@@ -164,6 +168,7 @@ class Hypotheses:
             known = view(account)
             if known is None and account not in tried.opened:
                 return None
+            # `view` already includes the writes of `hypothesis`, so add only what `tried` has on top of them.
             return (known or 0) + tried.deltas.get(account, 0) - hypothesis.deltas.get(account, 0)
 
         for decision in decisions:

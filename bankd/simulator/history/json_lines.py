@@ -1,5 +1,8 @@
 """A history as JSON lines: one record a line, in any order; blank lines are skipped.
 
+A history has one record for each call that a client made. `bankd check-history` reads this format, and `bankd sim
+--history` writes it.
+
 The keys of an object are the fields of its class (`records.py`). Optional ones are left out if they have their default.
 A line that is not exactly a record is refused with file and line, and so is a file without records.
 A line has at most 16 MiB of UTF-8. examples/history.jsonl shows the lines.
@@ -84,7 +87,7 @@ ROW_STATUSES: Final = OUTCOMES | {ROW_ID_CONFLICT, ROW_MALFORMED}
 LINE_BYTES_MAX: Final = 16 * 2**20
 NUMBER_BITS_MAX: Final = 127  # without the sign; far above any time or amount, but small enough to format quickly
 KINDS: Final = {int: "a whole number", str: "a text", bool: "true or false", dict: "an object", list: "a list"}
-UNSHOWN: Final = re.compile(r"[^ -~]+")
+UNPRINTABLE: Final = re.compile(r"[^ -~]+")
 
 
 class HistoryMalformed(NodeError):
@@ -173,13 +176,13 @@ def _fields_of(value: attrs.AttrsInstance) -> dict[str, object]:
     fields = {field.name: getattr(value, field.name) for field in attrs.fields(type(value))}
     defaults = {field.name: field.default for field in attrs.fields(type(value))}
     return {
-        name: _written(item)
+        name: _to_json(item)
         for name, item in fields.items()
         if item is not None and item != {} and item != defaults[name]
     }
 
 
-def _written(item: object) -> object:
+def _to_json(item: object) -> object:
     """Convert a value for JSON. A `Reason` is written by name, because clients never see its number."""
     match item:
         case Reason():
@@ -187,11 +190,11 @@ def _written(item: object) -> object:
         case bytes():
             return list(item)
         case dict():
-            return {key: _written(value) for key, value in item.items()}
+            return {key: _to_json(value) for key, value in item.items()}
         case Leg() | Limit():
             return _fields_of(item)
         case (Leg() | Limit(), *_):
-            return list(map(_written, item))
+            return list(map(_to_json, item))
     return item
 
 
@@ -200,12 +203,12 @@ def _written(item: object) -> object:
 
 def record_of(line: str | bytes) -> Record:
     """Parse one line of a history. Raises FieldWrong if the line is not a record."""
-    fields = _typed(dict, _value_of(line), "the line")
+    fields = _require_type(dict, _value_of(line), "the line")
     operation = _take(fields, "operation", dict, "")
     fields["operation"] = asked = _operation(operation)
     if "result" in fields:
         fields["result"] = _result(_take(fields, "result", dict, ""), asked)
-    record: Record = _made(Record, fields, "")
+    record: Record = _read_instance(Record, fields, "")
     if (record.result is None) != (record.return_ns is None):
         raise FieldWrong("return_ns and result belong together: an unknown outcome has neither")
     if record.times and record.result is None:
@@ -221,7 +224,7 @@ def _operation(fields: dict[str, Any]) -> Operation:
         raise FieldWrong(f"operation.kind is {kind!r}, which is none of {', '.join(OPERATIONS)}")
     if kind in ("balance", "outcome"):
         fields["mode"] = _mode(fields)
-    operation: Operation = _made(OPERATIONS[kind], fields, "operation.")
+    operation: Operation = _read_instance(OPERATIONS[kind], fields, "operation.")
     if isinstance(operation, Move):
         columns = attrs.astuple(operation, recurse=False)
         # The first four columns are required. The others may be empty.
@@ -255,13 +258,13 @@ def _result(fields: dict[str, Any], operation: Operation) -> Result:
     """Read a result. Its type depends on the operation."""
     if "refused" in fields:
         fields["reason"] = fields.pop("refused")
-        return _made(Refused, fields, "result.")  # type: ignore[no-any-return]
+        return _read_instance(Refused, fields, "result.")  # type: ignore[no-any-return]
     if isinstance(operation, Balance | OutcomeOf) and "found" in fields:
         if _take(fields, "found", bool, "result."):
             raise FieldWrong("result.found can only be false: for what was found, give its fields instead")
-        return _made(NotFound, fields, "result.")  # type: ignore[no-any-return]
+        return _read_instance(NotFound, fields, "result.")  # type: ignore[no-any-return]
     is_conflict = isinstance(operation, Open | Transact) and "differs" in fields
-    result: Result = _made(Conflict if is_conflict else RESULTS[type(operation)], fields, "result.")
+    result: Result = _read_instance(Conflict if is_conflict else RESULTS[type(operation)], fields, "result.")
     if isinstance(result, Moved) and isinstance(operation, Move):
         _check_rows(result, len(operation.tx_ids))
     if isinstance(result, Transacted) and isinstance(operation, Transact):
@@ -289,7 +292,7 @@ def _check_rows(moved: Moved, rows: int) -> None:
 # Values by their types
 
 
-def _made(cls: type[Any], fields: dict[str, Any], path: str) -> Any:
+def _read_instance(cls: type[Any], fields: dict[str, Any], path: str) -> Any:
     """Read an instance of an attrs class. Missing fields, unknown fields and wrong types raise FieldWrong."""
     given = {}
     for name, (read, is_needed) in _readers(cls).items():  # type: ignore[arg-type]
@@ -312,6 +315,10 @@ def _readers(cls: Any) -> Mapping[str, tuple[Read, bool]]:
 
 
 def _reader(type_: Any) -> Read:
+    """Return the function that validates and converts a JSON value for a field with this type annotation.
+
+    The unions of operations, results and read modes pass through unchanged, because the caller has converted them.
+    """
     origin, args = get_origin(type_), get_args(type_)
     if type(None) in args:
         return _reader(args[0]) if len(args) == 2 else lambda value, where: value
@@ -324,16 +331,16 @@ def _reader(type_: Any) -> Read:
     if origin is Mapping:
         return _labels if args[0] is str else _times if args[0] is LogIndex else partial(_by_row, _reader(args[1]))
     if type_ in (Leg, Limit):
-        return lambda value, where: _made(type_, _typed(dict, value, where), f"{where}.")
+        return lambda value, where: _read_instance(type_, _require_type(dict, value, where), f"{where}.")
     if isinstance(type_, type) and issubclass(type_, Enum):
         return partial(
             _member, {member.value if isinstance(member, StrEnum) else member.name: member for member in type_}
         )
     plain_type = getattr(type_, "__supertype__", type_)  # of a NewType
-    return partial(_typed, plain_type) if plain_type in KINDS else lambda value, where: value
+    return partial(_require_type, plain_type) if plain_type in KINDS else lambda value, where: value
 
 
-def _typed(kind: type[Any], value: object, where: str) -> Any:
+def _require_type(kind: type[Any], value: object, where: str) -> Any:
     # JSON's true is not a number here, though Python's True is one.
     if not isinstance(value, kind) or (kind is int and isinstance(value, bool)):
         raise FieldWrong(f"{where} must be {KINDS[kind]}")
@@ -345,50 +352,50 @@ def _typed(kind: type[Any], value: object, where: str) -> Any:
 def _take(fields: dict[str, Any], name: str, kind: type[Any], path: str) -> Any:
     if name not in fields:
         raise FieldWrong(f"{path}{name} is missing")
-    return _typed(kind, fields.pop(name), path + name)
+    return _require_type(kind, fields.pop(name), path + name)
 
 
 def _index(value: object, where: str) -> Any:
-    if _typed(int, value, where) < 0:
+    if _require_type(int, value, where) < 0:
         raise FieldWrong(f"{where} must not be negative")
     return value
 
 
 def _member(members: Mapping[str, Enum], value: object, where: str) -> Enum:
-    name = _typed(str, value, where)
+    name = _require_type(str, value, where)
     if name not in members:
         raise FieldWrong(f"{where} is {name!r}, which is none of {', '.join(members)}")
     return members[name]
 
 
 def _labels(value: object, where: str) -> dict[str, str]:
-    return {key: _typed(str, text, f"{where}.{key}") for key, text in _typed(dict, value, where).items()}
+    return {key: _require_type(str, text, f"{where}.{key}") for key, text in _require_type(dict, value, where).items()}
 
 
 def _times(value: object, where: str) -> dict[int, int]:
-    for key, time_ns in _typed(dict, value, where).items():
+    for key, time_ns in _require_type(dict, value, where).items():
         if not re.fullmatch(r"0|[1-9][0-9]{0,19}", key):
             raise FieldWrong(f"{where} names {key!r}, which is no log index")
-        if not 0 <= _typed(int, time_ns, f"{where}.{key}") <= TIME_NS_MAX:
+        if not 0 <= _require_type(int, time_ns, f"{where}.{key}") <= TIME_NS_MAX:
             raise FieldWrong(f"{where}.{key} must be nanoseconds since 1970, from 0 to 2**64 - 1")
-    return {int(key): time_ns for key, time_ns in _typed(dict, value, where).items()}
+    return {int(key): time_ns for key, time_ns in _require_type(dict, value, where).items()}
 
 
 def _statuses(value: object, where: str) -> bytes:
-    for row, status in enumerate(_typed(list, value, where)):
-        if _typed(int, status, f"{where}[{row}]") not in ROW_STATUSES:
+    for row, status in enumerate(_require_type(list, value, where)):
+        if _require_type(int, status, f"{where}[{row}]") not in ROW_STATUSES:
             raise FieldWrong(f"{where}[{row}] is {status}, which is not an outcome of a row")
     return bytes(value)  # type: ignore[call-overload, no-any-return]
 
 
 def _column(read: Read, value: object, where: str) -> tuple[Any, ...]:
-    return tuple([read(item, f"{where}[{row}]") for row, item in enumerate(_typed(list, value, where))])
+    return tuple([read(item, f"{where}[{row}]") for row, item in enumerate(_require_type(list, value, where))])
 
 
 def _by_row(read: Read, value: object, where: str) -> dict[int, Any]:
     """Read an object whose keys are row numbers, which JSON writes as texts."""
     by_row = {}
-    for key, item in _typed(dict, value, where).items():
+    for key, item in _require_type(dict, value, where).items():
         if not re.fullmatch(r"0|[1-9][0-9]{0,8}", key):
             raise FieldWrong(f"{where} names {key!r}, which is none of the rows")
         by_row[int(key)] = read(item, f"{where}.{key}")
@@ -409,7 +416,7 @@ def _value_of(line: str | bytes) -> object:
     return value
 
 
-def _object(pairs: list[tuple[str, object]]) -> dict[str, object]:
+def _object_without_duplicates(pairs: list[tuple[str, object]]) -> dict[str, object]:
     value = dict(pairs)
     if len(value) < len(pairs):
         [(twice, _)] = Counter(name for name, _ in pairs).most_common(1)
@@ -417,7 +424,7 @@ def _object(pairs: list[tuple[str, object]]) -> dict[str, object]:
     return value
 
 
-_DECODER: Final = json.JSONDecoder(object_pairs_hook=_object)
+_DECODER: Final = json.JSONDecoder(object_pairs_hook=_object_without_duplicates)
 
 
 # Text for people
@@ -425,7 +432,7 @@ _DECODER: Final = json.JSONDecoder(object_pairs_hook=_object)
 
 def plain(text: str) -> str:
     """Escape all but printable ASCII as JSON does, because a name may contain control characters of a terminal."""
-    return UNSHOWN.sub(lambda unshown: _escaped(unshown[0]), text)
+    return UNPRINTABLE.sub(lambda unprintable: _escaped(unprintable[0]), text)
 
 
 def _escaped(text: str) -> str:

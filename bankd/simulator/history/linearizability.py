@@ -1,5 +1,8 @@
 """Search for an order in which one bank gives exactly the recorded answers.
 
+This is the linearizability checker of `bankd check-history`. Its input is a history: the calls that clients made, with
+their times and answers. Its *work* budget counts the calls that it runs on a model bank.
+
 The order must keep that of real time: what returned before something else was called comes first. A write of unknown
 outcome has no return: it took effect at any time after its call, or never. No verdict depends on a log index.
 The history is split into independent parts (`calls`). Each part goes through up to three steps:
@@ -58,7 +61,7 @@ class Searched:
 
     verdict: Verdict
     window: tuple[str, ...] = ()
-    records: tuple[int, ...] = ()
+    records: tuple[int, ...] = ()  # the positions in the history of the calls that `window` shows
     passed_over: int = 0
 
 

@@ -1,10 +1,20 @@
-"""Find an order of writes and reads (`effects.Effect`) that explains every balance that was read.
+"""Find an order of writes and reads that explains every balance that was read.
 
-A balance that was read leaves few sets of writes that can have come before it (`readings`). At first each read picks
-the likeliest. Then the effects are put in order, each as late as possible. A read waits for the writes that it picked,
-and a write waits for the overlapping reads that did not pick it. If effects wait for each other in a cycle, one read in
-the cycle must pick another set. The search tries the cheapest alternative first, and prefers plans that have ordered
-many effects.
+The linearizability checker (`proposal.py`) calls this heuristic search, and verifies the result by a replay. The items
+to order are `Effect`s: what one call wrote or read. Effects are numbered by the time at which they are `due`, that is,
+by which they must have happened. A set of effects is a bit mask of these numbers.
+
+Only a few sets of concurrent writes add up to the balance that a read returned. `readings.py` lists these sets, each
+with a *cost* that says how unlikely it is. The search then works as follows:
+
+- Each read *picks* one of its sets, at first the cheapest.
+- The effects are *placed*, which means appended to the order, each as late as possible. A read waits for the writes
+  that it picked, and a write waits for the concurrent reads that did not pick it.
+- If effects wait for each other in a cycle, one read in the cycle must pick another set. The search tries the cheapest
+  alternative first, and prefers plans that have placed many effects.
+
+For example, read A picks only write X, and read B picks only write Y, all concurrent on one account. That requires the
+order X, A, Y, B, X, which is a cycle. So A or B must pick again.
 
 This is conflict-based search, which plans the paths of many robots: Sharon and others, "Conflict-based search for
 optimal multi-agent pathfinding" (2015).
@@ -23,7 +33,7 @@ from bankd.simulator.history.effects import NO_ACCOUNT_READ, Effect
 from bankd.simulator.history.readings import accounts_of, in_order, overlaps, reading_of
 from bankd.types import BALANCE_MAX, OPENING_ACCOUNT, AccountId, TransferStatus
 
-PROGRESS: Final = 0.1  # Each ordered effect lowers the cost of a plan in the queue by this much.
+PROGRESS_BONUS: Final = 0.1  # Each ordered effect lowers the cost of a plan in the queue by this much.
 CANDIDATES_MAX: Final = 64  # `_enabling_write` examines at most this many writes.
 
 Order = tuple["Order", Effect, int] | None  # a linked list: the earlier effects, the last effect, and its time
@@ -31,20 +41,18 @@ Order = tuple["Order", Effect, int] | None  # a linked list: the earlier effects
 
 @attrs.define(eq=False)
 class Plan:
-    """A partial order of the effects.
+    """A state of the search: the pick of each read, and the beginning of an order."""
 
-    `picks` has each read's index into `Ordering.ways`, if it is not 0. `placed` has a bit for each ordered effect.
-    """
-
-    picks: dict[int, int] = attrs.field(factory=dict)
-    placed: int = 0
+    picks: dict[int, int] = attrs.field(factory=dict)  # by read number: an index into its `Ordering.ways`; default 0
+    placed: int = 0  # a bit for each effect in `order`
+    # The balances after `order`. An account that is not open by then is missing.
     balances: dict[AccountId, int] = attrs.field(factory=dict)
     order: Order = None
-    cost: float = 0.0
+    cost: float = 0.0  # how much more the picks cost than the cheapest ones
 
     @property
-    def first_left(self) -> int:
-        return _lowest(~self.placed)
+    def first_unplaced(self) -> int:
+        return _lowest_set_bit(~self.placed)
 
     def place(self, effect: Effect, now: int) -> None:
         self.order = self.order, effect, now
@@ -52,12 +60,13 @@ class Plan:
         for account, change in effect.changes.items():
             self.balances[account] = self.balances.get(account, 0) + change
 
-    def take_back(self) -> None:
+    def undo_last(self) -> None:
         assert self.order is not None
         self.order, effect, _ = self.order
         self.placed ^= 1 << effect.number
         for account, change in effect.changes.items():
             self.balances[account] -= change
+        # Undoing an opening removes the account. The status None marks a write that is only assumed to have succeeded.
         for source, target, _, status, _ in effect.rows:
             if source == OPENING_ACCOUNT and status in (None, OPENED):
                 del self.balances[target]
@@ -65,18 +74,17 @@ class Plan:
 
 @attrs.define(eq=False)
 class Ordering:
-    """The search for an order that explains all reads.
+    """The search for an order that explains all reads. Create it with `of`, and then call `search`."""
 
-    `ways` has for each read the sets of writes that it can pick, with their costs. `readers` has for each write the
-    reads that overlap it.
-    """
-
-    effects: Sequence[Effect]
-    steps_left: int
+    effects: Sequence[Effect]  # indexed by `Effect.number`
+    steps_left: int  # the remaining work budget
+    # By read number: the sets of writes that the read can pick, as (cost, bit mask), the cheapest first. A refusal
+    # counts as a read here if it reports the balance.
     ways: dict[int, list[tuple[float, int]]] = attrs.field(factory=dict)
-    overlapping: dict[int, int] = attrs.field(factory=dict)
+    overlapping: dict[int, int] = attrs.field(factory=dict)  # by read number: the bit mask of its concurrent writes
+    # By write number: the concurrent reads and refusals on the write's accounts.
     readers: dict[int, list[Effect]] = attrs.field(factory=lambda: defaultdict(list))
-    writes: dict[AccountId, list[int]] = attrs.field(factory=dict)
+    writes: dict[AccountId, list[int]] = attrs.field(factory=dict)  # the numbers of each account's writes, ascending
 
     @classmethod
     def of(cls, effects: Iterable[Effect], steps_max: int) -> "Ordering":
@@ -96,6 +104,7 @@ class Ordering:
 
     def search(self) -> Order:
         """Return an order of all effects, or None if none was found within the budget."""
+        # Each item is (priority, tie-breaker, plan). If some read has no set to pick, there is nothing to search.
         queue = [(0.0, 0, Plan())] if all(self.ways.values()) else []
         seen: set[frozenset[tuple[int, int]]] = set()
         while queue and self.steps_left > 0:
@@ -107,23 +116,23 @@ class Ordering:
                 picks = frozenset(other.picks.items())
                 if picks not in seen:
                     seen.add(picks)
-                    heapq.heappush(queue, (other.cost - PROGRESS * other.placed.bit_count(), -len(seen), other))
+                    heapq.heappush(queue, (other.cost - PROGRESS_BONUS * other.placed.bit_count(), -len(seen), other))
         return None
 
     def _place_effects(self, plan: Plan) -> list[Effect] | None:
         """Add effects to the plan. Return a cycle of effects that wait for each other, or None once all are placed."""
-        while (number := plan.first_left) < len(self.effects):
+        while (number := plan.first_unplaced) < len(self.effects):
             first = self.effects[number]
-            waiting = [first]
+            waiting = [first]  # a stack, in which each effect waits for the next one
             while waiting:
                 self.steps_left -= 1
-                other = self._waits_for(waiting, plan, first)
-                if other is None:
+                predecessor = self._waits_for(waiting, plan, first)
+                if predecessor is None:
                     plan.place(waiting.pop(), first.due)
-                elif other in waiting:
-                    return waiting[waiting.index(other) :]
+                elif predecessor in waiting:
+                    return waiting[waiting.index(predecessor) :]
                 else:
-                    waiting.append(other)
+                    waiting.append(predecessor)
         return None
 
     def _picked(self, read: Effect, plan: Plan) -> int:
@@ -139,12 +148,13 @@ class Ordering:
             return first
         if effect.number in self.ways:
             missing = self._picked(effect, plan) & ~plan.placed
-            return self.effects[_lowest(missing)] if missing else None
+            return self.effects[_lowest_set_bit(missing)] if missing else None
         for read in self._held_back_by(effect, plan):
-            if read.number in self.ways or (read.called <= first.due and self._misfit(read, plan) is None):
+            # An answer without a balance has no pick. It goes before the write only if it can be placed right now.
+            if read.number in self.ways or (read.called <= first.due and self._needed_change(read, plan) is None):
                 return read
-        misfit = self._misfit(effect, plan)
-        return None if misfit is None else self._enabling_write(*misfit, waiting, plan, first)
+        needed_change = self._needed_change(effect, plan)
+        return None if needed_change is None else self._enabling_write(*needed_change, waiting, plan, first)
 
     def _held_back_by(self, write: Effect, plan: Plan) -> Iterator[Effect]:
         """Yield the unplaced reads and refusals that overlap this write, and have not picked it."""
@@ -171,8 +181,13 @@ class Ordering:
                 candidate = candidate or write
         return candidate or waiting[0]
 
-    def _misfit(self, effect: Effect, plan: Plan) -> tuple[AccountId, int] | None:
-        """The account whose balance does not fit yet, and whether it must rise (1) or fall (-1)."""
+    def _needed_change(self, effect: Effect, plan: Plan) -> tuple[AccountId, int] | None:
+        """Return None if the plan's balances give this effect its recorded outcome.
+
+        Otherwise return the account that is in the way, and whether its balance must rise (1) or fall (-1). An account
+        that must be opened first gets 1, and an account that must not exist gets -1.
+        """
+        # Each row of a batch sees the rows before it, so a batch is applied to a copy.
         balances = plan.balances if len(effect.rows) == 1 else dict(plan.balances)
         for source_id, target_id, amount, status, available in effect.rows:
             source, target = balances.get(source_id), balances.get(target_id)
@@ -207,25 +222,26 @@ class Ordering:
             ways = self.ways[read.number]
             pick = plan.picks.get(read.number, 0)
             picked = ways[pick][1]
-            awaited = 1 << cycle[(position + 1) % len(cycle)].number
-            waiting = 1 << cycle[position - 1].number
-            waiting &= self.overlapping[read.number] & ~picked
-            for other in range(pick + 1, len(ways)):
-                cost, alternative = ways[other]
+            # The read waits for the next effect in the cycle, and the previous effect waits for the read.
+            awaited_bit = 1 << cycle[(position + 1) % len(cycle)].number
+            waiter_bit = 1 << cycle[position - 1].number
+            waiter_bit &= self.overlapping[read.number] & ~picked
+            for other_pick in range(pick + 1, len(ways)):
+                cost, alternative = ways[other_pick]
                 # The cycle breaks if the read drops the write that it waits for, or picks the write that waits for it.
-                if awaited & picked & ~alternative or waiting & alternative:
-                    yield self._with_pick(plan, read, other, plan.cost + cost - ways[pick][0])
+                if awaited_bit & picked & ~alternative or waiter_bit & alternative:
+                    yield self._with_pick(plan, read, other_pick, plan.cost + cost - ways[pick][0])
                     break
 
     def _with_pick(self, plan: Plan, read: Effect, pick: int, cost: float) -> Plan:
         """Copy the plan with another pick for this read. Undo effects until no write that it excludes is placed."""
-        other = Plan({**plan.picks, read.number: pick}, plan.placed, dict(plan.balances), plan.order, cost)
-        wrong = self.overlapping[read.number] & ~self.ways[read.number][pick][1]
-        while other.placed & wrong:
-            other.take_back()
-        return other
+        new_plan = Plan({**plan.picks, read.number: pick}, plan.placed, dict(plan.balances), plan.order, cost)
+        excluded_writes = self.overlapping[read.number] & ~self.ways[read.number][pick][1]
+        while new_plan.placed & excluded_writes:
+            new_plan.undo_last()
+        return new_plan
 
 
-def _lowest(bits: int) -> int:
+def _lowest_set_bit(bits: int) -> int:
     """The number of the lowest bit that is set."""
     return (bits & -bits).bit_length() - 1

@@ -1,5 +1,8 @@
 """Guess an order for related calls (a `calls.Part`), and accept it only if a replay gives every recorded answer.
 
+This is the fast path of the linearizability checker (`linearizability.py`) for plain transfers. Three modules build the
+guess:
+
 1. `effects`: what each call did, and by when, as all answers together show it
 2. `unknown`: which writes of unknown outcome took effect, from the balances that were read later
 3. `ordering`: an order in which each read finds its balance
@@ -32,10 +35,13 @@ def has_order(part: Part, steps_max: int) -> bool:
     for effect, possible in explained(effects):
         if possible is False:
             raise Contradiction("R1", UNEXPLAINED, effect.call)
-    for hints in _with_and_without_indexes(effects):
-        unknown = Unknown.of(hints)
-        for tries, losses in product((steps_max // (10 * GUESS_STEPS), steps_max // GUESS_STEPS), (OUTAGES, SINGLE)):
-            for guess in islice(unknown.guesses(tries, losses), GUESSES_MAX):
+    for variant in _with_and_without_indexes(effects):
+        unknown = Unknown.of(variant)
+        # Try a small budget before the full one, each with both models of how answers get lost: in bursts, or singly.
+        for tries, loss_model in product(
+            (steps_max // (10 * GUESS_STEPS), steps_max // GUESS_STEPS), (OUTAGES, SINGLE)
+        ):
+            for guess in islice(unknown.guesses(tries, loss_model), GUESSES_MAX):
                 order = Ordering.of(guess, steps_max // GUESSES_MAX).search()
                 if order is not None and gives_the_answers(_all_calls(part, order), part):
                     return True
@@ -68,23 +74,26 @@ def _all_calls(part: Part, order: Order) -> list[HistoryCall]:
     """Return the calls of the ordered effects, with the answered calls that had no effect inserted among them."""
     steps: list[tuple[Effect, int]] = []
     while order is not None:
-        order, effect, moment = order
-        steps.append((effect, moment))
+        order, effect, time_ns = order
+        steps.append((effect, time_ns))
     steps.reverse()
-    moments = [moment for _, moment in steps]
+    times_ns = [time_ns for _, time_ns in steps]
     decided: dict[Key, int] = {key: position for position, (effect, _) in enumerate(steps) for key in effect.keys}
     placed = {effect.call.number for effect, _ in steps}
     # The second sort field puts an inserted call (0) before the effect (1) at the same position.
     calls = [(position, 1, 0, effect.call) for position, (effect, _) in enumerate(steps)]
     for call in part.returns:
         if call.number not in placed:
-            calls.append((_slot(call, moments, decided), 0, call.call_ns, call))
+            calls.append((_slot(call, times_ns, decided), 0, call.call_ns, call))
     return [call for _, _, _, call in sorted(calls, key=lambda slotted: slotted[:3])]
 
 
-def _slot(call: HistoryCall, moments: list[int], decided: dict[Key, int]) -> int:
-    """Return the position in the order at which to insert a call that has no effect."""
-    slot = bisect_right(moments, call.call_ns)
+def _slot(call: HistoryCall, times_ns: list[int], decided: dict[Key, int]) -> int:
+    """Return the position in the order at which to insert a call that has no effect.
+
+    `times_ns` has the time of each ordered effect, and `decided` the position of the effect that decided each id.
+    """
+    slot = bisect_right(times_ns, call.call_ns)
     if isinstance(call.operation, OutcomeOf):
         position = decided.get(("transfer", call.operation.tx_id))
         if isinstance(call.result, NotFound):

@@ -1,9 +1,19 @@
 """Work out which concurrent writes a read of a balance can have seen.
 
+The history checkers use this module in two ways. `explained` proves that no set of writes adds up to a balance.
+`Reading` ranks the sets that do, to guide the searches in `ordering.py` and `unknown.py`. Both work on `Effect`s: what
+one call wrote or read, between the times `called` and `returned`. A refusal for insufficient funds counts as a read if
+it reports the balance. A set of writes is a bit mask of their `Effect.number`s.
+
 The balance is the sum of all writes before the read. Writes that had returned when the read was called are certainly
 among them. Of those that were in progress at the same time, any may be. But some sets of them are likelier than others:
 a node answers all calls of a log entry together, in any order, and answers entries in the order of the log. So a read
-probably saw all writes that returned before some pause between returns, and a cost says how far a set is from that.
+probably saw all writes that returned before some pause between returns. Such a pause is a *cut*. The *cost* of a set of
+writes is a heuristic penalty: it grows with the distance of the cut from the read's own return, and with each write
+that the set puts on the other side of the cut.
+
+For example, an account has 100, and payments of +5, +7 and -2 are concurrent with a read that returns 105. The read saw
+either {+5} or {+7, -2}. If only +5 returned before the read did, the first set is cheaper.
 """
 
 import heapq
@@ -23,7 +33,7 @@ from bankd.types import AccountId, TransferStatus
 MISREAD: Final = 12.0  # the highest cost; a set of writes that costs more is too unlikely to look for
 PAUSE_NS: Final = 2_000_000  # Returns that are further apart probably belong to different log entries.
 FREE_MAX: Final = 16  # All subsets of this many concurrent writes are tried, as two halves of 256 subsets each.
-LEVELS_MAX: Final = 512  # `Reading.levels` keeps this many of the cheapest amounts for each likely moment.
+LEVELS_MAX: Final = 512  # `Reading.levels` keeps this many of the cheapest amounts for each cut.
 WAYS_MAX: Final = 400  # `Reading.ways` returns at most this many sets of writes.
 DOUBTFUL_MAX: Final = 12  # With more uncertain writes, `explained` does not try to prove a balance wrong.
 
@@ -45,42 +55,55 @@ class Reading:
     account: AccountId
     free: Sequence[Effect]
     before: int
-    overlapping: int
+    overlapping: int  # a bit for every write that was concurrent with the read, whether it is in `free` or not
     moved: int
-    # The likely moments of the read. Each has the number of writes in `free` before it, its time, and its cost.
-    _moments: list[tuple[int, int, float]] = attrs.field(init=False)
+    # Each cut has the number of writes in `free` before it, its time, and its cost.
+    _cuts: list[tuple[int, int, float]] = attrs.field(init=False)
 
     def __attrs_post_init__(self) -> None:
+        # A gap between consecutive returns is a cut if it is long, or if the read returned in it. The time of a cut is
+        # the point of the gap that is nearest to the read's return. 2**100 stands for "never".
         returns = [self.effect.called, *[_returned(write) for write in self.free], 2**100]
         read_ns = _returned(self.effect)
         pauses = [
-            (count, min(max(read_ns, begin), end))
-            for count, (begin, end) in enumerate(pairwise(returns))
+            (writes_before, min(max(read_ns, begin), end))
+            for writes_before, (begin, end) in enumerate(pairwise(returns))
             if begin <= read_ns <= end or end - begin > PAUSE_NS
         ]
-        self._moments = [(count, at, 0.7 * _apart(at, read_ns)) for count, at in pauses]
+        self._cuts = [
+            (writes_before, cut_ns, 0.7 * _distance_cost(cut_ns, read_ns)) for writes_before, cut_ns in pauses
+        ]
 
     def levels(self) -> dict[int, float]:
-        """Return the net amounts that writes of unknown outcome may have added before this read, with their costs."""
+        """Return the net amounts that writes of unknown outcome may have added before this read, with their costs.
+
+        Such an amount is called a *level*. For each cut, start with the level at which the read saw exactly the writes
+        before the cut. Then flip writes to the other side of the cut, the cheapest first, as in a subset-sum table.
+        """
         levels: dict[int, float] = {}
-        for count, at, start in self._moments:
+        for writes_before, cut_ns, cut_cost in self._cuts:
             changes = [write.changes[self.account] for write in self.free]
-            cost_by_level = {self.moved - sum(changes[:count]): start}
-            flips = [0.3 + _apart(_returned(write), at) for write in self.free]
-            for position in sorted(range(len(flips)), key=flips.__getitem__):
-                change = changes[position] if position < count else -changes[position]
-                for sum_, cost in list(cost_by_level.items()):
-                    if cost + flips[position] < cost_by_level.get(sum_ + change, MISREAD):
-                        cost_by_level[sum_ + change] = cost + flips[position]
+            cost_by_level = {self.moved - sum(changes[:writes_before]): cut_cost}
+            flip_costs = [0.3 + _distance_cost(_returned(write), cut_ns) for write in self.free]
+            for position in sorted(range(len(flip_costs)), key=flip_costs.__getitem__):
+                # If the read missed a write before the cut, unknown writes must make up for its amount. If the read saw
+                # a write after the cut, they have added that much less.
+                change = changes[position] if position < writes_before else -changes[position]
+                for level, cost in list(cost_by_level.items()):
+                    if cost + flip_costs[position] < cost_by_level.get(level + change, MISREAD):
+                        cost_by_level[level + change] = cost + flip_costs[position]
                 if len(cost_by_level) > LEVELS_MAX:
                     cost_by_level = dict(heapq.nsmallest(LEVELS_MAX, cost_by_level.items(), key=lambda item: item[1]))
-            for sum_, cost in cost_by_level.items():
-                levels[sum_] = min(cost, levels.get(sum_, MISREAD))
+            for level, cost in cost_by_level.items():
+                levels[level] = min(cost, levels.get(level, MISREAD))
         return levels
 
     def ways(self, level: int = 0) -> list[tuple[float, int]]:
-        """The sets of writes that may have come before, the likeliest first, each with its cost."""
-        first, second = self._sums
+        """Return the sets of concurrent writes that explain the balance, as (cost, bit mask), the cheapest first.
+
+        `level` is the net amount that writes of unknown outcome are assumed to have added.
+        """
+        first, second = self._half_sums
         by_sum: dict[int, list[int]] = defaultdict(list)
         for moved, mask in second:
             by_sum[moved].append(mask)
@@ -91,12 +114,12 @@ class Reading:
 
     def possible(self, level: int) -> bool:
         """Whether a subset of `free` explains the read, if writes of unknown outcome have added `level`."""
-        first, second = self._sums
+        first, second = self._half_sums
         sums = {moved for moved, _ in second}
         return any(self.moved - level - moved in sums for moved, _ in first)
 
     @cached_property
-    def _sums(self) -> tuple[list[Sum], list[Sum]]:
+    def _half_sums(self) -> tuple[list[Sum], list[Sum]]:
         """The subset sums of each half of `free`, for a meet-in-the-middle search.
 
         Only the FREE_MAX writes that returned closest to the read are varied. Any other write counts if it returned
@@ -112,17 +135,17 @@ class Reading:
         subsets = [start]
         for write in writes:
             change, bit = write.changes[self.account], 1 << write.number
-            subsets += [(moved + change, some | bit) for moved, some in subsets]
+            subsets += [(moved + change, subset | bit) for moved, subset in subsets]
         return subsets
 
-    def _cost(self, some: int) -> float:
-        """Return the cost of the bit mask `some`: how much it differs from the writes before a likely moment."""
+    def _cost(self, subset: int) -> float:
+        """Return the cost of assuming that the read saw the writes in `subset`, at the cut that suits them best."""
         return min(
-            start + sum(
-                0.3 + _apart(_returned(write), at)
-                for position, write in enumerate(self.free) if (position < count) != (some >> write.number & 1)
+            cut_cost + sum(
+                0.3 + _distance_cost(_returned(write), cut_ns)
+                for rank, write in enumerate(self.free) if (rank < writes_before) != (subset >> write.number & 1)
             )
-            for count, at, start in self._moments
+            for writes_before, cut_ns, cut_cost in self._cuts
         )  # fmt: skip
 
 
@@ -131,7 +154,7 @@ def _returned(effect: Effect) -> int:
     return effect.returned
 
 
-def _apart(first: int, other: int) -> float:
+def _distance_cost(first: int, other: int) -> float:
     """Return the cost of the distance between two times. It grows with the logarithm of the milliseconds."""
     return log1p(abs(first - other) / 1_000_000)
 
@@ -143,14 +166,15 @@ def in_order(effects: Iterable[Effect]) -> list[Effect]:
     """
     effects = list(effects)
     due = [_returned(effect) for effect in effects]
-    later = 2**100
+    # Walk the log backwards, and keep the earliest due time of all later log positions.
+    due_of_later_entries = 2**100
     indexed = sorted([position for position, effect in enumerate(effects) if effect.index is not None],
                      key=lambda position: log_position(effects[position]), reverse=True)  # fmt: skip
     for _, group in groupby(indexed, key=lambda position: log_position(effects[position])):
         positions = list(group)
         for position in positions:
-            due[position] = min(due[position], later)
-        later = min(due[position] for position in positions)
+            due[position] = min(due[position], due_of_later_entries)
+        due_of_later_entries = min(due[position] for position in positions)
     positions = sorted(
         range(len(effects)),
         key=lambda position: (due[position], log_position(effects[position]), effects[position].returned),
@@ -166,8 +190,10 @@ def log_position(effect: Effect) -> tuple[int, bool]:
 
 
 def accounts_of(effects: Iterable[Effect]) -> dict[AccountId, list[Effect]]:
+    """Group the effects by each account that they name, change or read."""
     touching: dict[AccountId, list[Effect]] = defaultdict(list)
     for effect in effects:
+        # `seen` is (account, balance) or None, so the slice is the account that was read, if any.
         for account in {*effect.accounts, *effect.changes, *(effect.seen or ())[:1]}:
             touching[account].append(effect)
     return touching
@@ -180,14 +206,14 @@ def overlaps(account: AccountId, effects: Iterable[Effect]) -> Iterator[tuple[Ef
     effect's call.
     """
     effects = sorted(effects, key=lambda effect: effect.called)
-    arriving = [effect for effect in reversed(effects) if account in effect.changes]
+    not_called_yet = [effect for effect in reversed(effects) if account in effect.changes]
     in_progress: list[Effect] = []
     moved = 0
     for effect in effects:
         if account in effect.changes:
             continue
-        while arriving and arriving[-1].called <= _returned(effect):
-            in_progress.append(arriving.pop())
+        while not_called_yet and not_called_yet[-1].called <= _returned(effect):
+            in_progress.append(not_called_yet.pop())
         moved += sum(write.changes[account] for write in in_progress if _returned(write) < effect.called)
         in_progress = [write for write in in_progress if _returned(write) >= effect.called]
         yield effect, [write for write in in_progress if write.called <= _returned(effect)], moved
@@ -213,7 +239,8 @@ def reading_of(effect: Effect, account: AccountId, in_progress: Iterable[Effect]
 def _comes_first(write: Effect, read: Effect, account: AccountId) -> bool | None:
     """Return whether the write came before the read, or None if that is not known."""
     if any(target == account and status == OPENED for _, target, _, status, _ in write.rows):
-        return True
+        return True  # The read found the account, so it came after the opening.
+    # A real read sees the whole entry at its index, but a refusal can be anywhere among the writes of its entry.
     if write.index is None or read.index is None or (write.index == read.index and not read.reads):
         return None
     return write.index <= read.index
@@ -229,7 +256,7 @@ def explained(effects: Iterable[Effect]) -> Iterator[tuple[Effect, bool | None]]
     # By account: the call time and the amount of each row that may have taken effect.
     doubtful: dict[AccountId, list[tuple[int, int]]] = defaultdict(list)
     for effect in effects:
-        if sure := _certain(effect):
+        if sure := _with_certain_interval(effect):
             certain.append(sure)
             continue
         for source, target, amount, status, _ in effect.rows:
@@ -244,7 +271,7 @@ def explained(effects: Iterable[Effect]) -> Iterator[tuple[Effect, bool | None]]
                 yield effect, _adds_up(changes, effect.seen[1] - moved)
 
 
-def _certain(effect: Effect) -> Effect | None:
+def _with_certain_interval(effect: Effect) -> Effect | None:
     """Return the effect with an interval in which all its rows took effect together, or None if that is uncertain.
 
     It is uncertain if an outcome is unknown, or if another call may have decided some rows of a batch.
@@ -260,6 +287,7 @@ def _certain(effect: Effect) -> Effect | None:
 
 
 def _adds_up(changes: Sequence[int], sum_: int) -> bool | None:
+    """Return whether a subset of `changes` has this sum, or None if there are too many to try."""
     if len(changes) > DOUBTFUL_MAX:
         return None
     sums = {0}

@@ -45,6 +45,8 @@ class RealTime:
     def findings(self) -> list[Finding]:
         """Return a finding for each call that the log puts before an operation which had already returned."""
         findings: dict[int, Finding] = {}
+        # Walk the log in order, and keep the latest call so far. A return before that call is a violation. The call of
+        # a write (an even position) counts before its own position is tested, and the call of a read only afterwards.
         latest_call, latest_record, latest_position = LONG_AGO, -1, 0
         for position, (called, call_record, returned, record) in sorted(self._by_position.items()):
             if called > latest_call and not position & 1:  # writes of one position are compared as well
@@ -67,8 +69,10 @@ class Bounds:
     """Says which log positions a call can have, given the times and positions of all calls and returns."""
 
     def __init__(self, returns: list[tuple[int, int]], calls: list[tuple[int, int]]) -> None:
+        """Both lists have (time, position) pairs. `returns` must be sorted."""
         calls = sorted(calls)
         self._calls = [called for called, _ in calls]
+        # `_lowest[i]` is the lowest position among `calls[i:]`, and `_highest[i]` the highest among `returns[: i + 1]`.
         self._lowest = list(accumulate((position for _, position in reversed(calls)), min, initial=NEVER))[::-1]
         self._returns = [returned for returned, _ in returns]
         self._highest = list(accumulate((position for _, position in returns), max))

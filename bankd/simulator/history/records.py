@@ -110,6 +110,7 @@ def ids_of(transaction: Transact) -> list[str]:
 
 
 def legs_by_id(transaction: Transact) -> Iterator[tuple[str, Leg]]:
+    """Pair each leg with its id: "tx#1", "tx#2" and so on, or the transaction's own id if it has one leg."""
     return zip(ids_of(transaction)[-len(transaction.legs) :], transaction.legs, strict=True)
 
 
@@ -172,6 +173,8 @@ class Conflict:
 
 @attrs.frozen
 class BalanceFound:
+    """The answer to `Balance`. Open holds reserve `held` on this account, and promise it `incoming`."""
+
     balance: int
     held: int = 0
     incoming: int = 0
@@ -179,6 +182,8 @@ class BalanceFound:
 
 @attrs.frozen
 class OutcomeFound:
+    """The answer to `OutcomeOf`. `status` is a TransferStatus. `decided` and `available` are as in `Moved`."""
+
     source: AccountId
     target: AccountId
     amount: int

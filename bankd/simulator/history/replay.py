@@ -1,9 +1,14 @@
 """Replay the log index by index, and compare every answer with the balances of that moment.
 
-A decision is a command with its answer (`decisions.py`). The decisions of an index are first tried in the order of
-their records, which is nearly always right and costs a few dict operations. If that order fails, `entry_order` tries
-other orders, and `hypotheses` adds writes of unknown outcome. After a wrong answer, the replay applies the answer
-anyway and stops checking its accounts, so one wrong answer gives one finding.
+`witness.py` drives this replay with the answers that clients got. A *finding* is an answer that no correct bank could
+have given. A *hypothesis* is a set of unanswered writes that are assumed to have taken effect. `Hypotheses.special` has
+the accounts whose balance is therefore uncertain.
+
+A decision is a command with its answer: the tuple (source, target, amount, status, available, record number, log
+index). The decisions of an index are first tried in the order of their records, which is nearly always right and costs
+a few dict operations. If that order fails, `entry_order` tries other orders, and `hypotheses` adds writes of unknown
+outcome. After a wrong answer, the replay applies the answer anyway and stops checking its accounts, so one wrong answer
+gives one finding.
 """
 
 from collections.abc import Mapping, Sequence
@@ -30,7 +35,7 @@ class Replay:
     hypotheses: Hypotheses
     record_of: Mapping[int, int]  # maps the record numbers that `Evidence` has made up to the real ones
     findings: list[Finding] = attrs.field(factory=list)
-    unjudged: int = 0
+    unjudged: int = 0  # how many decisions were not checked, because one of their accounts was given up
 
     def decide(self, index: int, group: Sequence[Decision]) -> None:
         """Check the decisions of one log entry, and apply them to the balances."""
@@ -38,7 +43,7 @@ class Replay:
             return
         for part in independent_parts(group, self.hypotheses):
             has_order = fits_in_some_order(part, index, self.hypotheses)
-            if has_order is None:
+            if has_order is None:  # There were too many orders to try.
                 doubtful = misfits(part, self.hypotheses)
                 self.hypotheses.give_up(
                     {account for decision in doubtful for account in decision[:2]} - {OPENING_ACCOUNT}
@@ -47,7 +52,7 @@ class Replay:
                 if moves(decision):
                     move_money(self.balances, *decision[:3])
             if has_order is False:
-                self._refute(index, part)
+                self._report_impossible(index, part)
             elif self.hypotheses.given_up:
                 self.unjudged += sum(not self.hypotheses.given_up.isdisjoint(decision[:2]) for decision in part)
 
@@ -76,13 +81,13 @@ class Replay:
         self.unjudged += sum(decision[0] in hypotheses.given_up for decision in reads)
         for decision in reads:
             if not hypotheses.touches(decision[0]) and not hypotheses.fits(decision, self.balances.get):
-                self._refute(index, [decision])
+                self._report_impossible(index, [decision])
 
     def _check_together(self, index: int, reads: Sequence[Decision]) -> bool:
         """Check these reads together, and report a finding if they do not fit. Return False if the search gave up."""
         fit = self.hypotheses.fit_reads(reads, index)
         if fit is False:
-            self._refute(index, [read for read in reads if not fits(read, self.balances.get)] or reads)
+            self._report_impossible(index, [read for read in reads if not fits(read, self.balances.get)] or reads)
         return fit is not None
 
     def _apply_in_record_order(self, group: Sequence[Decision]) -> bool:
@@ -99,6 +104,7 @@ class Replay:
             if special and (source in special or target in special):
                 break
             if status == OK:
+                # -1 stands for a missing account, and fails the test below.
                 source_balance, target_balance = balance_of(source, -1), balance_of(target, -1)
                 if source_balance < amount or target_balance < 0 or target_balance + amount > BALANCE_MAX:
                     break
@@ -113,16 +119,16 @@ class Replay:
             return True
         for decision in reversed(group[:replayed]):
             if moves(decision):
-                self._take_back(decision)
+                self._undo(decision)
         return False
 
-    def _take_back(self, decision: Decision) -> None:
+    def _undo(self, decision: Decision) -> None:
         source, target, amount, status, _, _, _ = decision
         move_money(self.balances, source, target, -amount)
         if status == OPENED:
             del self.balances[target]
 
-    def _refute(self, index: int, decisions: Sequence[Decision]) -> None:
+    def _report_impossible(self, index: int, decisions: Sequence[Decision]) -> None:
         """Report these decisions as impossible, and stop checking their accounts."""
         accounts = sorted({account for decision in decisions for account in decision[:2]} - {OPENING_ACCOUNT})
         before = ", ".join(f"{account} {self._balance(account)}" for account in accounts[:SHOWN_MAX])

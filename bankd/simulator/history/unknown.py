@@ -1,14 +1,20 @@
 """Guess which writes of unknown outcome took effect, and by when, from the balances that were read later.
 
-The *level* of an account at a read is the net amount that writes of unknown outcome have added to it by then. It is the
-balance that was read, less the known writes (`readings`). The level stays the same from read to read, until more
-unknown writes take effect.
+A write has an unknown outcome if no client ever got an answer about it. The linearizability checker (`proposal.py`)
+takes guesses from `Unknown.guesses`, and verifies each by a replay. So a bad guess costs time, but cannot cause a wrong
+verdict. These terms are used here:
 
-The search goes from read to read. Where the level must change, it tries sets of writes that move the right sum. A
-transfer changes two accounts, so the reads of the other account show soon whether a guess was right. Which sets are
-likely depends on how answers were lost: one by one, or all for a while because a leader had failed. The cheapest guess
-is extended first. Its cost includes the least that the remaining reads of each account will cost (`AccountReads`),
-whatever happens on the other accounts.
+- An `Effect` is what one call wrote or read. The effects of known outcome are numbered in their likely order, and that
+  number is their *position*. A `Reading` is a read of a balance, with the known writes that were concurrent with it.
+- The *level* of an account is the net amount that unknown writes have added to it so far. If the known writes leave 100
+  and a read returns 130, the level is 30. A read allows several levels if known writes were concurrent with it.
+- A *cost* is a heuristic penalty without a unit. The less likely an assumption is, the more it costs.
+
+The search is best-first, like A*, and goes from read to read. Where the level must change, it tries sets of unknown
+writes that add up to the difference. A transfer changes two accounts, so the reads of the other account soon show
+whether a guess was right. Which sets are likely depends on how answers were lost: one by one, or all for a while
+because a leader had failed. The cost of a guess includes the least that the remaining reads of each account will cost
+(`AccountReads`), whatever happens on the other accounts.
 """
 
 import heapq
@@ -23,18 +29,19 @@ from bankd.simulator.history.effects import Effect
 from bankd.simulator.history.readings import MISREAD, Reading, accounts_of, in_order, overlaps, reading_of
 from bankd.types import AccountId
 
-CHANGE: Final = 3.0  # cost of a level that changes between two reads
-PARTLY: Final = 0.5  # the cost of a further change, if the level has already changed since the last read
-PROGRESS: Final = 1.5  # Each explained read lowers the cost of a guess in the queue by this much.
+CHANGE_COST: Final = 3.0  # cost of a level that changes between two reads
+FURTHER_CHANGE_COST: Final = 0.5  # the cost of a further change, if the level has already changed since the last read
+PROGRESS_BONUS: Final = 1.5  # Each explained read lowers the cost of a guess in the queue by this much.
 # Two models of how answers get lost. Each has a cost per run of consecutive writes that took effect, and one per write.
 OUTAGES: Final = (1.5, 0.1)  # Consecutive writes mostly share their fate, as when a leader fails.
 SINGLE: Final = (0.0, 1.0)  # Few writes took effect, independently of each other.
-NEAR_MAX: Final = 20  # All subsets of an account's latest 20 unknown writes are tried, as two halves of 1,024 each.
+# All subsets of an account's latest 20 unknown writes are tried, as two halves of 1,024 each.
+RECENT_WRITES_MAX: Final = 20
 TARGETS_MAX: Final = 40  # levels tried for the next read
-KEPT_MAX: Final = 60  # The search continues with at most this many of the sets of writes that explain a read.
+EXPLANATIONS_MAX: Final = 60  # The search continues with at most this many of the sets of writes that explain a read.
 
 # A linked list: the earlier steps, a read, and the numbers of the writes that took effect right before that read.
-Used = tuple["Used", Reading, tuple[int, ...]] | None
+Steps = tuple["Steps", Reading, tuple[int, ...]] | None
 
 
 @attrs.define(eq=False)
@@ -45,9 +52,9 @@ class AccountReads:
     level at the read, the cost for any other level, and the minimum of them all.
     """
 
-    positions: list[int]  # in the order of all effects
+    positions: list[int]  # the position of each read, ascending
     readings: list[Reading]
-    levels: list[dict[int, float]]
+    levels: list[dict[int, float]]  # for each read: the cost of each level that it may have seen
     _remaining: list[tuple[dict[int, float], float, float]] = attrs.field(factory=list)
 
     @classmethod
@@ -56,15 +63,21 @@ class AccountReads:
         account_reads = cls(
             [reading.effect.number for reading in readings], readings, [reading.levels() for reading in readings]
         )
-        later_costs, other_cost, best = dict[int, float](), 0.0, 0.0
+        # Dynamic programming from the last read to the first. The cost of a level is its cost at this read, plus the
+        # cheaper of two ways to continue: keep the level, or pay for a change to the best level of the next read. A
+        # level that the read does not list costs MISREAD. Only levels that are cheaper than the default are stored.
+        later_costs = dict[int, float]()
+        other_cost = 0.0
+        best = 0.0
         for levels in reversed(account_reads.levels):
-            change_cost = best + CHANGE
-            rest = MISREAD + min(other_cost, change_cost)
+            change_cost = best + CHANGE_COST
+            default_cost = MISREAD + min(other_cost, change_cost)
             costs = {
                 level: levels.get(level, MISREAD) + min(later_costs.get(level, other_cost), change_cost)
                 for level in levels.keys() | later_costs.keys()
             }
-            later_costs, other_cost = {level: cost for level, cost in costs.items() if cost < rest}, rest
+            later_costs = {level: cost for level, cost in costs.items() if cost < default_cost}
+            other_cost = default_cost
             best = min([other_cost, *later_costs.values()])
             account_reads._remaining.append((later_costs, other_cost, best))
         account_reads._remaining.reverse()
@@ -75,34 +88,34 @@ class AccountReads:
 
         `changed` says that the level has changed since the last read, which makes a further change cheap.
         """
-        at = bisect_left(self.positions, position)
-        if at == len(self.positions):
+        next_read = bisect_left(self.positions, position)
+        if next_read == len(self.positions):
             return 0.0
-        costs, other, best = self._remaining[at]
-        return min(costs.get(level, other), best + (PARTLY if changed else CHANGE))
+        costs, cost_of_other_levels, best = self._remaining[next_read]
+        return min(costs.get(level, cost_of_other_levels), best + (FURTHER_CHANGE_COST if changed else CHANGE_COST))
 
-    def cost_as_it_is(self, position: int, level: int) -> float:
+    def cost_without_change(self, position: int, level: int) -> float:
         """Return the cost of the remaining reads, if the next one sees this level."""
-        costs, other, _ = self._remaining[bisect_left(self.positions, position)]
-        return costs.get(level, other)
+        costs, cost_of_other_levels, _ = self._remaining[bisect_left(self.positions, position)]
+        return costs.get(level, cost_of_other_levels)
 
     def targets(self, position: int, level: int, changed: bool) -> list[int]:
         """Return the levels that the next read probably saw, the likeliest first, or only `level` if it is likely."""
-        at = bisect_left(self.positions, position)
-        if at == len(self.positions):
+        next_read = bisect_left(self.positions, position)
+        if next_read == len(self.positions):
             return []
-        costs, other, best = self._remaining[at]
-        here = costs.get(level, other)
-        if here <= best + (PARTLY if changed else CHANGE):
+        costs, cost_of_other_levels, best = self._remaining[next_read]
+        current_cost = costs.get(level, cost_of_other_levels)
+        if current_cost <= best + (FURTHER_CHANGE_COST if changed else CHANGE_COST):
             return [level]
         return heapq.nsmallest(
-            TARGETS_MAX, [target for target, cost in costs.items() if cost < here], key=costs.__getitem__
+            TARGETS_MAX, [target for target, cost in costs.items() if cost < current_cost], key=costs.__getitem__
         )
 
     def called_before(self, position: int) -> int:
         """Return when the last read before this position was called, or 0 if there is none."""
-        at = bisect_left(self.positions, position)
-        return self.readings[at - 1].effect.called if at else 0
+        next_read = bisect_left(self.positions, position)
+        return self.readings[next_read - 1].effect.called if next_read else 0
 
 
 class Subsets:
@@ -121,6 +134,7 @@ class Subsets:
 
 
 def _subsets(writes: Iterable[Effect], account: AccountId) -> list[tuple[int, tuple[Effect, ...]]]:
+    """Return every subset of the writes, with the net amount that it adds to the account."""
     subsets: list[tuple[int, tuple[Effect, ...]]] = [(0, ())]
     for write in writes:
         subsets += [(moved + write.changes[account], (*others, write)) for moved, others in subsets]
@@ -129,17 +143,14 @@ def _subsets(writes: Iterable[Effect], account: AccountId) -> list[tuple[int, tu
 
 @attrs.frozen(eq=False)
 class Guess:
-    """A guess at which writes of unknown outcome took effect before the read with the number `read`.
+    """A state of the search: the unknown writes that are assumed to have taken effect before one of the reads."""
 
-    `used` has a bit for each of these writes, and `levels` says what they moved.
-    """
-
-    read: int = 0
-    used: int = 0
-    levels: dict[AccountId, int] = attrs.field(factory=dict)
-    changed: frozenset[AccountId] = frozenset()
+    read: int = 0  # the index in `Unknown._reads` of the next read to explain
+    used: int = 0  # Bit n is set if `Unknown.writes[n]` took effect.
+    levels: dict[AccountId, int] = attrs.field(factory=dict)  # A missing account has level 0.
+    changed: frozenset[AccountId] = frozenset()  # the accounts whose level has changed since their last read
     cost: float = 0.0
-    steps: Used = None
+    steps: Steps = None  # before which read each of the writes took effect
 
 
 @attrs.define(eq=False)
@@ -152,9 +163,9 @@ class Unknown:
     known: Sequence[Effect]
     writes: Sequence[Effect]
     by_account: dict[AccountId, AccountReads]
-    _reads: list[tuple[Reading, dict[int, float]]]
-    _positions: dict[AccountId, dict[int, int]]  # by account and write number: the write's rank among that account's
-    _run_cost: float = 0.0
+    _reads: list[tuple[Reading, dict[int, float]]]  # the reads of all accounts in order, each with its costs by level
+    _write_ranks: dict[AccountId, dict[int, int]]  # by account and write number: the write's rank among that account's
+    _run_cost: float = 0.0  # `guesses` sets these two from OUTAGES or SINGLE.
     _write_cost: float = 0.0
 
     @classmethod
@@ -177,11 +188,11 @@ class Unknown:
             for pair in zip(account_reads.readings, account_reads.levels, strict=True)
         ]
         reads.sort(key=lambda pair: pair[0].effect.number)
-        positions: dict[AccountId, dict[int, int]] = defaultdict(dict)
+        ranks: dict[AccountId, dict[int, int]] = defaultdict(dict)
         for write in writes:
             for account in write.changes:
-                positions[account][write.number] = len(positions[account])
-        return cls(known, writes, by_account, reads, positions)
+                ranks[account][write.number] = len(ranks[account])
+        return cls(known, writes, by_account, reads, ranks)
 
     def guesses(self, tries_max: int, losses: tuple[float, float] = OUTAGES) -> Iterator[list[Effect]]:
         """Yield guesses, the most promising first. `losses` is OUTAGES or SINGLE.
@@ -203,7 +214,8 @@ class Unknown:
                 if (after.read, after.used) not in seen:
                     seen.add((after.read, after.used))
                     pushed += 1
-                    heapq.heappush(queue, (after.cost - PROGRESS * after.read, -pushed, after))
+                    # `-pushed` breaks ties in favour of the newest guess.
+                    heapq.heappush(queue, (after.cost - PROGRESS_BONUS * after.read, -pushed, after))
 
     def _skip_explained_reads(self, guess: Guess) -> Guess:
         """Advance a guess past the reads that its levels already explain."""
@@ -224,40 +236,44 @@ class Unknown:
         reading, _ = self._reads[guess.read]
         account, position = reading.account, reading.effect.number
         level = guess.levels.get(account, 0)
-        if reading.possible(level) or self._in_doubt(guess, reading):
+        if reading.possible(level) or self._may_have_missed_write(guess, reading):
             account_reads = self.by_account[account]
-            cost = account_reads.cost_as_it_is(position, level) - account_reads.cost(
+            cost = account_reads.cost_without_change(position, level) - account_reads.cost(
                 position, level, account in guess.changed
             )
             yield attrs.evolve(guess, read=guess.read + 1, cost=guess.cost + cost, changed=guess.changed - {account})
         for cost, subset in self._explanations(guess, reading):
-            levels, used = dict(guess.levels), guess.used
+            levels = dict(guess.levels)
+            used = guess.used
             for write in subset:
                 used |= 1 << write.number
                 for touched, change in write.changes.items():
                     levels[touched] = levels.get(touched, 0) + change
-            changes = {
+            changed_accounts = {
                 touched
                 for touched in levels.keys() & self.by_account.keys()
                 if levels[touched] != guess.levels.get(touched, 0)
             }
-            cost += sum(self._cost_of_change(guess, touched, levels[touched], position) for touched in changes)
+            cost += sum(self._cost_of_change(guess, touched, levels[touched], position) for touched in changed_accounts)
             steps = guess.steps, reading, tuple([write.number for write in subset])
-            yield Guess(guess.read, used, levels, guess.changed | changes, guess.cost + cost, steps)
+            yield Guess(guess.read, used, levels, guess.changed | changed_accounts, guess.cost + cost, steps)
 
     def _cost_of_change(self, guess: Guess, account: AccountId, level: int, position: int) -> float:
         """Return how much the cost of a guess rises if this account changes to `level`."""
         account_reads = self.by_account[account]
         has_changed = account in guess.changed
         before = account_reads.cost(position, guess.levels.get(account, 0), has_changed)
-        return account_reads.cost(position, level, True) - before + (0.0 if has_changed else CHANGE)
+        return account_reads.cost(position, level, True) - before + (0.0 if has_changed else CHANGE_COST)
 
-    def _in_doubt(self, guess: Guess, reading: Reading) -> bool:
-        """Whether the guess puts a write to this account before a concurrent read, so this read may have missed it."""
+    def _may_have_missed_write(self, guess: Guess, reading: Reading) -> bool:
+        """Whether this read may have missed a write to its account that the guess already includes.
+
+        That is possible if the write was assumed for an earlier read that is concurrent with this one.
+        """
         steps = guess.steps
         while steps is not None:
-            steps, other, write_numbers = steps
-            if other.effect.due < reading.effect.called:
+            steps, earlier_reading, write_numbers = steps
+            if earlier_reading.effect.due < reading.effect.called:
                 return False
             if any(reading.account in self.writes[number].changes for number in write_numbers):
                 return True
@@ -272,33 +288,39 @@ class Unknown:
             write for write in reversed(self.writes)
             if account in write.changes and not guess.used >> write.number & 1 and write.called <= reading.effect.due
         ]  # fmt: skip
-        subsets = Subsets(unused_writes[:NEAR_MAX], account)
-        used = self._as_positions(account, guess.used)
+        subsets = Subsets(unused_writes[:RECENT_WRITES_MAX], account)
+        used_ranks = self._mask_by_rank(account, guess.used)
         candidates = [
-            (account_reads.cost(position, target, True), self._price(subset, account, used), subset)
+            (account_reads.cost(position, target, True), self._cost_of_writes(subset, account, used_ranks), subset)
             for target in account_reads.targets(position, level, account in guess.changed)
             for subset in subsets.with_sum(target - level) if subset
         ]  # fmt: skip
         return [
-            (price, subset)
-            for _, price, subset in heapq.nsmallest(
-                KEPT_MAX, candidates, key=lambda candidate: candidate[0] + candidate[1]
+            (writes_cost, subset)
+            for _, writes_cost, subset in heapq.nsmallest(
+                EXPLANATIONS_MAX, candidates, key=lambda candidate: candidate[0] + candidate[1]
             )
         ]
 
-    def _as_positions(self, account: AccountId, used: int) -> int:
-        return sum(1 << position for number, position in self._positions[account].items() if used >> number & 1)
+    def _mask_by_rank(self, account: AccountId, used: int) -> int:
+        """Convert a bit mask of write numbers into a mask in which bit n stands for this account's n-th write."""
+        return sum(1 << rank for number, rank in self._write_ranks[account].items() if used >> number & 1)
 
-    def _price(self, some: Sequence[Effect], account: AccountId, used: int) -> float:
+    def _cost_of_writes(self, writes: Sequence[Effect], account: AccountId, used_ranks: int) -> float:
         """Return the cost of assuming these writes.
 
-        `used` has a bit for each write of the account that took effect before.
+        `used_ranks` has a bit for each write of the account that took effect before.
         """
-        positions = self._positions[account]
-        after = used | sum(1 << positions[write.number] for write in some)
-        return self._write_cost * len(some) + self._run_cost * (_runs(after) - _runs(used))
+        ranks = self._write_ranks[account]
+        after = used_ranks | sum(1 << ranks[write.number] for write in writes)
+        return self._write_cost * len(writes) + self._run_cost * (_count_runs(after) - _count_runs(used_ranks))
 
     def _effects(self, guess: Guess) -> list[Effect]:
+        """Return the known effects, and the guessed writes as if they had been answered.
+
+        A guessed write gets the return time and log index of the read that it explains. Its call time moves up to the
+        previous reads of its accounts, which did not see it.
+        """
         effects = list(self.known)
         steps = guess.steps
         while steps is not None:
@@ -313,6 +335,6 @@ class Unknown:
         return effects
 
 
-def _runs(bits: int) -> int:
-    """Count the runs of consecutive 1 bits."""
+def _count_runs(bits: int) -> int:
+    """Count the runs of consecutive 1 bits, by keeping only the lowest bit of each. 0b1101110 has two runs."""
     return (bits & ~(bits << 1)).bit_count()

@@ -1,5 +1,7 @@
 """Answer one command of a history after the other, by the rules of the reference bank.
 
+The history checkers run calls on this model in many orders, to find one that gives the recorded answers.
+
 Like the bank for plain transfers (`history/bank.py`), `FullBank` is immutable: `answer` returns a new bank. A transfer
 is a transaction with one leg here.
 
@@ -46,15 +48,15 @@ class Outcome(Fact):
 
 
 class _Decided(NamedTuple):
-    """What is recorded under an id. `place` is 0 for the id of the transaction, else the number of the leg."""
+    """What is recorded under an id. `leg_number` is 0 for the id of the transaction, else the number of the leg."""
 
     legs: tuple[Leg, ...]
-    place: int
+    leg_number: int
     outcome: Outcome
 
     def essence(self) -> object:
         """Return the details that go into the fingerprint. The id of a leg has none."""
-        return None if self.place else (self.outcome.reason.value, self.outcome.leg, self.outcome.available)
+        return None if self.leg_number else (self.outcome.reason.value, self.outcome.leg, self.outcome.available)
 
 
 class _TooLate(Exception):
@@ -77,13 +79,15 @@ class FullBank:
 
     _times: Times
     doubt: Doubt = attrs.Factory(lambda own: Doubt(own._times.overload_ns), takes_self=True)
-    _timed: TimedBooks = attrs.field(factory=TimedBooks.empty)
+    _timed: TimedBooks = attrs.field(factory=TimedBooks.empty)  # accounts and holds, with a clock for each account
+    # The outcomes of transactions and of openings, by id. `Layers` is a dict that is cheap to copy.
     _decided: Layers[str, _Decided] = attrs.field(factory=lambda: Layers(_Decided.essence))
     _requests: Layers[str, Fact] = attrs.field(factory=lambda: Layers(lambda _: None))
     trail: Trail = None
 
     @property
     def fingerprint(self) -> int:
+        """A hash of the state that depends on the order of commands. The search recognizes visited states by it."""
         return self._timed.fingerprint ^ self._decided.fingerprint
 
     def answer(self, operation: Operation) -> tuple[Answer, "FullBank"]:
@@ -103,6 +107,7 @@ class FullBank:
             try:
                 facts = tuple([after._decide(transaction) for transaction in transactions_of(operation)])
             except _TooLate:
+                # No recorded answer has this status, so an answered call cannot be ordered here.
                 return (Fact(_NOTHING_ASKED, TransferStatus.UNKNOWN),), self
         return facts, self if after._size() == self._size() else after
 
@@ -150,7 +155,7 @@ class FullBank:
         legs = transaction.legs
         ids = ids_of(transaction)
         recorded: _Decided | None = self._decided.get(ids[0])
-        if recorded is not None and recorded.place == 0 and self._are_same(recorded.legs, legs):
+        if recorded is not None and recorded.leg_number == 0 and self._are_same(recorded.legs, legs):
             return recorded.outcome
         if recorded is not None or any(map(self._decided.get, ids[1:])):
             return Outcome(_NOTHING_ASKED, ROW_ID_CONFLICT)
@@ -175,7 +180,7 @@ class FullBank:
     def _run(self, transaction: Transact) -> list[Effect]:
         """Run a transaction at its time. Raises _TooLate or Declined, and then leaves the clocks as they were."""
         legs = dict(legs_by_id(transaction))
-        if not self._times.matter:
+        if not self._times.matter:  # Nothing in this history depends on the time.
             return self._timed.books.transact(legs, Place())
         timed = self._timed.copy()
         names = {name: None for leg in transaction.legs for name in (leg.source, leg.target) if name}
@@ -187,6 +192,7 @@ class FullBank:
         for name in names:
             timed.advance(name, time_ns)
         if known_ns is None:
+            # The time is only assumed. The outcome may differ if the real time was past one of these deadlines.
             ends = [day_over_ns(leg.last_day) for leg in transaction.legs if leg.last_day]
             ends += [leg.spend_until for leg in transaction.legs if leg.spend_until]
             self.doubt.add(
@@ -203,11 +209,13 @@ class FullBank:
 
 def _transfer_in(row: _Decided) -> Outcome:
     """Return the answer to `OutcomeOf` for this row. If the leg took effect, the amount is what it moved."""
-    number = max(row.place, 1)
+    number = max(row.leg_number, 1)
     outcome = row.outcome
     leg = row.legs[number - 1]
     amount = outcome.amounts[number - 1] if outcome.amounts else leg.amount
-    is_transfer = leg.kind in PAYMENT_KINDS and (row.place or len(row.legs) == 1) and (amount or outcome.leg)
+    # A lookup finds no transfer under the id of a transaction with several legs, or for a leg that succeeded but moved
+    # nothing. `outcome.leg` is 0 unless the transaction was refused.
+    is_transfer = leg.kind in PAYMENT_KINDS and (row.leg_number or len(row.legs) == 1) and (amount or outcome.leg)
     asked: Asked = (leg.source, leg.target, amount) if is_transfer else _NOTHING_ASKED
     if outcome.leg in (0, number):
         return Outcome(asked, outcome.status, outcome.available, outcome.reason)

@@ -1,5 +1,8 @@
 """The reference bank's state, adapted for a search: copies are cheap, and each account has its own clock.
 
+The reference bank is the simple model of the ledger's rules, and `Books` is its state. `legs/bank.py` copies that state
+for every write that the search for a linearization tries.
+
 With plain transfers, the same commands and answers give the same state in any order. Here the order matters: of two
 updates of a floor, the later update wins. So `TimedBooks` keeps a `fingerprint`, a hash of all order-dependent state,
 by which the search recognizes states that it has visited.
@@ -63,10 +66,12 @@ class Layers(MutableMapping[K, V]):
         return value
 
     def __setitem__(self, key: K, value: V | None) -> None:
-        old, self._new[key] = self.get(key), value
+        old = self.get(key)
+        self._new[key] = value
         self._size += (value is not None) - (old is not None)
         before, after = old and self._essence(old), value and self._essence(value)
         if before != after:
+            # The fingerprint is the XOR of one hash for each key, so this removes the old hash and adds the new one.
             self.fingerprint ^= _hashed(key, before) ^ _hashed(key, after)
 
     def __delitem__(self, key: K) -> None:
@@ -94,6 +99,7 @@ class _Due(NamedTuple):
 
 
 def _merged(due: _Due | None, other: _Due | None) -> _Due | None:
+    """Merge two heaps without changing either. None is the empty heap, and `rank` is the length of the right spine."""
     if due is None or other is None:
         return due or other
     first, second = (due, other) if due.due_ns <= other.due_ns else (other, due)

@@ -6,6 +6,11 @@ is spent after its end (K54).
 The answers say what each log entry moved and set, but not in which order. So each setting of an account has a set of
 possible values: its values before the entry, the values that the entry sets, and the values from writes of unknown
 outcome. A violation is reported only if it occurs with every possible value, and so in every order.
+
+`log_order.py` runs this check before its search. The input is a `Placed`: related client calls, sorted by their
+positions in the log. Its `claims` are the writes whose log index is known. Any other write is *doubtful*: it may take
+effect at any later index, or never. Ids such as M2 and K45 refer to docs/reference/guarantees.md and
+docs/reference/rules.md.
 """
 
 from collections import Counter, defaultdict
@@ -58,6 +63,7 @@ def broken_bounds(placed: Placed) -> list[Finding]:
         accounts.apply(position // 2, list(steps.values()))
         periods.apply(position // 2, list(steps.values()))
         for call in calls:
+            # A read can be checked only if its position is exact, and not a range.
             if call.return_ns == position:
                 accounts.read(position // 2, call, placed.origins[call.number].number)
                 for read in call.together:
@@ -98,6 +104,7 @@ def _found_no_hold(call: HistoryCall) -> Leg | None:
     """Return the leg that got HOLD_NOT_OPEN, unless an earlier leg of its transaction may have ended the hold."""
     match call.operation, call.result:
         case Transact(legs=legs), Transacted(reason=Reason.HOLD_NOT_OPEN, leg=number) if 0 <= number <= len(legs):
+            # `number` counts from 1. It is 0 if the answer names no leg, and then only a single leg is unambiguous.
             *earlier, refused = legs[: number or len(legs)]
             if (number or not earlier) and all(leg.hold != refused.hold for leg in earlier):
                 return refused
@@ -139,8 +146,8 @@ class _Accounts:
     balances: Counter[AccountId] = attrs.field(factory=Counter)
     gains: Counter[AccountId] = attrs.field(factory=Counter)
     losses: Counter[AccountId] = attrs.field(factory=Counter)
-    settings: dict[Setting, set[Any]] = attrs.field(factory=dict)
-    doubtful: dict[Setting, set[Any]] = attrs.field(factory=lambda: defaultdict(set))
+    settings: dict[Setting, set[Any]] = attrs.field(factory=dict)  # the values that known writes may have left
+    doubtful: dict[Setting, set[Any]] = attrs.field(factory=lambda: defaultdict(set))  # the values from doubtful writes
 
     def doubt(self, id_: str, leg: Leg) -> None:
         """Record a leg that may take effect at any index from now on, or never."""
@@ -152,6 +159,11 @@ class _Accounts:
             self.doubtful[leg.source, name].add(value)
 
     def apply(self, index: int, steps: Sequence[Step]) -> None:
+        """Apply and check the legs that took effect in one log entry.
+
+        Within the entry, a setting may have its old value or any new one. Afterwards only the new values remain, unless
+        they all come from an `open` with `exist_ok`, which leaves an existing account unchanged.
+        """
         after: dict[Setting, set[Any]] = defaultdict(set)
         replaced = set[Setting]()
         for _, leg, _ in steps:
@@ -191,7 +203,7 @@ class _Accounts:
             self._check_states(index, leg, record)
             if leg.force or leg.kind is LegKind.CAPTURE:
                 continue
-            self._check_end(index, leg, record)
+            self._check_spend_until(index, leg, record)
             source, target = leg.source, leg.target
             held, incoming = self.holds.least[source, "held"], self.holds.least[target, "incoming"]
             floor, ceiling = min(self._possible(source, "floor")), max(self._possible(target, "ceiling"))
@@ -212,7 +224,7 @@ class _Accounts:
                 text = f"{verb} {leg.amount} at index {index}, but its state was {' or '.join(sorted(states))}"
                 self._report("M7", account, text, record)
 
-    def _check_end(self, index: int, leg: Leg, record: int) -> None:
+    def _check_spend_until(self, index: int, leg: Leg, record: int) -> None:
         latest_end = Account(spend_until=max(self._possible(leg.source, "spend_until")))
         if not leg.reverses and latest_end.has_ended(self.holds.times.at_index(index)[0]):
             text = f"spent {leg.amount} at index {index}, but its credit ended at {latest_end.spend_until}"

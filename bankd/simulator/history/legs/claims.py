@@ -1,5 +1,8 @@
 """Group the answers of related calls (a `calls.Part`) by id, and replace the calls' times by places in the log.
 
+This prepares the search in `log_order.py`. With places in `call_ns` and `return_ns`, the ordinary search for a
+linearization tries only orders that agree with the log.
+
 A *place* is a position as in `real_time`: 2i for the writes of log index i, and 2i+1 for the reads of that index.
 
 An answer that names a log index *claims* that its id was decided there. Each claim becomes one call at that place,
@@ -40,7 +43,7 @@ from bankd.types import ROW_ID_CONFLICT, AtLeast, Lease, Linearizable
 UNDECIDED: Final = -1  # in place of a log index: the answer records nothing, or does not say where
 
 
-class Carrier(NamedTuple):
+class Sender(NamedTuple):
     """A call that sent an id, and so may have decided it."""
 
     call: HistoryCall
@@ -69,23 +72,24 @@ class Claims:
     findings: list[Finding] = attrs.field(factory=list)
     unindexed: int = 0  # how many answers name no log index
     # The rows that may have decided an id. Of equal calls, only the first is here.
-    _carriers: dict[Name, list[Carrier]] = attrs.field(factory=lambda: defaultdict(list))
+    _senders: dict[Name, list[Sender]] = attrs.field(factory=lambda: defaultdict(list))
+    # By id: the log index at which it was decided, and the first call whose answer says so.
     _decided: dict[Name, tuple[int, HistoryCall]] = attrs.field(factory=dict)
     _claimed: dict[Name, list[HistoryCall]] = attrs.field(factory=dict)  # each different answer, as a call of its own
     # Each item has a place, the call that the search runs there, and the call of the history that it comes from.
     _exact: list[tuple[int, HistoryCall, HistoryCall]] = attrs.field(factory=list)
     # calls without a known place, each with its call in the history
-    _loose: list[tuple[HistoryCall, HistoryCall]] = attrs.field(factory=list)
-    _claims: set[HistoryCall] = attrs.field(factory=set)
+    _unplaced: list[tuple[HistoryCall, HistoryCall]] = attrs.field(factory=list)
+    _claims: set[HistoryCall] = attrs.field(factory=set)  # the calls in `_exact` that are claims
 
     def __attrs_post_init__(self) -> None:
-        carried: dict[Operation, set[tuple[int, Name]]] = defaultdict(set)
+        sent_rows: dict[Operation, set[tuple[int, Name]]] = defaultdict(set)
         for call in self.part.calls:
-            known = carried[call.operation]
+            known = sent_rows[call.operation]
             for row, (key, asked) in enumerate(zip(_keys(call), _units(call.operation), strict=False)):
                 if (row, key) not in known and not _is_conflict(call, row):
                     known.add((row, key))
-                    self._carriers[key].append(Carrier(call, asked))
+                    self._senders[key].append(Sender(call, asked))
         for call in self.part.returns:
             if isinstance(call.operation, Balance | OutcomeOf):
                 self._read(call, call.operation)
@@ -93,7 +97,7 @@ class Claims:
                 self._write(call)
         for call in self.part.calls:
             if call.result is None and not all(key in self._claimed for key in _keys(call)):
-                self._loose.append((call, call))
+                self._unplaced.append((call, call))
 
     def placed(self, bounds: Bounds) -> Placed:
         """Give each call the range of log positions at which it can have happened.
@@ -103,7 +107,7 @@ class Claims:
         # Each item has the first and the last place, the call to run, and the call of the history.
         ranged: list[tuple[int, int | None, HistoryCall, HistoryCall]]
         ranged = [(position, position, call, origin) for position, call, origin in _with_reads_joined(self._exact)]
-        for call, origin in self._loose:
+        for call, origin in self._unplaced:
             if call.return_ns is None:
                 ranged.append((2 * bounds.write_min(call.call_ns), None, call, origin))
             else:
@@ -123,33 +127,33 @@ class Claims:
         if call.index is not None:
             self.real_time.add(2 * call.index, call.call_ns, call.return_ns, call.number)
         new: list[tuple[int, int, HistoryCall]] = []  # the row, where it was decided, the row as a call
-        for row, (key, (index, single)) in enumerate(zip(_keys(call), _answers(call), strict=True)):
+        for row, (key, (index, row_call)) in enumerate(zip(_keys(call), _answers(call), strict=True)):
             if index == UNDECIDED:
-                self._add(single, call)
+                self._add(row_call, call)
                 continue
-            self._decide(key, index, call, self._carriers[key][0].call.call_ns)
-            if _differ_in_codes(single, self._carriers[key]):
-                self._add(single, call)
+            self._decide(key, index, call, self._senders[key][0].call.call_ns)
+            if _differ_in_codes(row_call, self._senders[key]):
+                self._add(row_call, call)
                 continue
             known = self._claimed.setdefault(key, [])
-            if not any((single.operation, single.result) == (other.operation, other.result) for other in known):
-                known.append(single)
-                new.append((row, index, single))
+            if not any((row_call.operation, row_call.result) == (other.operation, other.result) for other in known):
+                known.append(row_call)
+                new.append((row, index, row_call))
         self._claim(call, new)
 
     def _claim(self, call: HistoryCall, new: Sequence[tuple[int, int, HistoryCall]]) -> None:
         """Add a call's new claims. The rows of a batch stay together, unless another call may have decided some."""
-        carriers = [self._carriers[key] for _, _, single in new for key in _keys(single)]
+        senders = [self._senders[key] for _, _, single in new for key in _keys(single)]
         if (
             len(new) > 1
             and len({index for _, index, _ in new}) == 1
-            and all(len(id_carriers) == 1 for id_carriers in carriers)
+            and all(len(id_senders) == 1 for id_senders in senders)
         ):
-            claims = [(new[0][1], rows_of(call, [row for row, _, _ in new]), carriers[0][0].call)]
+            claims = [(new[0][1], rows_of(call, [row for row, _, _ in new]), senders[0][0].call)]
         else:
             claims = [
-                (index, single, _first_with(single, id_carriers))
-                for (_, index, single), id_carriers in zip(new, carriers, strict=True)
+                (index, single, _first_with(single, id_senders))
+                for (_, index, single), id_senders in zip(new, senders, strict=True)
             ]
         for index, claim, origin in claims:
             self._claims.add(claim)
@@ -171,10 +175,11 @@ class Claims:
     def _add(self, call: HistoryCall, origin: HistoryCall) -> None:
         """Add an answer that is no claim: an id conflict, or an answer that does not say where its id was decided."""
         if call.index is not None:
+            # The bool adds 1 for a read, whose place is after the writes of its index.
             self._exact.append((2 * call.index + isinstance(call.operation, Balance | OutcomeOf), call, origin))
         else:
             self.unindexed += 1
-            self._loose.append((call, origin))
+            self._unplaced.append((call, origin))
 
     # Reads
 
@@ -230,22 +235,22 @@ def _answers(call: HistoryCall) -> Iterator[tuple[int, HistoryCall]]:
             yield UNDECIDED, call
 
 
-def _first_with(claim: HistoryCall, carriers: Sequence[Carrier]) -> HistoryCall:
+def _first_with(claim: HistoryCall, senders: Sequence[Sender]) -> HistoryCall:
     """Return the first of these calls that has the same fields as the claim."""
     [own] = _units(claim.operation)
-    return next(call for call, asked in carriers if asked == own)
+    return next(call for call, asked in senders if asked == own)
 
 
-def _differ_in_codes(answered: HistoryCall, carriers: Sequence[Carrier]) -> bool:
+def _differ_in_codes(answered: HistoryCall, senders: Sequence[Sender]) -> bool:
     """Whether the id of this call was also sent with fields that differ only in currency codes.
 
     Such a call is a retry once the default currency has that code (K25). Before, the two calls are decided differently,
     and no answer says which of them came first.
     """
-    if len(carriers) == 1 or isinstance(answered.operation, Open):
+    if len(senders) == 1 or isinstance(answered.operation, Open):
         return False
     [own] = _units(answered.operation)
-    return any(asked != own and _without_codes(asked) == _without_codes(own) for _, asked in carriers)
+    return any(asked != own and _without_codes(asked) == _without_codes(own) for _, asked in senders)
 
 
 def _without_codes(unit: Operation) -> object:
@@ -253,6 +258,7 @@ def _without_codes(unit: Operation) -> object:
 
 
 def _units(operation: Operation) -> list[Operation]:
+    """Split an operation into one operation for each id: each row of a batch becomes a transaction."""
     return list(transactions_of(operation)) if isinstance(operation, Move | Transact) else [operation]
 
 

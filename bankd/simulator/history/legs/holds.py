@@ -1,5 +1,10 @@
 """Check holds and velocity limits in one pass over the log, without a search (M8 to M10, K40).
 
+`bounds.py` passes in the legs of each log entry, as clients' answers show them. A *finding* is a violation: an
+account's `held` or `incoming` differs from its open holds (M8), a hold gives more than it has or ends twice (M9), a
+velocity limit is exceeded (M10), or a hold expires early or late (K40). A hold is *due* from its expiry time on. The
+timestamp of an entry may be known only as a range, and then so is the expiry time.
+
 As in `bounds`, a finding must be true for every order within an entry, and whichever writes of unknown outcome took
 effect. So each hold has a lower and an upper bound (`least`, `most`) for the amount that it still reserves. The lower
 bound is 0 once the hold may be due, or a write of unknown outcome names it. The upper bound is 0 once a known entry is
@@ -37,7 +42,7 @@ class Step(NamedTuple):
 
 
 @attrs.define(eq=False)
-class _Used:
+class _LimitUsage:
     """The least that a velocity limit has counted in the period that ends at `end_ns`."""
 
     limit: Limit
@@ -51,7 +56,7 @@ class _Used:
         self.count += bool(after) - bool(before)
 
 
-class _Booked(NamedTuple):
+class _Contribution(NamedTuple):
     """What one hold has added to the sums."""
 
     least: int = 0
@@ -60,17 +65,17 @@ class _Booked(NamedTuple):
 
 
 @attrs.define(eq=False)
-class _FollowedHold:
-    step: Step
-    index: int
-    left: int = 0  # after the extensions, captures and releases that are known
-    due_min_ns: int = 0
+class _TrackedHold:
+    step: Step  # the leg that placed the hold
+    index: int  # the log index of that leg
+    left: int = 0  # the amount still reserved, after the extensions, captures and releases that are known
+    due_min_ns: int = 0  # the earliest and the latest expiry time that it can have
     due_max_ns: int = 0
     captured: int = 0
-    is_surely_open: bool = True
-    is_expired: bool = False
-    counted_by: Sequence[_Used] = ()
-    booked: _Booked = attrs.field(factory=_Booked)
+    is_surely_open: bool = True  # False once it may be due
+    is_expired: bool = False  # True once it must have expired
+    counted_by: Sequence[_LimitUsage] = ()
+    contribution: _Contribution = attrs.field(factory=_Contribution)
 
 
 @attrs.define(eq=False)
@@ -84,30 +89,30 @@ class Holds:
     findings: dict[object, Finding] = attrs.field(factory=dict)
     least: Counter[Side] = attrs.field(factory=Counter)
     most: Counter[Side] = attrs.field(factory=Counter)
-    _holds: dict[str, _FollowedHold] = attrs.field(factory=dict)
+    _holds: dict[str, _TrackedHold] = attrs.field(factory=dict)
     # holds that a write with an unknown log index may have placed or changed
     _doubtful: set[str] = attrs.field(factory=set)
     _maybe_added: Counter[str] = attrs.field(factory=Counter)  # by the extensions among these writes
-    _maybe_prolonged: set[str] = attrs.field(factory=set)
-    _maybe_due: list[tuple[int, str]] = attrs.field(factory=list)  # these two are heaps
-    _surely_due: list[tuple[int, str]] = attrs.field(factory=list)
-    _limits: dict[AccountId, list[_Used]] = attrs.field(factory=dict)  # where they are certain
-    _doubtful_limits: set[AccountId] = attrs.field(factory=set)
+    _maybe_prolonged: set[str] = attrs.field(factory=set)  # holds whose expiry these writes may have postponed
+    _maybe_due: list[tuple[int, str]] = attrs.field(factory=list)  # a heap of (`due_min_ns`, hold id)
+    _surely_due: list[tuple[int, str]] = attrs.field(factory=list)  # a heap of (`due_max_ns`, hold id)
+    _limits: dict[AccountId, list[_LimitUsage]] = attrs.field(factory=dict)  # where they are certain
+    _doubtful_limits: set[AccountId] = attrs.field(factory=set)  # accounts whose limits an unknown write may have set
 
     def doubt(self, id_: str, leg: Leg) -> None:
         """Note a leg that may take effect at any index from now on, or never."""
         if leg.kind is LegKind.HOLD:
             self._doubtful.add(id_)
-            self.most.update(dict.fromkeys(_sides(leg), max(leg.amount, 0)))
+            self.most.update(dict.fromkeys(_account_sides(leg), max(leg.amount, 0)))
         elif leg.hold:
             if leg.kind is LegKind.EXTEND:
                 self._maybe_added[leg.hold] += max(leg.amount, 0)
-                self.most.update(dict.fromkeys(_sides(leg), max(leg.amount, 0)))
+                self.most.update(dict.fromkeys(_account_sides(leg), max(leg.amount, 0)))
             if _sets_expiry(leg):
                 self._maybe_prolonged.add(leg.hold)
             self._doubtful.add(leg.hold)
             if leg.hold in self._holds:
-                self._book(self._holds[leg.hold])
+                self._update_sums(self._holds[leg.hold])
         elif leg.velocity is not None:
             self._doubtful_limits.add(leg.source)
             self._limits.pop(leg.source, None)
@@ -123,10 +128,11 @@ class Holds:
             elif step.leg.velocity is not None:
                 setters[step.leg.source].append(step.leg)
                 self._limits.pop(step.leg.source, None)
-        counted = [(step, self._counting(step.leg, earliest) if earliest == latest else []) for step in steps]
+        # Count a leg only if the entry's exact time is known, because the time decides the limit's period.
+        counted = [(step, self._limits_counting(step.leg, earliest) if earliest == latest else []) for step in steps]
         for step, limits in counted:
             if step.leg.kind is LegKind.HOLD and step.leg.amount:
-                self._holds[step.id] = _FollowedHold(step, index, counted_by=limits)
+                self._holds[step.id] = _TrackedHold(step, index, counted_by=limits)
                 self._grow(self._holds[step.id], step.leg, index)
             elif step.leg.kind is LegKind.TRANSFER:
                 for used in limits:
@@ -140,9 +146,10 @@ class Holds:
         self._expire(earliest, latest)
         for step, limits in counted:
             self._check_limits(index, step, limits)
+        # New limits are certain only if exactly one leg set them. An `open` with `exist_ok` may have changed nothing.
         for account, [leg, *others] in setters.items():
             if not (others or leg.exist_ok or account in self._doubtful_limits):
-                self._limits[account] = [_Used(limit) for limit in leg.velocity or ()]
+                self._limits[account] = [_LimitUsage(limit) for limit in leg.velocity or ()]
 
     def read(self, index: int, account: AccountId, answer: BalanceFound, record: int) -> None:
         for name, amount in ("held", answer.held), ("incoming", answer.incoming):
@@ -155,11 +162,16 @@ class Holds:
     def not_open(self, index: int, leg: Leg, record: int) -> None:
         """Check a leg that was refused with HOLD_NOT_OPEN. No earlier leg of its transaction may name its hold."""
         hold = self._holds.get(leg.hold)
-        if hold is not None and hold.index < index and hold.booked.least and _sides(leg) == _sides(hold.step.leg):
+        if (
+            hold is not None
+            and hold.index < index
+            and hold.contribution.least
+            and _account_sides(leg) == _account_sides(hold.step.leg)
+        ):
             text = f"was not open at index {index}, before its expiry time and with {hold.left} left"
             self._report("K40", leg.hold, text, hold.step.record, record)
 
-    def _grow(self, hold: _FollowedHold, leg: Leg, index: int) -> None:
+    def _grow(self, hold: _TrackedHold, leg: Leg, index: int) -> None:
         """Add the amount and the lifetime of the leg that places or extends a hold."""
         hold.left += leg.amount
         if _sets_expiry(leg):
@@ -169,15 +181,15 @@ class Holds:
             if hold.due_min_ns < NEVER:
                 heappush(self._maybe_due, (hold.due_min_ns, hold.step.id))
                 heappush(self._surely_due, (hold.due_max_ns, hold.step.id))
-        self._book(hold)
+        self._update_sums(hold)
 
     def _capture_beyond(self, step: Step, index: int, latest_ns: int) -> None:
         hold = self._holds.get(step.leg.hold)
-        if hold is None or _sides(step.leg) != _sides(hold.step.leg):
+        if hold is None or _account_sides(step.leg) != _account_sides(hold.step.leg):
             return
         if step.leg.ends_hold and hold.index < index and latest_ns < hold.due_min_ns:
             hold.left = 0
-            self._book(hold)
+            self._update_sums(hold)
         else:
             self.doubt(step.id, step.leg)
 
@@ -207,33 +219,37 @@ class Holds:
             self._report("M9", id_, f"{text} at index {index}", *records)
         hold.left = 0 if ends else max(hold.left - taken, 0)
         hold.captured += sum([step.leg.amount for step in steps if step.leg.kind is LegKind.CAPTURE])
-        self._book(hold)
+        self._update_sums(hold)
 
     def _expire(self, earliest_ns: int, latest_ns: int) -> None:
         """Mark the holds that may be due, or must be. An extended hold leaves stale items in the heaps."""
         while self._maybe_due and self._maybe_due[0][0] <= latest_ns:
             hold = self._holds[heappop(self._maybe_due)[1]]
             hold.is_surely_open = latest_ns < hold.due_min_ns
-            self._book(hold)
+            self._update_sums(hold)
+        # From `overload_ns` on, the ledger may have a backlog of expiries, so a due hold may still be reserved.
         while self._surely_due and self._surely_due[0][0] <= min(earliest_ns, self.times.overload_ns - 1, NEVER - 1):
             due_ns, id_ = heappop(self._surely_due)
             hold = self._holds[id_]
             hold.is_expired = due_ns == hold.due_max_ns and id_ not in self._maybe_prolonged
-            self._book(hold)
+            self._update_sums(hold)
 
-    def _book(self, hold: _FollowedHold) -> None:
+    def _update_sums(self, hold: _TrackedHold) -> None:
         """Bring the sums up to date after a hold has changed."""
         least = hold.left if hold.is_surely_open and hold.step.id not in self._doubtful else 0
-        now = _Booked(least, most=0 if hold.is_expired else hold.left, counted=least + hold.captured)
-        before, hold.booked = hold.booked, now
-        for side in _sides(hold.step.leg):
+        now = _Contribution(least, most=0 if hold.is_expired else hold.left, counted=least + hold.captured)
+        before, hold.contribution = hold.contribution, now
+        for side in _account_sides(hold.step.leg):
             self.least[side] += now.least - before.least
             self.most[side] += now.most - before.most
         for used in hold.counted_by:
             used.replace(before.counted, now.counted)
 
-    def _counting(self, leg: Leg, time_ns: int) -> list[_Used]:
-        """Return the limits that count this leg (K44). A new period gets a new `_Used`, which old holds leave alone."""
+    def _limits_counting(self, leg: Leg, time_ns: int) -> list[_LimitUsage]:
+        """Return the usage of each velocity limit that counts this leg (K44).
+
+        A new period gets a new object, so that releasing a hold of an earlier period does not lower the new usage.
+        """
         is_tested = leg.kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.EXTEND)
         if not is_tested or leg.force or leg.reverses or not leg.amount:
             return []
@@ -241,13 +257,13 @@ class Holds:
         for account, direction in (leg.source, "out"), (leg.target, "in"):
             limits = self._limits.get(account, [])
             limits[:] = [
-                _Used(usage.limit, period_end_ns(usage.limit, time_ns)) if usage.end_ns <= time_ns else usage
+                _LimitUsage(usage.limit, period_end_ns(usage.limit, time_ns)) if usage.end_ns <= time_ns else usage
                 for usage in limits
             ]
             counting += [used for used in limits if used.limit.direction == direction]
         return counting
 
-    def _check_limits(self, index: int, step: Step, limits: Sequence[_Used]) -> None:
+    def _check_limits(self, index: int, step: Step, limits: Sequence[_LimitUsage]) -> None:
         for used in limits:
             limit = used.limit
             account = step.leg.source if limit.direction == "out" else step.leg.target
@@ -265,5 +281,5 @@ def _sets_expiry(leg: Leg) -> bool:
     return leg.kind is LegKind.HOLD or leg.never_expires or leg.expires_in_ms is not None
 
 
-def _sides(leg: Leg) -> tuple[Side, Side]:
+def _account_sides(leg: Leg) -> tuple[Side, Side]:
     return (leg.source, "held"), (leg.target, "incoming")

@@ -3,6 +3,9 @@
 `claims` gives each call a *place*, its position in the log. A *claim* is a call that decided an id at a known place.
 The search is that of `all_orders`, with far less to try: calls are concurrent only if they share a log entry or name no
 index. If no order exists, `witness` reports a violation. `linearizability` uses the order as a first guess.
+
+The writes of log index i have the place 2i, and its reads 2i+1. In a `Placed` part, `call_ns` and `return_ns` hold a
+call's first and last possible place instead of times. A *part* is a group of calls that share accounts or ids.
 """
 
 from collections import Counter, deque
@@ -47,7 +50,7 @@ class LogOrders(AllOrders):
         super().__init__(placed.part, work_max, WORK_EACH)
         self._claims = placed.claims
         self._refusals = {number for number in placed.claims if _is_refusal(placed.part.calls[number])}
-        self._certain = set(_certain_positions(placed.part))
+        self._order_independent_places = set(_certain_positions(placed.part))
 
     def _latest_ns(self) -> int:
         return self.part.times.at_index((self.part.returns[self.farthest].return_ns or 0) // 2)[1]
@@ -62,7 +65,7 @@ class LogOrders(AllOrders):
         """Do not go back before an entry if every order leaves the same bank there."""
         yield from super()._states_after(number, state)
         before, position = (self.part.returns[at].return_ns or 0 for at in (max(number - 1, 0), number))
-        if before < position and position in self._certain:
+        if before < position and position in self._order_independent_places:
             raise _NoOrder
 
     def _run_no_ops(self, state: State, in_progress: Sequence[HistoryCall]) -> State:
@@ -169,6 +172,7 @@ def proposed_order(part: Part, work_max: int) -> list[HistoryCall]:
     except WorkExhausted:
         return []
     assert isinstance(orders.last.bank, FullBank)
+    # The bank's `trail` lists the operations that changed it, the newest first. Map them back to the real calls.
     origins = {id(call.operation): placed.origins[call.number] for call in reversed(placed.part.calls)}
     trail = orders.last.bank.trail
     writes = list[HistoryCall]()
@@ -184,14 +188,15 @@ def _with_other_calls(part: Part, writes: Sequence[HistoryCall]) -> Iterator[His
     write_set = set(writes)
     done = set[HistoryCall]()
     returns = deque(part.returns)
-    ready = list[HistoryCall]()
+    ready = list[HistoryCall]()  # calls that real time allows next, but whose answer has not matched yet
     waiting = deque([call for call in part.calls if call.result is not None and call not in write_set])
-    for write in (*writes, None):
+    for write in (*writes, None):  # The final None places the calls that come after the last write.
         made_progress = True
         latest_ns = NEVER if write is None else _decided_ns(write, part)
         while made_progress:
             while returns and returns[0] in done:
                 returns.popleft()
+            # A call may come next if it began before the earliest return that is not in the order yet.
             while waiting and waiting[0].call_ns <= (returns[0].return_ns or 0):
                 ready.append(waiting.popleft())
             made_progress = False

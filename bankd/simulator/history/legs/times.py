@@ -48,8 +48,8 @@ class Times:
     # entry ends (K40), or too many may be open (K42). The checkers' bank has neither rule.
     overload_ns: int = NEVER
     findings: list[Finding] = attrs.field(factory=list)
-    _first_calls: dict[str, int] = attrs.field(factory=dict)
-    _indexes: Sequence[int] = ()
+    _first_calls: dict[str, int] = attrs.field(factory=dict)  # by id: the `call_ns` of the first call that sent it
+    _indexes: Sequence[int] = ()  # the log indexes whose timestamps are known, ascending
     _times: Sequence[int] = ()  # the timestamp of each entry in `_indexes`
 
     @classmethod
@@ -73,7 +73,10 @@ class Times:
         return self._times[before - 1] if before else 0, self._times[after] if after < len(self._times) else NEVER
 
     def latest_at_return(self, return_ns: int) -> int:
-        """Return the latest time that the log can have had at this moment of the history's clock, or NEVER."""
+        """Return the latest time that the log can have had at this moment of the history's clock, or NEVER.
+
+        An id that was first sent after `return_ns` was also decided after it, so its timestamp is an upper bound.
+        """
         later = [time for id_, time in self.decided.items() if self._first_calls.get(id_, return_ns) > return_ns]
         return min(later, default=NEVER)
 
@@ -102,6 +105,8 @@ class Times:
                         self._first_calls.get(transaction.tx_id, NEVER), record.call_ns
                     )
         answers = sorted((record.return_ns or 0, max(record.times.values())) for record in records if record.times)
+        # `latest[n]` is the highest timestamp in the first n answers. An id that is sent after them cannot get an
+        # earlier timestamp.
         latest = [0, *accumulate([time for _, time in answers], max)]
         self.earliest = {id_: latest[bisect_left(answers, (called, 0))] for id_, called in self._first_calls.items()}
 
@@ -127,11 +132,14 @@ class Times:
                     ended.add(leg.hold)
         if is_full or len(holds) >= HOLDS_MAX - HOLDS_RESERVED:
             return 0
-        moments = [-1, *sorted(self._times)]
-        dues = [due for id_, due in holds if id_ not in ended and due != NEVER]
-        due_after = Counter([moments[max(bisect_left(moments, due) - 1, 0)] for due in dues if due is not None])
-        room = EXPIRIES_MAX - dues.count(None)
-        return next((moment + 1 for moment in moments if due_after[moment] > room), NEVER)
+        # Each interval reaches from just after one known timestamp to the next. -1 begins the interval before them all.
+        interval_starts = [-1, *sorted(self._times)]
+        expiries = [due for id_, due in holds if id_ not in ended and due != NEVER]
+        due_in_interval = Counter(
+            [interval_starts[max(bisect_left(interval_starts, due) - 1, 0)] for due in expiries if due is not None]
+        )
+        due_max = EXPIRIES_MAX - expiries.count(None)
+        return next((start_ns + 1 for start_ns in interval_starts if due_in_interval[start_ns] > due_max), NEVER)
 
 
 def _decisions(record: Record) -> Iterator[tuple[str, LogIndex | None]]:
