@@ -1,5 +1,9 @@
 """The reference bank's answer to each command, and the rows that it records (K3, K8, K23 to K25).
 
+The reference bank is a simple second implementation of the ledger, which tests and the simulator compare the ledger
+with. A *row* is one record of the bank's history. A transaction with one leg has one row. A longer one has a header
+row, and a row for each leg with the id "tx#1", "tx#2" and so on. K3 and similar ids refer to docs/reference/rules.md.
+
 The bank handles one command at a time, and has no columns, account numbers or digests. An id is decided once: a retry
 gets the first outcome, and a request with other fields is a conflict. `rules` decides requests with a new id. The bank
 keeps its old states, to check the answers of lagging nodes (`reads`).
@@ -66,8 +70,9 @@ class Timeline(Generic[T]):
         self.values.append(value)
 
     def at(self, index: LogIndex) -> T | None:
-        place = bisect_right(self.indexes, index)
-        return self.values[place - 1] if place else None
+        """Return the value after this log index, or None if it was first set later."""
+        changes = bisect_right(self.indexes, index)
+        return self.values[changes - 1] if changes else None
 
 
 @attrs.frozen
@@ -132,7 +137,7 @@ class ReferenceBank:
                     self._transact(transaction, command.caller, command.unforced) for transaction in transactions
                 ]
                 codes = [leg.values.get("currency", "") for transaction in transactions for leg in transaction.legs]
-                return TransactionsDone(outcomes, self._known(codes))
+                return TransactionsDone(outcomes, self._known_currencies(codes))
         return Malformed()
 
     def _submit_transfers(self, command: SubmitTransfers) -> TransfersDone | Malformed:
@@ -141,7 +146,7 @@ class ReferenceBank:
             return Malformed()
         outcomes = bytearray()
         details: dict[int, RowDetail] = {}
-        for place, (tx_id, source, target, amount, *texts) in enumerate(zip(*columns, strict=True)):
+        for row_number, (tx_id, source, target, amount, *texts) in enumerate(zip(*columns, strict=True)):
             values = {name: text for name, text in zip(command.optional, texts, strict=True) if text}
             caller = values.pop("caller", "")
             transaction = Transaction(tx_id, [Leg(LegKind.TRANSFER, source, target, amount, values)])
@@ -151,11 +156,11 @@ class ReferenceBank:
             done = self._transact(transaction, caller, ())
             outcomes.append(ROW_ID_CONFLICT if done.reason is None else done.reason.status)
             if done.repeated or done.reason not in (Reason.OK, Reason.LIMIT_EXCEEDED):
-                details[place] = _detail(done)
-        named = self._known(command.optional.get("currency", ()))
-        return TransfersDone(self.index, self.time_ns, bytes(outcomes), details, named)
+                details[row_number] = _detail(done)
+        currencies = self._known_currencies(command.optional.get("currency", ()))
+        return TransfersDone(self.index, self.time_ns, bytes(outcomes), details, currencies)
 
-    def _known(self, codes: Iterable[str]) -> tuple[Currency, ...]:
+    def _known_currencies(self, codes: Iterable[str]) -> tuple[Currency, ...]:
         currencies = self.books.currencies
         return tuple(currencies.shown(code) for code in sorted(set(codes)) if code and currencies.has(code))
 
@@ -171,9 +176,10 @@ class ReferenceBank:
     # Transactions (K23 to K25)
 
     def _transact(self, transaction: Transaction, caller: str, unforced: Collection[AccountId]) -> TransactionDone:
+        """Decide one transaction, and record its rows. `force` does not apply to the accounts in `unforced`."""
         sent = rows_sent(transaction)
         if not self.rows.keys().isdisjoint(sent):
-            return self._repeat(sent)
+            return self._answer_reused_id(sent)
         ids = list(sent)
         place = Place(self.index, self.time_ns, caller, unforced)
         leg_ids = ids[-len(transaction.legs) :]
@@ -189,10 +195,12 @@ class ReferenceBank:
             done = attrs.evolve(done, exceeded=refusal.exceeded)
         else:
             outcomes = {transaction.tx_id: Effect(), **dict(zip(leg_ids, effects, strict=True))}
+            # The answer lists the amounts only if the bank, and not the client, chose one of them.
             has_open_amount = any(leg.values.keys() & {"up_to", "to_ceiling", "rest"} for leg in transaction.legs)
             amounts = tuple(effect.amount for effect in effects) if has_open_amount else ()
             done = TransactionDone(Reason.OK, self.index, self.time_ns, amounts=amounts)
             self.currencies.set(self.index, self.books.currencies)
+        # `beyond` is the part of a capture that its hold did not cover.
         if any(beyond := tuple(outcomes[leg_id].beyond for leg_id in leg_ids)):
             done = attrs.evolve(done, beyond=beyond)
         for row_id, leg in sent.items():
@@ -254,10 +262,10 @@ class ReferenceBank:
         elif record.reason is Reason.OK and record.reverses:
             self.reversals.setdefault(record.reverses, []).append(record)
 
-    def _repeat(self, sent: dict[TxId, Leg]) -> TransactionDone:
+    def _answer_reused_id(self, sent: dict[TxId, Leg]) -> TransactionDone:
         """Answer a transaction that reuses an id: with the first outcome, or with a conflict at the first such row."""
         own_id = next(iter(sent))
-        for leg, row_id in enumerate(sent):
+        for leg_number, row_id in enumerate(sent):
             if (row := self.rows.get(row_id)) is None:
                 continue
             before, now = self._fields(row.sent), self._fields(sent[row_id])
@@ -265,7 +273,7 @@ class ReferenceBank:
             if own_id not in self.rows:
                 differs = ["client_tx_id"]
             if differs:
-                return TransactionDone(None, row.done.index, row.done.time_ns, leg, differs=tuple(differs))
+                return TransactionDone(None, row.done.index, row.done.time_ns, leg_number, differs=tuple(differs))
         return attrs.evolve(self.rows[own_id].done, repeated=True)
 
     def _fields(self, leg: Leg) -> dict[str, Any]:
@@ -332,6 +340,7 @@ def for_rules(leg: Leg) -> ReferenceLeg:
 
 def _detail(done: TransactionDone) -> RowDetail:
     """Return the outcome of a single leg as the answer to a batch of transfers has it."""
+    # Give the reason only if it is more specific than the status.
     reason = done.reason if done.reason is not None and done.reason != done.reason.status.value else None
     return RowDetail(
         done.index, done.time_ns, done.available, done.differs, done.missing, done.repeated, reason, done.exceeded

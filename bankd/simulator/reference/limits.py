@@ -1,5 +1,8 @@
 """What the velocity limits of an account have counted (K43, K44), and when periods and days end.
 
+A velocity limit caps the amount or the number of an account's payments in a day, week or month. This module belongs to
+the reference bank, the simple model that the ledger is compared with.
+
 The calendar is that of Python's `datetime`, so it shares nothing with the ledger's. A history may have invalid limits
 and days in calls that got no answer, so the calendar accepts these, too.
 """
@@ -22,6 +25,7 @@ Tally = tuple[str, str, str, int]
 def period_end_ns(limit: Limit, time_ns: int) -> int:
     """Return the first midnight after this time at which a new period of the limit begins."""
     offset_ns = limit.utc_offset_minutes * MINUTE_NS
+    # Start at the next local midnight. The clamp keeps an invalid offset or time within the range of `date`.
     end = FIRST_DAY + timedelta(days=min(max(time_ns + offset_ns, -DAY_NS), TIME_NS_MAX) // DAY_NS + 1)
     while (limit.period == "week" and end.isoweekday() != 1) or (limit.period == "month" and end.day != 1):
         end += timedelta(days=1)
@@ -70,9 +74,11 @@ class Counter(NamedTuple):
         return BALANCE_MAX if self.limit.amount is None else max(self.limit.amount - self.amount, 0)
 
     def counting(self, amount: int, payments: int) -> "Counter":
+        """Return the counter with this usage added."""
         return self._replace(amount=min(self.amount + amount, BALANCE_MAX), payments=self.payments + payments)
 
     def giving_back(self, amount: int, payments: int) -> "Counter":
+        """Return the counter with the usage of a released hold subtracted."""
         return self._replace(amount=self.amount - amount, payments=self.payments - payments)
 
 

@@ -1,5 +1,9 @@
 """Compute the correct answer to a read from the reference bank, as of any log index (R1, K35, K36, K41, K47).
 
+The reference bank is the simple model that tests and the simulator compare the ledger with. They create a `BankAt` for
+the log index of the ledger's answer, and pass the answer to `mistake`. A *row* is one record of the bank's history. The
+ids above refer to docs/reference/guarantees.md and docs/reference/rules.md.
+
 Limits: `mistake` checks only the first page of a list. The checkers `statements`, `changes` and `reports` page through
 the rest, and so do the ledger's tests.
 """
@@ -67,7 +71,11 @@ ENDED_BY: Final = {
 
 
 class BankAt:
-    """The bank as it was after one log index, read when the node's checked clock shows `clock_ns`."""
+    """The bank as it was after one log index.
+
+    `clock_ns` is the time of the read, as the node has verified it against its peers' clocks. It decides which holds
+    show as due, and which periods and credits have ended. With 0, the timestamp of the last entry is used.
+    """
 
     def __init__(self, bank: ReferenceBank, index: LogIndex, clock_ns: int = 0) -> None:
         self._bank = bank
@@ -94,7 +102,7 @@ class BankAt:
             case _, TransferFound(record=record):
                 found = TransferFound(*comparable([record]))
             case _, SumsFound(sums=sums):
-                found = attrs.evolve(found, sums=tuple(sorted(sums, key=lambda one: one.currency.code)))
+                found = attrs.evolve(found, sums=tuple(sorted(sums, key=lambda total: total.currency.code)))
         if query not in self._answers:
             self._answers[query] = self._answer(query)
         match found, self._answers[query]:
@@ -250,6 +258,7 @@ class BankAt:
         return tx_id in self._bank.rows and self._bank.rows[tx_id].record.index <= self._index
 
     def _shown(self, row: ReferenceRow) -> TransferRecord:
+        """Return a row's record with its currency as a read at this index shows it."""
         currency = self._currencies.shown(row.currency)
         values = row.record.optional
         if values.get("kind") == LegKind.CURRENCY:  # It shows the currency that it was to add.
@@ -266,10 +275,11 @@ class BankAt:
 
 
 def first_difference(found: Iterable[object], expected: Iterable[object]) -> str | None:
-    for one, other in zip_longest(found, expected):
-        if one != other:
-            shown = "nothing" if one is None else _abridged(one, other)
-            right = "nothing" if other is None else _abridged(other, one)
+    """Describe the first position at which two sequences differ, or return None if they are equal."""
+    for found_item, expected_item in zip_longest(found, expected):
+        if found_item != expected_item:
+            shown = "nothing" if found_item is None else _abridged(found_item, expected_item)
+            right = "nothing" if expected_item is None else _abridged(expected_item, found_item)
             return f"{shown}, where the log makes it {right}"
     return None
 
@@ -288,11 +298,13 @@ def _abridged(value: object, other: object) -> str:
 def sums_of(accounts: Sequence[AccountRecord]) -> tuple[BalanceSum, ...]:
     """Return the sum for each currency, in the order of their codes."""
     currencies = sorted({account.currency for account in accounts}, key=lambda currency: currency.code)
-    return tuple(_sum([one for one in accounts if one.currency == currency]) for currency in currencies)
+    return tuple(_sum([record for record in accounts if record.currency == currency]) for currency in currencies)
 
 
 def _sum(accounts: Sequence[AccountRecord]) -> BalanceSum:
-    balance, held, incoming = map(sum, zip(*[(one.balance, one.held, one.incoming) for one in accounts], strict=True))
+    balance, held, incoming = map(
+        sum, zip(*[(account.balance, account.held, account.incoming) for account in accounts], strict=True)
+    )
     return BalanceSum(accounts[0].currency, balance, len(accounts), held, incoming)
 
 

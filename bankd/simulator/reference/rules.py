@@ -6,6 +6,13 @@ docs/reference/rules.md.
 
 A leg tests all its rules before it changes anything. All values in the books are immutable, so a copy of their dicts
 is enough to undo a transaction. `values` defines them.
+
+This is the reference bank, the simple model that the ledger is compared with. It uses these terms:
+
+- A `Place` is the context of a leg: the log index, the timestamp and the caller.
+- A *chain* is a run of legs, linked by `continues`, that share one amount. Each leg takes what the earlier legs left.
+  An ordinary chain drains several sources in order. A *waterfall* fills several targets up to their ceilings.
+- A capture *beyond* a hold takes more than the hold has reserved. The excess is tested like a transfer.
 """
 
 from collections.abc import Mapping, MutableMapping, Sequence
@@ -35,7 +42,7 @@ HOLD_PARTS_MAX: Final = 100  # K39
 HOLD_EXTENSIONS_MAX: Final = 100  # K61
 EXPIRIES_MAX: Final = 1_000  # K40: in one log entry
 HOLDS_MAX: Final = 1_000_000  # K42
-HOLDS_RESERVED: Final = 100_000  # K42: the last places are for callers with few holds
+HOLDS_RESERVED: Final = 100_000  # K42: this many of HOLDS_MAX are reserved for callers with few holds
 CALLER_HOLDS_FEW: Final = 1_000  # K42
 
 NO_DEBITS: Final = frozenset({AccountState.NO_DEBITS, AccountState.FROZEN, AccountState.CLOSED})
@@ -139,13 +146,16 @@ class Books:
             raise Declined(Reason.CURRENCY_MISMATCH)
 
     def _left_to_reverse(self, leg: Leg) -> int:
-        first = self.reversible.get(leg.reverses)
-        if first is None or (first.source, first.target) != (leg.target, leg.source):
+        original = self.reversible.get(leg.reverses)
+        if original is None or (original.source, original.target) != (leg.target, leg.source):
             return 0
-        return first.left if first.reversals < REVERSALS_MAX else 0
+        return original.left if original.reversals < REVERSALS_MAX else 0
 
     def _admit(self, leg: Leg, source: Account, target: Account, time_ns: int, payments: int = 1) -> int:
-        """Test a transfer or a hold against the settings of its accounts. Return its amount, which `up_to` lowers."""
+        """Test a transfer or a hold against the settings of its accounts. Return its amount, which `up_to` lowers.
+
+        `payments` is what the leg adds to the payment count of velocity limits: 0 if it only adds to an open hold.
+        """
         _check_states(source, target)
         if source.has_ended(time_ns):
             raise Declined(Reason.ACCOUNT_EXPIRED)
@@ -185,8 +195,10 @@ class Books:
     def _move(self, leg_id: str, leg: Leg, amount: int) -> None:
         self._add(leg.source, balance=-amount)
         self._add(leg.target, balance=amount)
-        if leg.reverses and (first := self.reversible.get(leg.reverses)):
-            self.reversible[leg.reverses] = first._replace(left=first.left - amount, reversals=first.reversals + 1)
+        if leg.reverses and (original := self.reversible.get(leg.reverses)):
+            self.reversible[leg.reverses] = original._replace(
+                left=original.left - amount, reversals=original.reversals + 1
+            )
         else:
             self.reversible[leg_id] = Reversible(leg.source, leg.target, amount)
 
@@ -204,30 +216,31 @@ class Books:
         if target.state is AccountState.CLOSED:
             raise Declined(Reason.ACCOUNT_CLOSED)
         self._check_currency(leg, source, target)
-        still_open = leg.amount - taken
-        part = still_open if leg.at_most is None else min(still_open, leg.at_most)
-        if part < still_open and not leg.up_to:
+        remaining = leg.amount - taken
+        part = remaining if leg.at_most is None else min(remaining, leg.at_most)
+        if part < remaining and not leg.up_to:
             raise Declined(Reason.INSUFFICIENT_FUNDS, taken + min(part, _most_from(source, leg, place.time_ns)))
         return self._run_part(leg_id, leg, place, taken, part)
 
     def _run_in_waterfall(self, leg_id: str, leg: Leg, place: Place, taken: int) -> Effect:
-        """Run a transfer for as much of what is still open as its target and its cap allow."""
+        """Run a transfer for as much of the remaining amount as its target and its cap allow."""
         source, target = self._existing(leg.source, leg.target)
         self._check_currency(leg, source, target)
-        part = still_open = leg.amount - taken
+        part = remaining = leg.amount - taken
         if leg.at_most is not None:
             part = min(part, leg.at_most)
         if target.ceiling < INT64_MAX:
             part = min(part, target.ceiling - target.balance - target.incoming)
         if part < 0 or target.state is AccountState.CLOSED:
             part = 0
-        if part < still_open and not leg.to_ceiling:
-            raise Declined(Reason.CEILING_EXCEEDED, taken + part, left_over=still_open - part)
+        if part < remaining and not leg.to_ceiling:
+            raise Declined(Reason.CEILING_EXCEEDED, taken + part, left_over=remaining - part)
         if leg.up_to and source.state not in NO_DEBITS:
             part = min(part, _most_from(source, leg, place.time_ns))
         return self._run_part(leg_id, leg, place, taken, part)
 
     def _run_part(self, leg_id: str, leg: Leg, place: Place, taken: int, part: int) -> Effect:
+        """Run a leg of a chain for `part`, its share of the amount. A closed or expired source counts as empty."""
         source = self.accounts[leg.source]
         if not part or source.state is AccountState.CLOSED or source.has_ended(place.time_ns):
             if part and not leg.up_to:
@@ -260,7 +273,7 @@ class Books:
         caller_holds = sum(hold.caller == caller for hold in self.holds.values())
         return len(self.holds) < HOLDS_MAX and caller_holds < CALLER_HOLDS_FEW
 
-    def _open_hold(self, leg: Leg, place: Place) -> ReferenceHold | None:
+    def _find_open_hold(self, leg: Leg, place: Place) -> ReferenceHold | None:
         hold = self.holds.get(leg.hold)
         if hold is None or hold.is_due(place.time_ns) or (hold.source, hold.target) != (leg.source, leg.target):
             return None
@@ -268,7 +281,7 @@ class Books:
 
     def _extend(self, leg: Leg, place: Place) -> Effect:
         source, target = self._parties(leg, place)
-        if (hold := self._open_hold(leg, place)) is None:
+        if (hold := self._find_open_hold(leg, place)) is None:
             raise Declined(Reason.HOLD_NOT_OPEN)
         if hold.extensions >= HOLD_EXTENSIONS_MAX:
             raise Declined(Reason.TOO_MANY_HOLD_EXTENSIONS)
@@ -289,6 +302,7 @@ class Books:
         except Declined as refusal:
             if refusal.reason not in (Reason.HOLD_NOT_OPEN, Reason.HOLD_EXCEEDED, Reason.TOO_MANY_HOLD_PARTS):
                 raise
+            # Of these three refusals, only HOLD_EXCEEDED reports an amount still held.
             covered = refusal.available or 0
         beyond = leg.amount - covered
         payments = 0 if covered else 1
@@ -307,7 +321,7 @@ class Books:
     def _settle(self, leg_id: str, leg: Leg, place: Place) -> Effect:
         """Capture or release. Bounds and limits were tested when the hold was placed, so none can refuse this."""
         source, target = self._parties(leg, place)
-        if (hold := self._open_hold(leg, place)) is None:
+        if (hold := self._find_open_hold(leg, place)) is None:
             raise Declined(Reason.HOLD_NOT_OPEN)
         amount = hold.held if leg.rest else leg.amount
         if amount > hold.held:
@@ -429,7 +443,7 @@ class Books:
 
 def in_chains(legs: Sequence[Leg]) -> list[bool]:
     """Return for each leg whether it is in a chain: it continues the leg before, or the next leg continues it."""
-    return [any(one.continues for one in legs[place : place + 2]) for place in range(len(legs))]
+    return [any(leg.continues for leg in legs[position : position + 2]) for position in range(len(legs))]
 
 
 def _as_seen_by(leg: Leg, account: Account, name: AccountId, place: Place) -> Account:

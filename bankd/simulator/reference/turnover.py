@@ -1,4 +1,9 @@
-"""Compute the turnover of a period from the reference bank's openings and rows, one payment at a time (K51)."""
+"""Compute the turnover of a period from the reference bank's openings and rows, one payment at a time (K51).
+
+A turnover is a report with the opening balance, debits, credits and closing balance of each account, or of each group
+of accounts. A query's `splits` divide the period into parts, such as months. Tests and the simulator compare the
+ledger's report with this simple computation. K51 is the rule in docs/reference/rules.md.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -43,16 +48,18 @@ def turnover(query: GetTurnover, accounts: Sequence[AccountRecord], rows: Sequen
     `accounts` and `rows` are all that the bank has at the log index of the answer, with the bank's own account.
     """
     figures = _figures(query, accounts, rows)
-    selected = [one for one in figures if one.account.account.startswith(query.prefix) and _is_listed(query, one)]
+    selected = [
+        tally for tally in figures if tally.account.account.startswith(query.prefix) and _is_listed(query, tally)
+    ]
     totals = _lines({"": selected}, with_changes=False)
     if query.lists_groups:
         groups: dict[str, list[Figures]] = {}
-        for one in selected:
-            groups.setdefault(_group_of(one.account.account, query.groups), []).append(one)
+        for tally in selected:
+            groups.setdefault(_group_of(tally.account.account, query.groups), []).append(tally)
         return Turnover(_lines(groups, with_changes=bool(query.splits)), totals)
     if query.group is not None:
-        selected = [one for one in selected if _group_of(one.account.account, query.groups) == query.group]
-    return Turnover(_lines({one.account.account: [one] for one in selected}, with_changes=False), totals)
+        selected = [tally for tally in selected if _group_of(tally.account.account, query.groups) == query.group]
+    return Turnover(_lines({tally.account.account: [tally] for tally in selected}, with_changes=False), totals)
 
 
 def _figures(query: GetTurnover, accounts: Sequence[AccountRecord], rows: Sequence[TransferRecord]) -> list[Figures]:
@@ -63,6 +70,7 @@ def _figures(query: GetTurnover, accounts: Sequence[AccountRecord], rows: Sequen
             source.opening_balance -= payment.amount
             target.opening_balance += payment.amount
         elif query.until is None or _is_before(query, payment, query.until):
+            # The number of splits that the payment has passed is the index of its part.
             part = sum(not _is_before(query, payment, split) for split in query.splits)
             source.debits += payment.amount
             source.changes[part] -= payment.amount
@@ -106,23 +114,23 @@ def _lines(by_name: dict[str, list[Figures]], *, with_changes: bool) -> list[Tur
     """Return a line for each name and each currency of its accounts."""
     by_currency: dict[tuple[str, Currency], list[Figures]] = {}
     for name, figures in by_name.items():
-        for one in figures:
-            by_currency.setdefault((name, one.account.currency), []).append(one)
+        for tally in figures:
+            by_currency.setdefault((name, tally.account.currency), []).append(tally)
     return [_line(name, figures, with_changes=with_changes) for (name, _), figures in by_currency.items()]
 
 
 def _line(name: str, figures: Sequence[Figures], *, with_changes: bool) -> TurnoverLine:
-    opening_balance = sum(one.opening_balance for one in figures)
-    debits = sum(one.debits for one in figures)
-    credits = sum(one.credits for one in figures)
-    parts = zip(*(one.changes for one in figures), strict=True)
+    opening_balance = sum(tally.opening_balance for tally in figures)
+    debits = sum(tally.debits for tally in figures)
+    credits = sum(tally.credits for tally in figures)
+    parts = zip(*(tally.changes for tally in figures), strict=True)
     return TurnoverLine(
         name,
         figures[0].account.currency,
         opening_balance,
         debits,
         credits,
-        count=sum(one.count for one in figures),
+        count=sum(tally.count for tally in figures),
         closing_balance=opening_balance - debits + credits,
         accounts=len(figures),
         changes=tuple(map(sum, parts)) if with_changes else (),

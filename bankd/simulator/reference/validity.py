@@ -1,4 +1,9 @@
-"""The rules for a valid request, which need no state. A node must refuse an invalid request before it is logged."""
+"""The rules for a valid request, which need no state. A node must refuse an invalid request before it is logged.
+
+This is the reference bank's own version of the ledger's validation. Each `_test_...` generator yields pairs of a rule's
+id in docs/reference/rules.md and a condition that must be true. `broken_rule` stops at the first false condition, so a
+later condition may rely on the earlier ones. A leg's `values` has only the optional fields that are set.
+"""
 
 import re
 import unicodedata
@@ -36,34 +41,37 @@ FIELDS: Final = {
 
 def broken_rule(transaction: Transaction) -> str | None:
     """Return the id of a rule that makes this transaction invalid, or None if it is valid."""
-    return next((rule for rule, is_kept in _of_transaction(transaction) if not is_kept), None)
+    return next((rule for rule, is_kept in _test_transaction(transaction) if not is_kept), None)
 
 
-def _of_transaction(transaction: Transaction) -> Tests:
+def _test_transaction(transaction: Transaction) -> Tests:
     tx_id, legs = transaction.tx_id, transaction.legs
     yield "K5", is_id(tx_id)
+    # An id has at most 128 bytes, and the id of a leg adds up to five: "#1000".
     yield "K23", len(legs) == 1 or (2 <= len(legs) <= 1_000 and _is_text(tx_id, 123))
-    yield from _of_values(transaction.values, {"labels"})
+    yield from _test_values(transaction.values, {"labels"})
     for before, leg in zip((None, *legs), legs, strict=False):
         yield "K23", leg.kind in FIELDS
-        yield from _of_values(leg.values, FIELDS[leg.kind])
+        yield from _test_values(leg.values, FIELDS[leg.kind])
         yield "K5", not leg.source if leg.kind in (LegKind.CURRENCY, LegKind.CLOSE_PERIOD) else is_customer(leg.source)
         is_payment = leg.kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE)
-        yield from _of_payment(leg) if is_payment else _of_other_leg(leg)
+        yield from _test_payment(leg) if is_payment else _test_other_leg(leg)
         if "continues" in leg.values:
-            yield from _of_link(before, leg)
+            yield from _test_chain_link(before, leg)
 
 
-def _of_link(before: Leg | None, leg: Leg) -> Tests:
+def _test_chain_link(before: Leg | None, leg: Leg) -> Tests:
     """Test a leg with `continues` against the previous leg of its chain."""
-    named = leg.values.keys()
-    yield "K52", named.isdisjoint({"force", "reverses"})
+    fields_set = leg.values.keys()
+    yield "K52", fields_set.isdisjoint({"force", "reverses"})
     if before is not None and "to_ceiling" in before.values:
+        # A waterfall: one source fills several targets. Its legs must agree on `up_to` and `sweep`.
         yield "K56", before.source == leg.source and _asks_for(before) == _asks_for(leg)
-        yield "K56", (named ^ before.values.keys()).isdisjoint({"up_to", "sweep"})
-        yield "K56", "to_ceiling" in named or "up_to" not in named
+        yield "K56", (fields_set ^ before.values.keys()).isdisjoint({"up_to", "sweep"})
+        yield "K56", "to_ceiling" in fields_set or "up_to" not in fields_set
     else:
-        yield "K52", before is not None and "up_to" in before.values and "to_ceiling" not in named
+        # An ordinary chain: several sources pay one target. All legs but the last have `up_to`.
+        yield "K52", before is not None and "up_to" in before.values and "to_ceiling" not in fields_set
         yield "K52", before is not None and before.target == leg.target and _asks_for(before) == _asks_for(leg)
 
 
@@ -72,30 +80,31 @@ def _asks_for(leg: Leg) -> tuple[object, ...]:
     return leg.kind, leg.amount, leg.values.get("currency")
 
 
-def _of_values(values: Mapping[str, Any], allowed: set[str]) -> Tests:
+def _test_values(values: Mapping[str, Any], allowed: set[str]) -> Tests:
     for name, value in values.items():
         rule, is_valid = VALUES.get(name, ("K23", bool))
         yield rule, (name in allowed or name in TEXTS) and is_valid(value)
 
 
-def _of_payment(leg: Leg) -> Tests:
-    named = leg.values.keys()
+def _test_payment(leg: Leg) -> Tests:
+    fields_set = leg.values.keys()
     yield "K5", is_customer(leg.target)
     yield "K2", leg.source != leg.target
     if leg.kind is LegKind.EXTEND:
-        yield "K61", "hold" in named and 0 <= leg.amount <= INT64_MAX
-        yield "K61", leg.amount or not named.isdisjoint({"expires_in_ms", "never_expires"})
+        yield "K61", "hold" in fields_set and 0 <= leg.amount <= INT64_MAX
+        yield "K61", leg.amount or not fields_set.isdisjoint({"expires_in_ms", "never_expires"})
     else:
-        yield ("K39", leg.amount == 0) if "rest" in named else ("K1", 1 <= leg.amount <= INT64_MAX)
-    yield "K62", not named >= {"rest", "beyond_hold"}
-    yield "K29", named.isdisjoint({"force", "reverses"}) if "up_to" in named else "sweep" not in named
-    yield "K56", named.isdisjoint({"force", "reverses"}) or named.isdisjoint({"to_ceiling", "at_most"})
+        yield ("K39", leg.amount == 0) if "rest" in fields_set else ("K1", 1 <= leg.amount <= INT64_MAX)
+    # `not fields_set >= {a, b}` says that the two fields exclude each other.
+    yield "K62", not fields_set >= {"rest", "beyond_hold"}
+    yield "K29", fields_set.isdisjoint({"force", "reverses"}) if "up_to" in fields_set else "sweep" not in fields_set
+    yield "K56", fields_set.isdisjoint({"force", "reverses"}) or fields_set.isdisjoint({"to_ceiling", "at_most"})
     if leg.kind in (LegKind.CAPTURE, LegKind.RELEASE):
-        yield "K39", "hold" in named and not named >= {"rest", "keep_open"}
-    yield "K40", not named >= {"expires_in_ms", "never_expires"}
+        yield "K39", "hold" in fields_set and not fields_set >= {"rest", "keep_open"}
+    yield "K40", not fields_set >= {"expires_in_ms", "never_expires"}
 
 
-def _of_other_leg(leg: Leg) -> Tests:
+def _test_other_leg(leg: Leg) -> Tests:
     values = leg.values
     yield "K23", not leg.target and not leg.amount
     yield "K28", values.get("floor", INT64_MIN) <= values.get("ceiling", INT64_MAX)
@@ -106,6 +115,7 @@ def _of_other_leg(leg: Leg) -> Tests:
             yield "K31", not FIELDS[leg.kind].isdisjoint(values)
         case LegKind.CURRENCY:
             yield "K27", values.keys() >= {"currency", "exponent"}
+            # The default currency always has two decimal places.
             yield "K27", values["exponent"] == 2 or "is_default" not in values
         case LegKind.CLOSE_PERIOD:
             yield "K45", "last_day" in values

@@ -1,5 +1,8 @@
 """The values that the reference bank's `rules` work with: legs, accounts, holds, currencies, and the outcome of a leg.
 
+The reference bank is the simple model that the ledger is compared with. A *leg* is one step of a transaction. K9 and
+similar ids refer to docs/reference/rules.md.
+
 A currency is its code, and the default currency is "" even after it has got a code.
 """
 
@@ -34,34 +37,34 @@ class Leg:
     target: AccountId = AccountId("")
     amount: int = 0
     currency: str = ""
-    reverses: str = ""
-    up_to: bool = False
-    sweep: bool = False
-    force: bool = False
-    floor: int | None = None
+    reverses: str = ""  # the id of the payment that this leg refunds
+    up_to: bool = False  # take as much of the amount as the source can give
+    sweep: bool = False  # with `up_to`: do not use an overdraft
+    force: bool = False  # skip bounds, freezes, velocity limits and `spend_until`
+    floor: int | None = None  # the lowest balance allowed; None, here and below, means that the leg does not set it
     ceiling: int | None = None
     state: AccountState | None = None
     account_labels: Mapping[str, str] = attrs.field(factory=dict, hash=False)
     exist_ok: bool = False
-    balance_min: int | None = None
+    balance_min: int | None = None  # These four are the conditions of a `check`.
     balance_max: int | None = None
     available_min: int | None = None
     available_max: int | None = None
-    exponent: int | None = None
+    exponent: int | None = None  # the decimal places of a new currency
     is_default: bool = False
-    hold: str = ""
-    rest: bool = False
-    keep_open: bool = False
+    hold: str = ""  # the id of the hold to capture, release or extend
+    rest: bool = False  # capture or release all that is still held
+    keep_open: bool = False  # do not release what a capture leaves
     expires_in_ms: int | None = None
     never_expires: bool = False
     velocity: tuple[Limit, ...] | None = attrs.field(default=None, converter=_in_order)
     value_date: str = ""
-    last_day: str = ""
-    continues: bool = False
-    spend_until: int | None = None
-    to_ceiling: bool = False
-    at_most: int | None = None
-    beyond_hold: bool = False
+    last_day: str = ""  # the end of the accounting period to close
+    continues: bool = False  # share one amount with the previous leg, and take what is left of it
+    spend_until: int | None = None  # when the account's credit expires, in nanoseconds since 1970
+    to_ceiling: bool = False  # pay only as much as fits under the target's ceiling
+    at_most: int | None = None  # a cap on this leg's share of the amount
+    beyond_hold: bool = False  # let a capture take more than is held
 
     @property
     def has_open_amount(self) -> bool:
@@ -121,6 +124,7 @@ class Account(NamedTuple):
         return min(max(self.balance - self.held - self.floor, 0), INT64_MAX)
 
     def has_ended(self, time_ns: int) -> bool:
+        """Whether the account's credit has expired by this time."""
         return self.spend_until < INT64_MAX and self.spend_until <= time_ns
 
     def counters(self, direction: str, time_ns: int) -> list[Counter]:
@@ -131,9 +135,9 @@ class ReferenceHold(NamedTuple):
     source: AccountId
     target: AccountId
     held: int
-    expires_ns: int | None
+    expires_ns: int | None  # None if it never expires
     caller: str
-    counted_by: tuple[Tally, ...]
+    counted_by: tuple[Tally, ...]  # the velocity counters that counted it
     parts: int = 0  # the captures and releases that have left it open
     has_captured: bool = False
     taken: int = 0  # the amount captured and released so far
@@ -148,7 +152,7 @@ class Reversible(NamedTuple):
 
     source: AccountId
     target: AccountId
-    left: int
+    left: int  # the amount that can still be reversed
     reversals: int = 0
 
 
