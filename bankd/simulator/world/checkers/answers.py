@@ -1,5 +1,9 @@
 """Check that a node answers each call that it received (`waiting_calls`) once, and correctly (M3, R1, K11).
 
+`Checkers` calls this module when a leader proposes entries and when a node replies. The *reference bank* is a simple
+model of the ledger that applies the committed log. A node's *checked clock* is the time that it has verified against
+its peers' clocks. The ids refer to docs/reference/guarantees.md and docs/reference/rules.md.
+
 The checker finds out from the bytes of an entry which calls the leader put into it: the head is followed by the
 requests of waiting calls, in the order of their arrival. It then checks these rules:
 - The outcome of a write must be the one that the reference bank computed for this place in the log.
@@ -46,7 +50,7 @@ from bankd.wire.entries import encode_batch_head
 
 HEAD_BYTES: Final = len(encode_batch_head(TimeNs(0)))
 
-Wrong = tuple[str, str] | None  # the invariant, and what is wrong
+Wrong = tuple[str, str] | None  # the id of the broken invariant and a description, or None if all is correct
 
 
 @attrs.define(eq=False)
@@ -76,6 +80,7 @@ class Answers:
             self._find_calls(node, entry)
 
     def _find_calls(self, node: NodeRecord, entry: Entry) -> None:
+        """Match an entry's bytes with the node's waiting writes, and record where each write is in the log."""
         unlogged = self._calls.of[node.name].unlogged
         body = entry.body
         offset = HEAD_BYTES
@@ -182,6 +187,7 @@ class Answers:
         age_ns = result.age_ms * MS
         drift_ppm = abs(self._plan.traits_of(node).drift_ppm)
         age_ns += age_ns * 2 * drift_ppm // 1_000_000  # the node measures it with its own clock
+        # `seen_ns` has the commit times from entry 1 on, so this item belongs to entry `result.index + 1`.
         missed_ns = at_ns - seen_ns[result.index]
         if missed_ns <= age_ns:
             return None

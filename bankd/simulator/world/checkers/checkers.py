@@ -1,7 +1,8 @@
 """Pass each event of a run to the checkers that it concerns.
 
-Within a turn, causes are checked before their effects: roles, writes, commits, applied entries, answers, messages. Most
-turns are only heartbeats, so a checker is called only when its subject has changed.
+A *turn* is one iteration of a node's event loop: the replica handles ("steps") some events, and returns effects such as
+writes, messages and replies. Within a turn, causes are checked before their effects: roles, writes, commits, applied
+entries, answers, messages. Most turns are only heartbeats, so a checker is called only when its subject has changed.
 """
 
 from collections.abc import Sequence
@@ -44,7 +45,7 @@ from bankd.simulator.world.disk import Flip
 from bankd.simulator.world.plans.plan import Fault, Plan, Request, Wipe
 from bankd.types import LogIndex, NodeId, Term
 
-ABOUT_SNAPSHOTS: Final = frozenset({SnapshotSealed, SnapshotFailed, SnapshotReceived})
+SNAPSHOT_EVENTS: Final = frozenset({SnapshotSealed, SnapshotFailed, SnapshotReceived})
 
 
 class Checkers:
@@ -94,6 +95,7 @@ class Checkers:
         return len(self._cluster.chain)
 
     def _node(self, now_ns: int, name: NodeId) -> NodeRecord:
+        """Advance the checkers' time to `now_ns`, and return their record of this node."""
         self._cluster.now_ns = now_ns
         return self._cluster.nodes[name]
 
@@ -151,19 +153,19 @@ class Checkers:
         self._times.stepped(record, events)
         if record.version_max > CLUSTER_VERSION_FIRST:
             self._versions.stepped(record, events)
-        about_snapshots = any(type(event) in ABOUT_SNAPSHOTS for event in events)
-        if about_snapshots:
+        has_snapshot_events = any(type(event) in SNAPSHOT_EVENTS for event in events)
+        if has_snapshot_events:
             self._snapshots.stepped(record, events)
         base = self._take_writes(record, effects.persists) if effects.persists else None
         if effects.events and record.leads:
             self._commits.elected(record)
-        if record.refilling:
+        if record.refilling:  # The node has lost data, and a leader is restoring it.
             self._refills.turned(record, replica, effects.events)
-        self._follow(record, replica, base)
+        self._track_indexes(record, replica, base)
         if record.leads and record.log.newest.index != record.configuration_index:
             self._versions.appended(record)
             self._membership.appended(record, committed)
-        if about_snapshots:
+        if has_snapshot_events:
             self._snapshots.received(record, replica, events)
             self._snapshots.compacted(record, replica.raft.base_index)
         self._snapshots.requested(record, effects)
@@ -215,8 +217,8 @@ class Checkers:
         self._elections.check_votes(node, persists)
         return base
 
-    def _follow(self, node: NodeRecord, replica: Replica, base: SnapshotRef | None) -> None:
-        """Follow the node's commit index and applied index."""
+    def _track_indexes(self, node: NodeRecord, replica: Replica, base: SnapshotRef | None) -> None:
+        """Check changes of the commit index and the applied index. `base` is a snapshot installed in this turn."""
         commit_index, applied_index = replica.raft.commit_index, replica.ledger.applied_index
         if base is None and (commit_index, applied_index) == (node.commit_index, node.applied_index):
             return
@@ -267,6 +269,7 @@ class Checkers:
         self._check_progress_deadline()
         self._progress.check_running()
         running, members = self._cluster.running, self._cluster.members.members
+        # Liveness is required only if the healthy nodes are a quorum.
         if self._cluster.can_decide(self._cluster.healthy):
             self._refills.finish()
             self._versions.finish(self._cluster.healthy)

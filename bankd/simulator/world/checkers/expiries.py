@@ -1,7 +1,8 @@
 """Check that a hold expires neither too early nor too late by the true clocks (K40).
 
-The reference bank says which holds an entry expires, given the entry's timestamp. `times` says which timestamps a
-leader may use (K15). This module checks when a leader writes such entries:
+A hold is *due* from its expiry time on, and the next log entry then expires it. The reference bank, a model of the
+ledger, says which holds an entry expires, given the entry's timestamp. `times` says which timestamps a leader may use:
+those near the clocks of a majority (K15). This module checks when a leader writes such entries:
 
 - A leader writes no entry that expires a hold, until the latest time that K15 allows has reached the hold's expiry.
 - A healthy cluster makes an entry within 10 election timeouts after a hold is due, although no client writes. It is
@@ -50,11 +51,12 @@ class Expiries:
 
     def finish(self) -> None:
         """The run is over, and a quorum is healthy."""
+        # This is the time since the faults ended or the last entry was committed, whichever is later.
         quiet_ns = self._cluster.now_ns - max(self._repaired_ns, *self._commits.seen_ns[-1:])
         leaders = [node for node in self._cluster.running if node.leads]
         if quiet_ns < self._limit_ns or not leaders:
             return
-        leader = max(leaders, key=lambda node: node.leads)
+        leader = max(leaders, key=lambda node: node.leads)  # `leads` is the term that the node leads.
         time_ns = max(self._bank.time_ns, self._times.earliest_allowed_ns(leader) - self._wall_limit_ns)
         for hold_id, hold in self._bank.books.holds.items():
             if hold.is_due(time_ns):

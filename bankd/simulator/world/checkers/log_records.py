@@ -57,7 +57,7 @@ def name(entry: Entry) -> str:
 
 
 class Chain(list[Entry]):
-    """The committed entries."""
+    """The committed entries of the cluster, never compacted. The entry with log index i is `chain[i - 1]`."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -79,10 +79,11 @@ class Chain(list[Entry]):
 
     def configuration_at(self, index: LogIndex) -> LoggedConfiguration:
         """The newest configuration up to `index`."""
-        place = bisect_right(self._configurations, index, key=lambda one: one.index)
-        return self._configurations[place - 1] if place else NO_CONFIGURATION
+        count = bisect_right(self._configurations, index, key=lambda logged: logged.index)
+        return self._configurations[count - 1] if count else NO_CONFIGURATION
 
     def has(self, index: LogIndex, term: Term) -> bool:
+        """Whether the entry with this index and term is committed. The slice is empty for an index out of range."""
         return [entry.term for entry in self[index - 1 : index]] == [term]
 
 

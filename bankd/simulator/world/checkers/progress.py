@@ -39,7 +39,7 @@ class Progress:
         self._is_repaired = False
         self.calls: dict[tuple[int, int], Request] = {}  # in progress, by client and operation
         self._has_written = self._has_read = False  # since the repair; only linearizable reads count
-        self._reads_wanted = False
+        self._reads_wanted = False  # whether a client has sent a linearizable read since the repair
         self.due_ns = NEVER_NS  # the deadline for a write, at which `check` is called
 
     def repaired(self) -> None:

@@ -2,6 +2,10 @@
 
 The records are built from what a node wrote, and from what its disk reported as durable. None of this is taken from the
 replica, so the checkers can detect a replica that is wrong about its own state.
+
+The *chain* is the list of all committed entries, so index i is `chain[i - 1]`. The *plan* lists the faults of the run.
+It can make a node lose data, by a flipped bit (`Rot`), an `OlderCopy` of its directory, or a `Wipe`. A leader must then
+*refill* the node, that is, send it the data again.
 """
 
 from bisect import bisect_left
@@ -62,7 +66,7 @@ class NodeRecord:
 
     name: NodeId
     log: Log
-    durable: Log
+    durable: Log  # the log as far as the disk has confirmed it
     running: bool = False
     version_max: int = CLUSTER_VERSION_FIRST  # the newest cluster version that its release supports
     directory_id: DirectoryId = DirectoryId(0)
@@ -161,13 +165,16 @@ class ClusterRecord:
 
     def reach(self, content: DiskContent) -> int:
         """Return the index up to which a disk holds the chain without a gap. Every node has the first entry."""
-        log, covered = content.log, max(content.covered_index, 1)
+        log = content.log
+        covered = max(content.covered_index, 1)
         if log.base_index > covered:
             return covered
-        ends = range(covered, min(log.last_index, len(self.chain)) + 1)
+        indexes = range(covered, min(log.last_index, len(self.chain)) + 1)
         # A log that differs from the chain differs from there on (see `logs`), so a binary search finds the place.
-        differs = bisect_left(ends, True, key=lambda index: not log.has(LogIndex(index), self.chain[index - 1].term))
-        return covered + max(differs - 1, 0)
+        matching_count = bisect_left(
+            indexes, True, key=lambda index: not log.has(LogIndex(index), self.chain[index - 1].term)
+        )
+        return covered + max(matching_count - 1, 0)
 
     def is_tampered(self, name: NodeId, *kinds: type[Rot | OlderCopy | Wipe], since_ns: int = 0) -> bool:
         """Whether the plan has changed this disk in one of these ways.

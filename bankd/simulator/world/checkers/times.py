@@ -1,5 +1,8 @@
 """Check that entries get the time that a majority of the voters' clocks agree on, whatever the leader's clock (K15).
 
+Nodes read each other's wall clocks with requests and responses, so that a leader with a wrong clock does not put wrong
+timestamps into the log. `Times` checks these timestamps, and `ReadTimes` the time by which a node answers reads.
+
 The checker knows the true clocks from the plan. It ignores a clock that has jumped recently, because nodes may still
 rely on a reading from before the jump.
 
@@ -24,7 +27,7 @@ from bankd.simulator.world.random import PPM
 from bankd.types import NodeId
 from bankd.wire.entries import decode_batch
 
-AGREE_NS: Final = 2 * S  # as in docs/reference/guarantees.md
+AGREE_NS: Final = 2 * S  # Clocks agree if they differ by at most this much (docs/reference/guarantees.md).
 NEAR_NS: Final = 2 * AGREE_NS + S  # how far an entry may be from the majority's clocks, plus a round trip
 REMEMBERED_NS: Final = 10 * S  # how long a node may rely on a reading of another clock
 HEARD_NS: Final = 5 * S  # a node certainly uses a response if it sent the request within this time
@@ -39,7 +42,7 @@ class Times:
         self._timeout_ns = plan.product.election_timeout_ns
         self._round_trip_ns_max = max(S, 2 * self._timeout_ns)
         self._near_ns = NEAR_NS + self._round_trip_ns_max
-        self._window_ns = 2 * (REMEMBERED_NS + self._round_trip_ns_max)
+        self._window_ns = 2 * (REMEMBERED_NS + self._round_trip_ns_max)  # how long a clock is ignored after a jump
         # Clocks that run at different rates seem further apart than they are, because their readings differ in age.
         self._agree_ns = AGREE_NS - 4 * drift_ppm * self._window_ns // PPM
         has_downgrade = any(isinstance(fault, Downgrade) for fault in plan.faults)
@@ -64,6 +67,7 @@ class Times:
         self._waits_from_ns[node.name] = self._monotonic_ns(node)
 
     def stepped(self, node: NodeRecord, events: Sequence[Event]) -> None:
+        """Record the clock responses that a node has handled, unless they were too slow or meant for an old process."""
         for event in events:
             if type(event) is Received and type(response := event.message) is ClockResponse:
                 started_ns = self._clocks[node.name].monotonic_ns(node.started_ns)
@@ -89,14 +93,15 @@ class Times:
 
         Without a majority that agrees, that is the earliest clock, as it would be after only its jumps back.
         """
-        walls = self._steady_walls()
-        running = {one.name for one in self._cluster.running}
-        agreeing = _agreeing(node, {name: walls[name] for name in walls if name in running}, self._agree_ns)
+        wall_times = self._steady_wall_times()
+        running = {peer.name for peer in self._cluster.running}
+        agreeing = _agreeing(node, {name: wall_times[name] for name in wall_times if name in running}, self._agree_ns)
         if agreeing and self._all_report_clocks:
             return min(agreeing.values()) - self._near_ns
         return min(clock.wall_ns(self._cluster.now_ns) for clock in self._slowest.values()) - self._near_ns
 
     def _is_checked(self, node: NodeRecord, entry: Entry) -> bool:
+        """Whether all nodes exchange clock readings, and the entry follows the leader's newest configuration."""
         return self._all_report_clocks and node.log.newest.index < entry.index
 
     def _check(self, node: NodeRecord, entry: Entry, time_ns: int) -> None:
@@ -114,9 +119,9 @@ class Times:
         raise node.violation("K15", f"dates entry {entry.index} {how} the clocks of {', '.join(agreeing)}")
 
     def _agreeing(self, node: NodeRecord) -> dict[NodeId, int]:
-        return _agreeing(node, self._steady_walls(), self._agree_ns)
+        return _agreeing(node, self._steady_wall_times(), self._agree_ns)
 
-    def _steady_walls(self) -> dict[NodeId, int]:
+    def _steady_wall_times(self) -> dict[NodeId, int]:
         """Return the wall clocks that have not jumped for a while."""
         now_ns = self._cluster.now_ns
         return {
@@ -142,10 +147,10 @@ class Times:
         return self._clocks[node.name].monotonic_ns(self._cluster.now_ns)
 
 
-def _agreeing(node: NodeRecord, walls: dict[NodeId, int], agree_ns: int) -> dict[NodeId, int]:
+def _agreeing(node: NodeRecord, wall_times: dict[NodeId, int], agree_ns: int) -> dict[NodeId, int]:
     """Return those of the wall clocks that agree and are a quorum for this node, or nothing if there are none."""
-    for earliest_ns in walls.values():
-        group = {name: wall_ns for name, wall_ns in walls.items() if 0 <= wall_ns - earliest_ns <= agree_ns}
+    for earliest_ns in wall_times.values():
+        group = {name: wall_ns for name, wall_ns in wall_times.items() if 0 <= wall_ns - earliest_ns <= agree_ns}
         if is_quorum(node.log.newest.members, group):
             return group
     return {}

@@ -1,5 +1,8 @@
 """Check that the cluster version never decreases, and rises only if all members support it (S5, `core.versions`).
 
+The *cluster version* is stored in the Raft configuration, and says which features log entries may use. A run mixes an
+old and a new release of bankd. A node's `version_max` is the highest cluster version that its release can read.
+
 - A leader writes each entry under the version of the newest configuration in its log. If it runs the old release, it
   writes at most that release's version. It puts no newer field, such as a memo, into an entry of an older version,
   because all nodes would ignore the field.
@@ -34,7 +37,7 @@ class Versions:
     def __init__(self, plan: Plan, cluster: ClusterRecord) -> None:
         self._cluster = cluster
         self._raises_version = plan.raises_version and not plan.stays_down
-        self._written = CLUSTER_VERSION_FIRST  # the highest version of any entry, including configurations
+        self._highest_written = CLUSTER_VERSION_FIRST  # the highest version of any entry, including configurations
         self._ran_new_release = set(plan.upgraded)
         self._reported: dict[NodeId, dict[NodeId, int]] = {}  # by node: the version that each connected peer reads
         self._old_version = plan.old_version
@@ -57,10 +60,12 @@ class Versions:
     def process_ended(self, node: NodeRecord, why: str) -> None:
         if why != UnknownEntryVersion.reason:
             return
-        if node.version_max >= self._written:
+        if node.version_max >= self._highest_written:
             raise node.violation("K14", f"ends at an entry, and reads cluster version {node.version_max}, the highest")
         if node.name not in self._ran_new_release:
-            raise node.violation("S5", f"is to apply an entry of cluster version {self._written}, and never read it")
+            raise node.violation(
+                "S5", f"is to apply an entry of cluster version {self._highest_written}, and never read it"
+            )
 
     # Turns
 
@@ -90,7 +95,7 @@ class Versions:
                 raise node.violation("S5", f"writes cluster version {written} at {entry.index}, after {version}")
             if written > version:
                 self._check_raise(node, written, before.members.members | after.members.members)
-            self._written = max(self._written, written)
+            self._highest_written = max(self._highest_written, written)
             before = after
 
     def _check_raise(self, node: NodeRecord, version: int, members: Collection[NodeId]) -> None:
@@ -103,7 +108,7 @@ class Versions:
 
     def applied(self, node: NodeRecord, before: LogIndex) -> None:
         """A node has applied the entries after `before`."""
-        if node.version_max < self._written:
+        if node.version_max < self._highest_written:
             for entry in self._cluster.chain[before : node.applied_index]:
                 # The second byte of a command entry is its cluster version.
                 if entry.type is EntryType.COMMANDS and entry.body[1] > node.version_max:
@@ -115,12 +120,12 @@ class Versions:
     def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
         """A leader wrote these entries."""
         for entry in entries:
-            written = entry.body[1]
+            written = entry.body[1]  # the entry's cluster version
             version = min(node.log.version_at(entry.index), node.version_max)
             if written != version:
                 text = f"writes entry {entry.index} under cluster version {written}, which is {version} there"
                 raise node.violation("S5", text)
-            self._written = max(self._written, written)
+            self._highest_written = max(self._highest_written, written)
             if written < node.version_max and written < _version_needed(entry) <= node.version_max:
                 raise node.violation("K19", f"writes entry {entry.index} with a field that all nodes will ignore")
 

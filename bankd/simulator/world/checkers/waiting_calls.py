@@ -34,8 +34,8 @@ from bankd.simulator.world.plans.plan import Plan
 from bankd.types import LogIndex, NodeId, Term
 
 LATE_TICKS_MAX: Final = 4  # a node checks deadlines every so many ticks
-TRANSFERS_MAX: Final = 1
-CHANGES_MAX: Final = 16
+LEADERSHIP_TRANSFERS_MAX: Final = 1
+MEMBER_CHANGES_MAX: Final = 16
 UPGRADES_MAX: Final = 16
 
 QUEUES: Final[dict[type[ReplicaCall], str]] = {
@@ -92,19 +92,19 @@ class WaitingCalls:
         self._counts_max = {
             "writes": calls_max,
             "reads": calls_max,
-            "leadership transfers": TRANSFERS_MAX,
-            "changes": CHANGES_MAX,
+            "leadership transfers": LEADERSHIP_TRANSFERS_MAX,
+            "changes": MEMBER_CHANGES_MAX,
             "upgrades": UPGRADES_MAX,
         }
         self._clocks = {node: Clock(plan.traits_of(node)) for node in plan.nodes}
         self._cluster = cluster
-        self.of = {node: ProcessCalls() for node in plan.nodes}
+        self.of = {node: ProcessCalls() for node in plan.nodes}  # by node: the calls of its current process
 
     def process_started(self, node: NodeId) -> None:
         self.of[node] = ProcessCalls()
 
     def taken(self, node: NodeRecord, events: Sequence[Event], known_index: LogIndex) -> bool:
-        """A node stepped these events. Returns whether there were calls among them."""
+        """Record the ticks and new calls among the events that a node has handled. Return whether it got calls."""
         calls = self.of[node.name]
         any_calls = False
         for event in events:
@@ -116,7 +116,7 @@ class WaitingCalls:
         return any_calls
 
     def refused(self, node: NodeRecord, replies: Sequence[Reply]) -> None:
-        """Remove the writes that this turn refused from those that it may have logged."""
+        """Stop looking in new log entries for the writes that the node has just refused with a definite error."""
         unlogged = self.of[node.name].unlogged
         for reply_to, result in replies:
             if isinstance(result, Refusal) and result.code is not Code.UNKNOWN:

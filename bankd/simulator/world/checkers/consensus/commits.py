@@ -3,14 +3,17 @@
 The chain only grows, a quorum has each entry on disk, and every leader has the whole chain.
 
 The chain grows when a leader's commit index passes its end. The checker then counts which nodes have the last new entry
-on disk. They must be a quorum in one of the configurations that the leader had in this turn, and the entry must be of
-the term that the node leads (paper 5.4.2, figure 8). All other nodes may commit only entries that are in the chain.
+on disk. They must be a quorum in one of the configurations that the leader had in this turn of its event loop, and the
+entry must be of the term that the node leads (Raft paper 5.4.2, figure 8). All other nodes may commit only entries that
+are in the chain.
 
 Committed entries must stay on the disks of a majority, in logs or covered by durable snapshots. The majority is that of
 the newest committed configuration. During a change it is a majority of the new voters or, if the change is abandoned,
 of the old ones.
 
 The first entry is committed from the start.
+
+S1 says that no acknowledged write is lost, and S4 that no committed entry is rewritten (docs/reference/guarantees.md).
 """
 
 from bisect import bisect_left
@@ -31,7 +34,9 @@ class Commits:
 
     def advanced(self, node: NodeRecord, commit_index: LogIndex) -> None:
         """A node's commit index changed."""
-        before, log, chain = node.commit_index, node.log, self._chain
+        before = node.commit_index
+        log = node.log
+        chain = self._chain
         if commit_index < before:
             raise node.violation("S4", f"its commit index falls from {before} to {commit_index}")
         if commit_index > log.last_index:
@@ -45,6 +50,7 @@ class Commits:
 
     def elected(self, node: NodeRecord) -> None:
         """A leader must have every entry that was committed in an earlier term (paper 5.4, leader completeness)."""
+        # `node.leads` is the leader's term, so `end` counts the entries that were committed in earlier terms.
         end = bisect_left(self._chain.committed_in, node.leads)
         last = self._chain[end - 1]
         if end and not node.log.has(last.index, last.term):
@@ -64,6 +70,7 @@ class Commits:
     def _kept_by(self, voters: frozenset[NodeId]) -> int:
         """Return the index up to which a majority of these voters holds the chain."""
         cluster = self._cluster
+        # Sort the voters by how much of the chain they have. A majority has at least the lower median.
         reached = sorted(max(map(cluster.reach, cluster.nodes[voter].counted), default=0) for voter in voters)
         return reached[(len(reached) - 1) // 2]
 
@@ -79,7 +86,7 @@ class Commits:
             self._bank.apply(entry)
 
     def _check_quorum(self, node: NodeRecord, last: Entry) -> None:
-        if last.term != node.led:
+        if last.term != node.led:  # `led` is the last term that this process led, or 0.
             why = f"by counting, and leads term {node.led}" if node.led else "which no leader has committed"
             raise node.violation("S4", f"commits {name(last)}{' ' if node.led else ', '}{why}")
         holders = self._cluster.holders(last)

@@ -1,16 +1,14 @@
 """Check that after a crash the disk has every durable write, and a prefix of the writes in progress (D1).
 
-The term on a disk never decreases.
+The term on a disk never decreases. A restarting node may find one of a few states: the durable one, the durable one
+with the first write in progress, with the first two, and so on. Entries that two snapshots cover may be deleted. If the
+log does not reach the snapshot that the node starts from, the node begins a new log after the snapshot. That happens
+after a crash between installing a snapshot and writing the log.
 
-So a start may find one of a few states: the durable one, the durable one with the first write in progress, with the
-first two, and so on. Entries that two snapshots cover may be deleted. If the log does not reach the snapshot that the
-node starts from, the node begins a new log after the snapshot. That happens after a crash between installing a snapshot
-and writing the log.
-
-If the plan replaces a directory, the checker accepts its content, and other checkers test the consequences. A flipped
-bit is different: the node must detect the damage, and continue without the damaged file. If the log is damaged, the
-node begins an empty log and reports that it needs a refill from the leader. The node must still have its durable term
-and vote. `refills` checks what a node may do during a refill.
+If an injected fault replaces a data directory, the checker accepts its content, and other checkers test the
+consequences. A flipped bit is different: the node must detect the damage, and continue without the damaged file. If the
+log is damaged, the node begins an empty log and reports that it needs a *refill*: the leader must send it the data
+again. The node must still have its durable term and vote. `refills` checks what a node may do during a refill.
 
 D2: a process that has ended does nothing more, and never reports a write that its disk had not confirmed. The simulator
 itself ends a process whose disk fails, so tests of real processes check that.
@@ -86,7 +84,7 @@ class Disks:
         had_nothing_to_lose = node.durable_state.term == 0
         is_whole = had_nothing_to_lose or _is_prefix(node, found)
         has_new_log = found.refilling and _is_new_log(node, found)
-        # A node may lack durable writes only if it knows that and refills, or if the cluster has replaced it.
+        # A node may lack durable writes only if it knows that and refills, or if a fault replaced its directory.
         may_have_lost_writes = has_new_log or self._cluster.is_replaced(node)
         if not is_whole and not may_have_lost_writes:
             raise node.violation("D1", _what_is_wrong(node, recovered))
@@ -118,7 +116,7 @@ def _candidates(node: NodeRecord, restored: SnapshotRef | None) -> Iterator[tupl
     If a log does not reach the restored snapshot, the node begins a new log after that snapshot.
     """
     log, state = node.durable.copy(), node.durable_state
-    for write in [None, *node.writes]:
+    for write in [None, *node.writes]:  # None stands for the durable state alone.
         if write is not None:
             log.write(write)
             state = write.hard_state or state
@@ -144,8 +142,8 @@ def _what_is_wrong(node: NodeRecord, recovered: Recovered) -> str:
     if base > covered and base not in [snapshot.index for snapshot in node.snapshots]:
         return f"has a log that begins after {base}, and two snapshots cover {covered} entries of it"
     # A write in progress may have replaced what was durable from its first index on.
-    firsts = [LogIndex(write.entries[0].index - 1) for write in node.writes if write.entries]
-    for entry in node.durable.between(base, min(firsts, default=node.durable.last_index)):
+    untouched_ends = [LogIndex(write.entries[0].index - 1) for write in node.writes if write.entries]
+    for entry in node.durable.between(base, min(untouched_ends, default=node.durable.last_index)):
         if entry.index > recovered.last_index:
             return f"lost {name(entry)}, which was durable; its log ends at {recovered.last_index}"
         if recovered.entry_at(entry.index) != entry:
@@ -159,4 +157,5 @@ def _term(state: HardState) -> int:
 
 
 def _rank(state: HardState) -> tuple[int, bool]:
+    """Return a sort key for hard states: by term, and within a term a vote comes after no vote."""
     return state.term, state.voted_for is not None

@@ -7,6 +7,9 @@ A vote that is lost in a crash counts as never given.
 S4: no node votes for a candidate whose log ends before its own (paper 5.4.1).
 
 V1: a follower gives up on a leader before the election timeout only if the process that led has ended.
+
+The ids refer to docs/reference/guarantees.md, and "paper" is the Raft paper. A *turn* is one iteration of a node's
+event loop. A `Persist` is a log write, with the messages to send once it is durable.
 """
 
 from collections.abc import Iterable
@@ -64,10 +67,10 @@ class Elections:
         """
         if any(persist.entries or persist.base is not None for persist in persists):
             return
-        mine = (node.log.last_term, node.log.last_index)
+        own_end = (node.log.last_term, node.log.last_index)
         for message in (message for persist in persists for message in persist.then_send):
             if type(message) is VoteResponse and message.granted:
-                theirs = self._campaigns.get((message.term, message.to), mine)
-                if theirs < mine:
-                    ends = f"whose log ends at {theirs[1]}@{theirs[0]}, with {mine[1]}@{mine[0]} here"
+                their_end = self._campaigns.get((message.term, message.to), own_end)
+                if their_end < own_end:
+                    ends = f"whose log ends at {their_end[1]}@{their_end[0]}, with {own_end[1]}@{own_end[0]} here"
                     raise node.violation("S4", f"votes for {message.to}, {ends}")

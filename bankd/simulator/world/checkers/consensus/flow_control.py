@@ -8,8 +8,9 @@
 
 The checker counts messages, responses and writes. A follower's window is the list of its unanswered appends. An append
 that does not follow the previous append begins a new window, because the leader considers the earlier appends lost. A
-response with a different refill nonce also begins a new window, because the follower lost data or was refilled. A node
-that joins begins with an empty window, even if it has the name of a former member.
+follower that has lost data puts a nonce into its responses (`refilling`, otherwise 0) until the leader has restored it.
+A change of that nonce also begins a new window. A node that joins begins with an empty window, even if it has the name
+of a former member.
 
 Limits: an append without entries asks for the follower's position, and does not count. A leader's own reads send no
 requests, so `waiting_calls` checks them.
@@ -59,7 +60,7 @@ class Replication:
     reads: list[tuple[NodeId, int]] = attrs.field(factory=list)
     configuration: LoggedConfiguration = NO_CONFIGURATION
 
-    def take(self, message: PeerMessage) -> None:
+    def record_received(self, message: PeerMessage) -> None:
         if message.term != self.term:
             return
         nonce = self.nonces.get(message.sender, 0)
@@ -73,7 +74,7 @@ class Replication:
         elif type(message) is ReadIndexRequest:
             self.reads.append((message.sender, message.read_id))
 
-    def follow(self, configuration: LoggedConfiguration) -> None:
+    def update_members(self, configuration: LoggedConfiguration) -> None:
         """Forget the windows of nodes that became members in this turn."""
         if configuration is not self.configuration:
             before, self.configuration = self.configuration, configuration
@@ -87,15 +88,15 @@ class FlowControl:
         self._replications = {node: Replication(Term(0)) for node in plan.nodes}
 
     def turned(self, node: NodeRecord, events: Sequence[Event], effects: Effects) -> None:
-        """A leader took a turn. Its log and its commit index are those after the turn."""
+        """Check one iteration (turn) of a leader's event loop. `node` already shows the state after the turn."""
         replication = self._replications[node.name]
         if replication.term != node.leads:
             replication = self._replications[node.name] = Replication(node.leads)
         for event in events:
             if type(event) is Received:
-                replication.take(event.message)
+                replication.record_received(event.message)
         if effects.persists:
-            replication.follow(node.log.newest)
+            replication.update_members(node.log.newest)
         wrong = self._check_sent(replication, effects.send_now) if effects.send_now else None
         if effects.persists:
             wrong = wrong or self._check_proposals(node, effects.persists)
@@ -118,7 +119,8 @@ class FlowControl:
         return None
 
     def _check_append(self, replication: Replication, append: AppendRequest) -> str | None:
-        limits, size_bytes = self._limits, _bytes_of(append.entries)
+        limits = self._limits
+        size_bytes = _bytes_of(append.entries)
         if size_bytes > limits.append_bytes_max and len(append.entries) > 1:
             return f"sends {append.to} {size_bytes} bytes in one append, at most {limits.append_bytes_max}"
         window = replication.windows.setdefault(append.to, deque())

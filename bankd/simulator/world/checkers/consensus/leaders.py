@@ -45,7 +45,7 @@ class Leaders:
         self._leaderships: dict[NodeId, Leadership] = {}
 
     def turned(self, node: NodeRecord, events: Sequence[Event], persists: Sequence[Persist]) -> None:
-        """A leader took a turn."""
+        """Check one iteration of a leader's event loop. `node.leads` is its term, and `persists` are its new writes."""
         leadership = self._leaderships.get(node.name)
         if leadership is None or leadership.term != node.leads:
             others = dict.fromkeys([name for name in self._nodes if name != node.name], 0)
@@ -53,26 +53,27 @@ class Leaders:
             self._leaderships[node.name] = Leadership(node.leads, others, in_progress)
             return
         leadership.writes.extend((persist.write_seq, leadership.ticks) for persist in persists)
-        ticks = leadership.ticks
+        ticks_before = leadership.ticks
         for event in events:
             if type(event) is Ticked:
                 leadership.ticks += 1
             elif type(event) is Received and _is_contact(event.message, node.leads):
                 leadership.heard[event.message.sender] = leadership.ticks
-        if leadership.ticks != ticks:
+        if leadership.ticks != ticks_before:
             self._check(node, leadership)
 
     def _check(self, node: NodeRecord, leadership: Leadership) -> None:
-        since = leadership.ticks - self._ticks_max
-        if since <= 0:
+        oldest_allowed_tick = leadership.ticks - self._ticks_max
+        if oldest_allowed_tick <= 0:
             return
-        heard = [node.name, *(name for name, tick in leadership.heard.items() if tick >= since)]
+        heard = [node.name, *(name for name, tick in leadership.heard.items() if tick >= oldest_allowed_tick)]
         if not is_quorum(node.log.newest.members, heard):
             raise node.violation("V1", f"leads term {leadership.term} on without hearing a majority")
         writes = leadership.writes
+        # Drop the writes that have completed. `node.writes` has those that are still in progress, the oldest first.
         while writes and (not node.writes or writes[0][0] < node.writes[0].write_seq):
             writes.popleft()
-        if writes and writes[0][1] < since:
+        if writes and writes[0][1] < oldest_allowed_tick:
             raise node.violation("V1", f"leads term {leadership.term} on with a disk that hangs")
 
 

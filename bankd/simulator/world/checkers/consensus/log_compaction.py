@@ -1,6 +1,8 @@
 """Check that snapshots keep the log bounded, in memory and on disk (B1).
 
-A milestone is a log entry at which a snapshot is due.
+A *milestone* is a log entry at which a snapshot is due. A *turn* is one iteration of a node's event loop. With a
+snapshot, a node moves old transfers (*rows*) to *history files*, and then *forgets* them, that is, drops them from
+memory. Each `_check_...` method returns the description of a violation, or None.
 
 - A snapshot begins at every milestone of the log (`_milestones`), in the turn that applies its entry. The rows of
   history files create milestones too. A snapshot begins elsewhere only if the newest one is damaged. Milestones are the
@@ -37,11 +39,11 @@ from bankd.simulator.world.context import StartupState
 from bankd.simulator.world.plans.plan import Crash, Fault, Freeze, HungDisk, OlderCopy, Plan, SlowDisk, Wipe
 from bankd.types import LogIndex, NodeId, Term
 
-TAKING_NS_MIN: Final = 2_000_000_000  # allowed for the steps of a snapshot, and for deleting log files
-TAKING_ELECTION_TIMEOUTS: Final = 10  # a slow sync takes at most half a timeout, and a snapshot needs a few syncs
+DURATION_NS_MIN: Final = 2_000_000_000  # allowed for the steps of a snapshot, and for deleting log files
+DURATION_ELECTION_TIMEOUTS: Final = 10  # a slow sync takes at most half a timeout, and a snapshot needs a few syncs
 HISTORY_FILE_OPERATIONS: Final = 12  # writes, and as many syncs, to make a history file and its ids durable
 HISTORY_FILE_STEPS_NS: Final = 10_000_000  # allowed for encoding a history file and its ids
-HEARD_ELECTION_TIMEOUTS: Final = 2
+HEARD_ELECTION_TIMEOUTS: Final = 2  # A follower that was silent for longer no longer delays compaction.
 FILES_LEFT_MAX: Final = 2
 NEVER: Final = 2**64  # no log has this index
 
@@ -51,15 +53,15 @@ class ProcessSnapshots:
     """The snapshots of one process."""
 
     milestones: int  # the number of milestones up to the last snapshot that it began or received
-    in_progress: LogIndex | None = None
-    begun_ns: int = 0
-    taking_ns_max: int = 0
+    in_progress: LogIndex | None = None  # the index of the snapshot that it is writing
+    begun_ns: int = 0  # when it began that snapshot
+    duration_ns_max: int = 0  # how long that snapshot may take
     deleted_index: LogIndex = LogIndex(0)  # the log was to be deleted up to here
-    leads: Term = Term(0)
+    leads: Term = Term(0)  # the term that it leads, or 0
     # The index of the snapshot that it is sending to each follower, as the leader of this term.
     sending: dict[NodeId, LogIndex] = attrs.field(factory=dict)
     heard_ns: dict[NodeId, int] = attrs.field(factory=dict)  # when each follower was last heard, by `ran_ns`
-    turned_ns: int = 0
+    turned_ns: int = 0  # the time of its last turn
     ran_ns: int = 0  # how long it has run, without the time in which it was suspended
 
 
@@ -70,7 +72,7 @@ class LogCompaction:
         self._cluster = cluster
         self._bank = bank
         self._entries_max, self._bytes_max = product.snapshot_every, product.snapshot_every_bytes
-        self._taking_ns_max = TAKING_NS_MIN + TAKING_ELECTION_TIMEOUTS * product.election_timeout_ns
+        self._duration_ns_max = DURATION_NS_MIN + DURATION_ELECTION_TIMEOUTS * product.election_timeout_ns
         operations_ns = HISTORY_FILE_OPERATIONS * (plan.disk.write_ns_max + plan.disk.sync_ns_max)
         self._history_file_ns = HISTORY_FILE_STEPS_NS + operations_ns
         self._history_file_rows = plan.limits.history_file_rows
@@ -89,7 +91,8 @@ class LogCompaction:
         before = self._processes.get(node.name)
         is_excused = node.name in self._lost_power or self._cluster.is_tampered(node.name, OlderCopy, Wipe)
         if before is not None and not is_excused:
-            left = sum(following - 1 <= before.deleted_index for following in found.segments[1:])
+            # `segments` has the first index of each log file, so a file ends right before the next one's.
+            left = sum(next_first_index - 1 <= before.deleted_index for next_first_index in found.segments[1:])
             if left > FILES_LEFT_MAX:
                 text = f"finds {left} files of its log that hold nothing after {before.deleted_index}"
                 raise node.violation("B1", text)
@@ -102,20 +105,20 @@ class LogCompaction:
         # A leader that runs takes a turn with every heartbeat.
         process.ran_ns += min(self._cluster.now_ns - process.turned_ns, self._heartbeat_ns)
         process.turned_ns = self._cluster.now_ns
-        delayed = [*self._delayed(process)]  # its leadership may end in this turn
+        in_transit = [*self._snapshots_in_transit(process)]  # its leadership may end in this turn
         if node.leads or process.leads:
             self._note_sent(node, process, events, effects)
-        delayed += self._delayed(process)  # a follower may have answered in this turn
-        wrong = self._check_events(node, process, replica, events, delayed)
+        in_transit += self._snapshots_in_transit(process)  # a follower may have answered in this turn
+        wrong = self._check_events(node, process, replica, events, in_transit)
         if effects.snapshot_due is not None:
-            wrong = wrong or self._check_begun(node, process, events, effects.snapshot_due.index)
+            wrong = wrong or self._check_snapshot_start(node, process, events, effects.snapshot_due.index)
             process.in_progress, process.begun_ns = effects.snapshot_due.index, self._cluster.now_ns
             state = effects.snapshot_due.state
             new_files = (state.head.transfers - state.first_row) // self._history_file_rows
             new_files += (state.head.requests - state.first_request) // RowKind.REQUESTS.file_rows(
                 self._history_file_rows
             )
-            process.taking_ns_max = self._taking_ns_max + new_files * self._history_file_ns
+            process.duration_ns_max = self._duration_ns_max + new_files * self._history_file_ns
             process.milestones = self._milestones(node, process.in_progress)
         wrong = wrong or self._check_pace(node, process, is_forgetting=replica.snapshots.can_forget)
         if wrong is not None:
@@ -162,12 +165,13 @@ class LogCompaction:
         holds_ended = counts.holds_placed - counts.holds_open
         return index, counts.rows, counts.requests, counts.accounts + counts.holds_placed + holds_ended
 
-    def _check_begun(
+    def _check_snapshot_start(
         self, node: NodeRecord, process: ProcessSnapshots, events: Sequence[Event], index: LogIndex
     ) -> str | None:
         if process.in_progress is not None:
             return f"begins a snapshot, and one at {process.in_progress} is in progress"
         is_due = self._milestones(node, index) > self._milestones(node, LogIndex(index - 1))
+        # A chunk without data means that the node could not read its snapshot, and must replace it.
         if not is_due and not any(isinstance(event, ChunkRead) and event.data is None for event in events):
             return f"begins a snapshot at {index}, where none is due"
         return None
@@ -178,7 +182,7 @@ class LogCompaction:
         process: ProcessSnapshots,
         replica: Replica,
         events: Sequence[Event],
-        delayed: Sequence[LogIndex],
+        in_transit: Sequence[LogIndex],
     ) -> str | None:
         wrong = None
         for event in events:
@@ -187,12 +191,12 @@ class LogCompaction:
             if isinstance(event, SnapshotSealed | SnapshotReceived):
                 process.deleted_index = event.covered_index
                 process.milestones = max(process.milestones, self._milestones(node, event.snapshot.index))
-                due = min([event.covered_index, node.stable_index, *delayed])
+                due = min([event.covered_index, node.stable_index, *in_transit])
                 if replica.raft.base_index < due:
                     wrong = f"keeps its log from {replica.raft.base_index} on, and two snapshots cover {due} of it"
         return wrong
 
-    def _delayed(self, process: ProcessSnapshots) -> Iterator[LogIndex]:
+    def _snapshots_in_transit(self, process: ProcessSnapshots) -> Iterator[LogIndex]:
         """Yield the indexes of the snapshots that are being sent to responsive followers. They delay compaction."""
         for follower, index in process.sending.items():
             if process.ran_ns - process.heard_ns.get(follower, process.ran_ns) <= self._heard_ns_max:
@@ -216,12 +220,12 @@ class LogCompaction:
                         del process.sending[message.sender]
 
     def _check_pace(self, node: NodeRecord, process: ProcessSnapshots, *, is_forgetting: bool) -> str | None:
-        taking_ns = self._cluster.now_ns - process.begun_ns
+        duration_ns = self._cluster.now_ns - process.begun_ns
         if process.in_progress is None:
             if self._milestones(node, node.applied_index) > process.milestones and not is_forgetting:
                 return f"has applied {node.applied_index}, and begins no snapshot that became due up to there"
-        elif taking_ns > process.taking_ns_max and not self._had_faults(node.name):
-            return f"began a snapshot at {process.in_progress} {taking_ns // 1_000_000} ms ago"
+        elif duration_ns > process.duration_ns_max and not self._had_faults(node.name):
+            return f"began a snapshot at {process.in_progress} {duration_ns // 1_000_000} ms ago"
         return None
 
     def _had_faults(self, node: NodeId) -> bool:
@@ -229,6 +233,6 @@ class LogCompaction:
         return any(
             isinstance(fault, Freeze | SlowDisk | HungDisk)
             and fault.node == node
-            and fault.at_ns <= self._cluster.now_ns <= fault.at_ns + fault.for_ns + self._taking_ns_max
+            and fault.at_ns <= self._cluster.now_ns <= fault.at_ns + fault.for_ns + self._duration_ns_max
             for fault in self._faults
         )

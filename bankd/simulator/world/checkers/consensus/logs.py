@@ -9,6 +9,9 @@ A node may replace a committed entry if it had not yet reached the term of the l
 not count towards the commit, and may still follow an older leader for a moment.
 
 R1: the first entry of a term is a no-op. Otherwise a leader does not know what is committed (paper 8).
+
+"Paper" is the Raft paper, and the ids refer to docs/reference/guarantees.md. A `Persist` is one write to the log. If it
+has a `base`, the log restarts after that snapshot. `node.leads` is the term that the node leads, or 0.
 """
 
 import attrs
@@ -25,13 +28,13 @@ class Logs:
         self._chain = chain
         self._entries: dict[tuple[LogIndex, Term], tuple[Entry, Term]] = {}  # with the term of the entry before
 
-    def written(self, node: NodeRecord, persist: Persist, before: Term) -> None:
-        """A node writes entries to its log. `before` is its term before this write."""
+    def written(self, node: NodeRecord, persist: Persist, term_before_write: Term) -> None:
+        """A node writes entries to its log. `term_before_write` is its term before this write."""
         if persist.base is not None:
             self._check_base(node, persist.base)
             node.log.begin_after(persist.base.index)
         if persist.entries:
-            self._check_entries(node, persist.entries, before)
+            self._check_entries(node, persist.entries, term_before_write)
             node.log.write(attrs.evolve(persist, base=None))
 
     def recovered(self, node: NodeRecord) -> None:
@@ -46,38 +49,38 @@ class Logs:
         if not self._chain.has(base.index, base.term):
             raise node.violation("S4", f"begins a new log after {base.index}@{base.term}, which is not committed")
 
-    def _check_entries(self, node: NodeRecord, entries: tuple[Entry, ...], before: Term) -> None:
+    def _check_entries(self, node: NodeRecord, entries: tuple[Entry, ...], term_before_write: Term) -> None:
         log, first = node.log, entries[0].index
         if first <= log.last_index:
-            self._check_overwrite(node, entries[0], before)
+            self._check_overwrite(node, entries[0], term_before_write)
         elif first != log.last_index + 1:
             raise node.violation("S4", f"writes entry {first} to a log that ends at {log.last_index}")
-        previous = log.term_at(LogIndex(first - 1))
+        previous_term = log.term_at(LogIndex(first - 1))
         for index, entry in enumerate(entries, first):
-            if entry.index != index or entry.term < previous or entry.term > node.state.term:
-                raise node.violation("S4", f"writes {name(entry)} at {index}, after term {previous}")
-            self._check_match(node, entry, previous)
-            previous = entry.term
+            if entry.index != index or entry.term < previous_term or entry.term > node.state.term:
+                raise node.violation("S4", f"writes {name(entry)} at {index}, after term {previous_term}")
+            self._check_match(node, entry, previous_term)
+            previous_term = entry.term
 
-    def _check_overwrite(self, node: NodeRecord, entry: Entry, before: Term) -> None:
+    def _check_overwrite(self, node: NodeRecord, entry: Entry, term_before_write: Term) -> None:
         if entry.index <= node.commit_index:
             raise node.violation("S4", f"rewrites entry {entry.index}, and {node.commit_index} is committed here")
         replaced = node.log.term_at(entry.index)
-        if self._chain.has(entry.index, replaced) and before >= self._chain.committed_in[entry.index - 1]:
+        if self._chain.has(entry.index, replaced) and term_before_write >= self._chain.committed_in[entry.index - 1]:
             raise node.violation("S4", f"rewrites {entry.index}@{replaced}, which is committed elsewhere")
         if node.leads and node.log.last_term == node.leads:
             raise node.violation("S4", f"leads term {node.leads} and rewrites entry {entry.index}")
         # A term has one leader, which has the same entry there, so the entries after it must stay (paper 5.3).
-        if before == node.state.term and replaced == entry.term:
+        if term_before_write == node.state.term and replaced == entry.term:
             raise node.violation("S4", f"cuts its log at {name(entry)}, to write that very entry again")
 
-    def _check_match(self, node: NodeRecord, entry: Entry, previous: Term) -> None:
-        known, known_previous = self._entries.setdefault((entry.index, entry.term), (entry, previous))
-        if known_previous != previous:
-            text = f"{name(entry)} follows term {previous} here and term {known_previous} elsewhere"
+    def _check_match(self, node: NodeRecord, entry: Entry, previous_term: Term) -> None:
+        known, known_previous = self._entries.setdefault((entry.index, entry.term), (entry, previous_term))
+        if known_previous != previous_term:
+            text = f"{name(entry)} follows term {previous_term} here and term {known_previous} elsewhere"
             raise node.violation("S4", text)
         if known is entry:
-            if entry.term != previous and entry.type is not EntryType.NOOP and entry.index > 1:
+            if entry.term != previous_term and entry.type is not EntryType.NOOP and entry.index > 1:
                 raise node.violation("R1", f"{name(entry)} opens a term and is not a no-op")
         elif known.body != entry.body or known.type is not entry.type:
             raise node.violation("S4", f"{name(entry)} is not the entry of that name elsewhere")

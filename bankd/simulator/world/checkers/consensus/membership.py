@@ -10,7 +10,8 @@ These changes are allowed:
 The check runs when a leader appends a configuration. That is enough, because the entry has the same predecessors in
 every log (`logs`).
 
-V1: after the repair a node that is not a voter in any possible configuration stops campaigning.
+Liveness (V1): after the simulator has ended all faults (the *repair*), a node that is not a voter in any possible
+configuration stops campaigning.
 """
 
 from typing import Final
@@ -34,7 +35,10 @@ class MembershipChanges:
         self._is_repaired = True
 
     def appended(self, node: NodeRecord, committed: LogIndex) -> None:
-        """A leader wrote configurations in this turn. `committed` is the length of the chain when the turn began."""
+        """Check the configurations that a leader wrote in this turn of its event loop.
+
+        `committed` is the length of the chain, the cluster's list of committed entries, when the turn began.
+        """
         before, *others = node.log.configurations_since(node.configuration_index)
         for after in others:
             # A deposed leader that does not know it yet may have other entries than the chain.

@@ -1,5 +1,10 @@
 """Check that a node that lost data counts towards no quorum until a leader has refilled its log (S1, S2).
 
+A node loses data if the run's plan flips a bit on its disk (`Rot`), puts back an `OlderCopy` of its directory, or
+empties it (`Wipe`). The node then *sets aside* its log, begins an empty one, and is *refilled*: the leader sends it the
+data again. `NodeRecord.lost` keeps what the disk had before. The file META has the node's identity, and STATE the copy
+of its term and vote.
+
 A commit, now or later, may depend on an acknowledgement that the node sent before the loss. So the node counts again
 only when it has recovered every entry that it once held and that is committed by then. `commits` checks that
 acknowledgements during the refill do not count, and `disks` checks that the entries are on disk after a start.
@@ -62,7 +67,7 @@ class Refills:
         # Peers treat a node with a new directory id as a different node, even if the content is the same.
         has_new_directory = node.directory_id not in (0, found.directory_id)
         if node.refilling and not found.refilling and not cluster.is_replaced(node):
-            self._count_again(node)
+            self._check_refill_complete(node)
         elif not node.refilling and (found.refilling or not is_whole or has_new_directory):
             node.lost += (before,)
         node.directory_id = found.directory_id
@@ -77,15 +82,16 @@ class Refills:
             self._setting_aside.add(node)
 
     def start_refused(self, node: NodeRecord, error: NodeError) -> None:
+        """Check that a node that refuses to start has a failing disk, or a reason from the module's docstring."""
         is_failing = isinstance(error, DiskFailed) or isinstance(error.__cause__, DiskFailed)
         is_too_old = isinstance(error, DataDirForeign) and node.version_max < self._cluster.chain.newest.members.version
         if is_failing or is_too_old or self._cluster.is_tampered(node.name, OlderCopy, Wipe):
             return
         flipped = self._flipped[node.name]
-        is_in_doubt = STATE in flipped and (
+        may_have_lost_vote = STATE in flipped and (
             node.refilling or node.name in self._setting_aside or bool(flipped - HARMLESS)
         )
-        if META not in flipped and not is_in_doubt and (not flipped or self._cluster.chain.voters_min > 2):
+        if META not in flipped and not may_have_lost_vote and (not flipped or self._cluster.chain.voters_min > 2):
             files = f"of which {', '.join(sorted(flipped))} rotted" if flipped else "that only crashed"
             raise node.violation("D1", f"refuses a disk {files}: {error}")
 
@@ -95,7 +101,7 @@ class Refills:
         """A node that is refilling took a turn."""
         node.refilled |= any(type(event) is Refilled for event in events)
         if not replica.raft.is_refilling:
-            self._count_again(node)
+            self._check_refill_complete(node)
             node.refilling = node.refilled = False
 
     def sent(self, node: NodeRecord, message: PeerMessage) -> None:
@@ -114,7 +120,8 @@ class Refills:
         if is_vote and isinstance(message, VoteResponse) and not message.pre_vote:
             raise node.violation("S2", f"votes for {message.to}, and has forgotten what it acknowledged before")
 
-    def _count_again(self, node: NodeRecord) -> None:
+    def _check_refill_complete(self, node: NodeRecord) -> None:
+        """Check that a node that counts towards quorums again has every committed entry that it had before the loss."""
         cluster = self._cluster
         if not node.refilled:
             raise node.violation("D1", "counts itself in again, and no leader has refilled it")

@@ -6,6 +6,9 @@ that promise.
 
 S2: only a node that a majority elected sends messages as a leader. S4: a follower acknowledges only entries that its
 leader has, and a leader announces an entry as committed only if it is. S1: a leader sends only durable snapshots.
+
+The ids refer to docs/reference/guarantees.md. `node.leads` is the term that a node leads, and `node.led` the last term
+that its process led. Either is 0 if there is no such term.
 """
 
 from collections.abc import Iterable
@@ -36,7 +39,7 @@ class SentMessages:
 
     def sent(self, node: NodeRecord, message: PeerMessage) -> None:
         """Check a message that leaves a node. The most frequent kinds are tested first."""
-        if node.lost:
+        if node.lost:  # The node has lost data, and has not recovered it yet.
             self._refills.sent(node, message)
         kind = type(message)
         if kind is HeartbeatResponse:
@@ -77,13 +80,13 @@ class SentMessages:
 
     def check_reach(self, node: NodeRecord, events: Iterable[Event], persists: Iterable[Persist]) -> None:
         """Check that a follower acknowledges nothing beyond an append, because its later entries may differ."""
-        reach = node.commit_index
+        match_index_max = node.commit_index
         for event in events:
             if type(event) is Received and isinstance(append := event.message, AppendRequest):
-                reach = max(reach, LogIndex(append.prev_index + len(append.entries)))
+                match_index_max = max(match_index_max, LogIndex(append.prev_index + len(append.entries)))
         for message in (message for persist in persists for message in persist.then_send):
-            if isinstance(message, AppendResponse) and message.accepted and message.match_index > reach:
-                text = f"acknowledges entry {message.match_index}, and no append went beyond {reach}"
+            if isinstance(message, AppendResponse) and message.accepted and message.match_index > match_index_max:
+                text = f"acknowledges entry {message.match_index}, and no append went beyond {match_index_max}"
                 raise node.violation("S1", text)
 
     def check_stable_index(self, node: NodeRecord, stable_index: LogIndex) -> None:
@@ -100,13 +103,15 @@ class SentMessages:
         if commit_index > node.commit_index:
             raise node.violation("S4", f"calls entry {commit_index} committed, and only {node.commit_index} is")
 
-    def _check_vote(self, node: NodeRecord, term: Term, choice: NodeId, does: str) -> None:
+    def _check_vote(self, node: NodeRecord, term: Term, choice: NodeId, verb: str) -> None:
         state = node.durable_state
         if state.term <= term and state != HardState(term, choice):
-            raise node.violation("S2", f"{does} {choice} in term {term}, and its disk says {_vote(state)}")
+            raise node.violation("S2", f"{verb} {choice} in term {term}, and its disk says {_vote(state)}")
 
     def _check_acknowledgement(self, node: NodeRecord, message: AppendResponse) -> None:
-        term, match, state = message.term, message.match_index, node.durable_state
+        term = message.term
+        match = message.match_index
+        state = node.durable_state
         if state.term > term:
             return
         if state.term < term:

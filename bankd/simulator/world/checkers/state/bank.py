@@ -1,5 +1,8 @@
 """The reference bank of a run, which applies the chain of committed entries (`commits`).
 
+The reference bank is a simple model of the ledger. The other checkers compare the states and answers of nodes with it.
+While it applies entries, it also checks these rules of docs/reference/rules.md:
+
 K15: the timestamps of entries strictly increase. K19, K20: a transfer in an entry of an older cluster version has none
 of the later fields, whatever its client sent. No entry has an invalid transaction.
 """
@@ -23,12 +26,14 @@ COLUMNS_SINCE: Final = {"memo": 2, "reference": 4, "reverses": 4, "currency": 7,
 
 
 class Counts(NamedTuple):
-    rows: int = 0
-    requests: int = 0
+    """The size of the bank after one log entry."""
+
+    rows: int = 0  # records in the history
+    requests: int = 0  # recorded requests to open an account
     accounts: int = 0
     holds_open: int = 0
     holds_placed: int = 0
-    holds_due: int = 0
+    holds_due: int = 0  # open holds whose expiry time has come
 
 
 class Bank(ReferenceBank):
@@ -57,7 +62,7 @@ class Bank(ReferenceBank):
             self._apply_commands(entry)
         holds = self.books.holds.values()
         due = sum(hold.is_due(self.time_ns) for hold in holds)
-        accounts = len(self.accounts) - 1
+        accounts = len(self.accounts) - 1  # without the system account `@opening`
         self.counts.append(Counts(len(self.history), len(self.requests), accounts, len(holds), self.holds_placed, due))
 
     def _apply_commands(self, entry: Entry) -> None:
@@ -84,10 +89,11 @@ class Bank(ReferenceBank):
         The forms differ if a leader on the old release wrote the entry after the version was raised. Only new releases
         add the version.
         """
-        place = bisect_right(self._configurations, index, key=lambda known: known[0])
-        return self._configurations[place - 1][1:] if place else (b"", b"")
+        count = bisect_right(self._configurations, index, key=lambda known: known[0])
+        return self._configurations[count - 1][1:] if count else (b"", b"")
 
     def _with_version(self, body: bytes) -> bytes:
+        """Return an encoded configuration, with its cluster version raised to the previous one's if it is lower."""
         configuration, addresses = decode_configuration(body)
         before = decode_configuration(self._configurations[-1][2])[0].version if self._configurations else 0
         if configuration.version >= before:

@@ -28,10 +28,10 @@ def check_changes(
     """
     feeds = {kinds: list(_changes(ledger, history, kinds)) for kinds in kinds_to_ask(rows)}
     full_feed = next(iter(feeds.values()))  # The first filter of `kinds_to_ask` matches every row.
-    check_invariants(node, _opened(full_feed), _decided(full_feed), created)
+    check_invariants(node, _openings_in(full_feed), _rows_in(full_feed), created)
     for kinds, changes in feeds.items():
-        opened = _opened(changes)
-        decided = _decided(changes)
+        opened = _openings_in(changes)
+        decided = _rows_in(changes)
         expected = listed(rows, ListTransfers(kinds=kinds))
         # Within one log entry, account openings come before transfers: False sorts before True.
         order = [(_index(change), isinstance(change.record, TransferRecord)) for change in changes]
@@ -57,11 +57,11 @@ def _changes(ledger: Ledger, history: HistoryFiles, kinds: tuple[LegKind, ...]) 
         position, more = page.position, page.more
 
 
-def _opened(changes: Sequence[ChangeRecord]) -> list[AccountRecord]:
+def _openings_in(changes: Sequence[ChangeRecord]) -> list[AccountRecord]:
     return [change.record for change in changes if isinstance(change.record, AccountRecord)]
 
 
-def _decided(changes: Sequence[ChangeRecord]) -> list[TransferRecord]:
+def _rows_in(changes: Sequence[ChangeRecord]) -> list[TransferRecord]:
     return [change.record for change in changes if isinstance(change.record, TransferRecord)]
 
 

@@ -1,5 +1,9 @@
 """Check that history files have the same bytes on every node, and are durable when a node lists them (D1, S3).
 
+A ledger *spills* its oldest transfers from memory to immutable history files. The ledger does no I/O itself: if a query
+needs spilled rows, it returns a `...Wanted` value, and its caller supplies the data. `in_doubt` returns those of the
+given ids that may be in a file.
+
 The checkers keep one copy of each file. From it they read the transfers that a ledger no longer has in memory, without
 touching a node's disk. They do not read the node's id index either, but `in_doubt` must still report every id that the
 files have. The results are compared like everything else in a ledger (`states`, `reports`).
@@ -63,7 +67,7 @@ class HistoryFiles:
         self._files: dict[tuple[RowKind, int], HistoryFile] = {}  # that any node has listed, by kind and number
         self._disk = SimDisk(Stream(0, "copies of history files"))
         self._disk.mkdir(_DIRECTORY)
-        self._kept: dict[HistoryFile, _Copy] = {}  # the files of transfers that were copied, from the first one on
+        self._copies: dict[HistoryFile, _Copy] = {}  # the files of transfers that were copied, from the first one on
         self._rows: dict[str, dict[int, SpilledTransfer]] = {}  # by id: its row, its reversals, the rows of its hold
         self._ids: list[TxId] = []  # by row; an expiry has none
         self._pages: dict[PageWanted, PageRead] = {}
@@ -82,14 +86,14 @@ class HistoryFiles:
         if content is None or _content_id(content) != file.content_id or len(content) != file.size_bytes:
             if not self._cluster.is_tampered(node.name, Rot, OlderCopy, Wipe):
                 raise node.violation("D1", f"lists {_named(file)}, which is not on its disk as a whole")
-        elif file.kind is RowKind.TRANSFERS and file.number == len(self._kept):
-            self._keep(file, content)
+        elif file.kind is RowKind.TRANSFERS and file.number == len(self._copies):
+            self._copy_file(file, content)
 
-    def _keep(self, file: HistoryFile, content: bytes) -> None:
+    def _copy_file(self, file: HistoryFile, content: bytes) -> None:
         path = _DIRECTORY / file_name(file)
         copy = self._disk.create(path)
         copy.pwrite(content, 0)
-        self._kept[file] = _Copy(path, copy)
+        self._copies[file] = _Copy(path, copy)
         for block in self.reader(file).blocks():
             for row in range(block.first_row, block.first_row + len(block)):
                 transfer = block.transfer(row)
@@ -100,7 +104,7 @@ class HistoryFiles:
                     self._rows.setdefault(tx_id, {})[row] = transfer
 
     def reader(self, file: HistoryFile) -> HistoryReader:
-        return self._kept[file]
+        return self._copies[file]
 
     def check_ids(self, node: NodeRecord, ledger: Ledger) -> None:
         """Check that a ledger recognizes the ids in its history files. Otherwise it would execute a retry again."""
@@ -115,7 +119,7 @@ class HistoryFiles:
 
         A copy is missing if every node's file had a flipped bit when the checkers could have copied it.
         """
-        return ledger.spilled is None or len(of_kind(ledger.spilled.files, RowKind.TRANSFERS)) <= len(self._kept)
+        return ledger.spilled is None or len(of_kind(ledger.spilled.files, RowKind.TRANSFERS)) <= len(self._copies)
 
     def read(self, ledger: Ledger, query: Query) -> Answer:
         """Answer a query as the node would. This requires `can_read`."""
@@ -124,7 +128,7 @@ class HistoryFiles:
         if isinstance(answer, PageWanted):
             page = self._pages.get(answer)
             if page is None:  # most nodes have the same state at the end
-                read = run_steps(read_history(ReadFiles(self, tuple(self._kept)), answer))
+                read = run_steps(read_history(ReadFiles(self, tuple(self._copies)), answer))
                 assert isinstance(read, PageRead), f"{read} is no page"
                 page = self._pages[answer] = read
             return ledger.spilled_page(answer, page)
@@ -150,12 +154,12 @@ class HistoryFiles:
     def _read_rows(self, wanted: RowsWanted) -> RowsRead:
         listed = [item for tx_id in wanted.ids for item in self._rows.get(tx_id, {}).items()]
         rows = {row: transfer for row, transfer in listed if row < wanted.spilled.rows}
-        returned: dict[str, tuple[int, int]] = {}
+        reversed_totals: dict[str, tuple[int, int]] = {}  # by id: the amount and the number of its reversals
         for record in [transfer.record for transfer in rows.values()]:
             if record.reverses in wanted.ids and record.reason is Reason.OK:
-                amount, count = returned.get(record.reverses, (0, 0))
-                returned[record.reverses] = amount + record.amount, count + 1
-        return RowsRead(wanted, rows, returned, {})
+                amount, count = reversed_totals.get(record.reverses, (0, 0))
+                reversed_totals[record.reverses] = amount + record.amount, count + 1
+        return RowsRead(wanted, rows, reversed_totals, {})
 
 
 def _content_id(content: bytes) -> bytes:

@@ -3,8 +3,10 @@
 This checker takes the outcome of each row as given, tracks the resulting balances, holds and settings, and checks that
 no leg broke an invariant. So it also finds a bug that the ledger and the reference bank share.
 
-A chain is a run of legs that share one amount: each leg takes what the earlier legs left. A waterfall is a chain that
-fills its targets up to their ceilings.
+A *row* records one leg, or the expiry of a hold. Among its optional fields, `asked` is the requested amount, `held` is
+what the hold still reserves afterwards, and `beyond` is the part of a capture that the hold did not cover. A capture
+that took nothing from its hold has `named_hold` instead of `hold`. A chain is a run of legs that share one amount: each
+leg takes what the earlier legs left. A waterfall is a chain that fills its targets up to their ceilings.
 
 Limits: a row does not say which accounts its caller manages, so a forced leg may pass the rules of both.
 """
@@ -45,24 +47,28 @@ def check_invariants(
 
     `opened` has all customer accounts. `created` names the accounts opened by `CreateAccount` rather than by a leg.
     """
-    for invariant, text in (*_broken_transactions(rows), *_Follower(opened, set(created)).follow(rows)):
+    for invariant, text in (*_broken_transactions(rows), *_Tracker(opened, set(created)).check_rows(rows)):
         raise node.violation(invariant, text)
 
 
 def _broken_transactions(rows: Sequence[TransferRecord]) -> Broken:
-    for place, header in enumerate(rows):
+    """Check atomicity (M5): a header row is followed by all its legs, at one index, and all or none took effect."""
+    for position, header in enumerate(rows):
         if header.kind is LegKind.TRANSACTION:
             count, took_effect = header.optional["legs"], header.reason is Reason.OK
-            legs = [(leg.tx_id, leg.index, leg.reason is Reason.OK) for leg in rows[place + 1 : place + 1 + count]]
+            legs = [
+                (leg.tx_id, leg.index, leg.reason is Reason.OK) for leg in rows[position + 1 : position + 1 + count]
+            ]
             if legs != [(f"{header.tx_id}#{number}", header.index, took_effect) for number in range(1, count + 1)]:
                 yield "M5", f"{header.tx_id} has {count} legs and is {header.reason.name}, and is followed by {legs}"
 
 
 def _lifetime(row: TransferRecord) -> Leg:
+    """Return a leg with only the expiry fields of this row, to compute when its hold expires."""
     return Leg(row.kind, **{name: row.optional[name] for name in row.optional.keys() & LIFETIME_FIELDS})
 
 
-def _has_ended(account: dict[str, Any], row: TransferRecord) -> bool:
+def _credit_has_expired(account: dict[str, Any], row: TransferRecord) -> bool:
     return bool(account["spend_until"] != NO_END and account["spend_until"] <= row.time_ns)
 
 
@@ -75,7 +81,7 @@ def _is_counted_with_hold(payment: _Payment, counted: Collection[_Payment]) -> b
     return hold is not None and (hold in counted or "force" in hold.row.optional)
 
 
-class _Follower:
+class _Tracker:
     """Tracks balances, holds and limits through the rows that took effect, and yields each broken invariant."""
 
     def __init__(self, opened: Sequence[AccountRecord], existing: set[str]) -> None:
@@ -89,11 +95,11 @@ class _Follower:
         self._holds: dict[str, _Payment] = {}
         # by account and limit: the payments counted since the limit was set
         self._counted: dict[str, dict[Limit, list[_Payment]]] = {}
-        self._still_open = 0  # what the earlier legs of the present chain have not taken
+        self._chain_remaining = 0  # what the earlier legs of the present chain have not taken
         self._passed_over = ""  # an earlier account of that chain which could have given or taken more
         self._is_waterfall = False
 
-    def follow(self, rows: Sequence[TransferRecord]) -> Broken:
+    def check_rows(self, rows: Sequence[TransferRecord]) -> Broken:
         for row in rows:
             if row.reason is not Reason.OK or not row.source:
                 continue
@@ -103,33 +109,33 @@ class _Follower:
                 yield "M6", f"{row.tx_id} moved {row.currency} between accounts of another currency"
             elif row.kind is LegKind.TRANSFER or "named_hold" in row.optional:
                 yield from self._change(row, 0)
-                yield from self._admit(_Payment(row, row.amount))
+                yield from self._check_bounds_and_limits(_Payment(row, row.amount))
             elif row.kind is LegKind.HOLD and (held := row.optional["held"]):
                 self._holds[row.tx_id] = _Payment(row, held, held, _lifetime(row).expiry_ns(row.time_ns))
                 yield from self._change(row, held)
-                yield from self._admit(self._holds[row.tx_id])
+                yield from self._check_bounds_and_limits(self._holds[row.tx_id])
             elif "hold" in row.optional:
                 yield from self._change_hold(row)
             elif row.kind is LegKind.UPDATE or (row.kind is LegKind.OPEN and row.source not in self._existing):
-                yield from self._set(row)
+                yield from self._apply_settings(row)
             if row.optional.keys() & {"up_to", "continues", "to_ceiling", "at_most"}:
-                yield from self._follow_chain(row)
+                yield from self._check_chain(row)
 
-    def _follow_chain(self, row: TransferRecord) -> Broken:
+    def _check_chain(self, row: TransferRecord) -> Broken:
         """A chain takes no more than its amount, and turns to an account only when the earlier ones are exhausted."""
         if "continues" not in row.optional:
-            self._still_open, self._passed_over = row.optional["asked"], ""
+            self._chain_remaining, self._passed_over = row.optional["asked"], ""
             self._is_waterfall = "to_ceiling" in row.optional
         rule, flag = ("K57", "to_ceiling") if self._is_waterfall else ("K53", "up_to")
         taken = row.amount + row.optional.get("held", 0)
-        if taken > self._still_open or (taken < self._still_open and flag not in row.optional):
-            yield rule, f"{row.tx_id} took {taken}, and {self._still_open} was still open"
+        if taken > self._chain_remaining or (taken < self._chain_remaining and flag not in row.optional):
+            yield rule, f"{row.tx_id} took {taken}, and {self._chain_remaining} was still open"
         if taken and self._passed_over:
             left = "room" if self._is_waterfall else "money"
             yield rule, f"{row.tx_id} took {taken} from {row.source}, although {self._passed_over} had {left} left"
         if taken > row.optional.get("at_most", taken):
             yield "K58", f"{row.tx_id} took {taken}, which is more than its cap of {row.optional['at_most']}"
-        self._still_open -= taken
+        self._chain_remaining -= taken
         if taken != row.optional.get("at_most"):
             self._passed_over = self._passed_over or self._not_exhausted(row)
 
@@ -141,11 +147,16 @@ class _Follower:
                 return ""
             return row.target if target["balance"] + target["incoming"] < target["ceiling"] else ""
         source = self._accounts.get(row.source)
-        if source is None or source["state"] == "closed" or _has_ended(source, row) or self._counted.get(row.source):
+        if (
+            source is None
+            or source["state"] == "closed"
+            or _credit_has_expired(source, row)
+            or self._counted.get(row.source)
+        ):
             return ""
         return row.source if source["balance"] - source["held"] > max(source["floor"], 0) else ""
 
-    def _set(self, row: TransferRecord) -> Broken:
+    def _apply_settings(self, row: TransferRecord) -> Broken:
         self._existing.add(row.source)
         account = self._accounts[row.source]
         account |= {name: row.optional[name] for name in SETTINGS if name in row.optional}
@@ -156,22 +167,22 @@ class _Follower:
         if account["state"] == "closed" and (account["balance"] or account["held"] or account["incoming"]):
             yield "M7", f"{row.tx_id} closed {row.source}, which had {account}"
 
-    def _admit(self, payment: _Payment) -> Broken:
+    def _check_bounds_and_limits(self, payment: _Payment) -> Broken:
         """Check the bounds and the limits of the accounts, which the payment has changed already."""
         row = payment.row
         source, target = self._accounts[row.source], self._accounts[row.target]
         if not (row.reverses or row.optional.get("force")) or "beyond" in row.optional:
-            yield from self._count(payment, row.source, "out")
-            yield from self._count(payment, row.target, "in")
+            yield from self._count_in_limits(payment, row.source, "out")
+            yield from self._count_in_limits(payment, row.target, "in")
         if row.optional.get("force"):
             return
         lowest, highest = source["balance"] - source["held"], target["balance"] + target["incoming"]
         if lowest < source["floor"] or highest > target["ceiling"]:
             yield "M2", f"{row.tx_id} left {row.source} with {source}, and {row.target} with {target}"
-        if not row.reverses and _has_ended(source, row):
+        if not row.reverses and _credit_has_expired(source, row):
             yield "K54", f"{row.tx_id} spent from {row.source} at {row.time_ns}, which had {source}"
 
-    def _count(self, payment: _Payment, name: str, direction: str) -> Broken:
+    def _count_in_limits(self, payment: _Payment, name: str, direction: str) -> Broken:
         for limit, payments in self._counted.get(name, {}).items():
             if limit.direction != direction:
                 continue
@@ -188,6 +199,7 @@ class _Follower:
                 yield "M10", f"{payment.row.tx_id} takes {name} to the payments {amounts}, and it has {limit}"
 
     def _change_hold(self, row: TransferRecord) -> Broken:
+        """Check and apply a capture, release, extension or expiry of a hold."""
         hold_id, released = row.optional["hold"], row.optional.get("released", 0)
         hold = self._holds.get(hold_id)
         row_name = f"{row.tx_id or 'an expiry'} at {row.index}"
@@ -196,6 +208,7 @@ class _Follower:
             return
         expires_ns = hold.expires_ns
         beyond = row.optional.get("beyond", 0)
+        # From its expiry time on, a hold can only expire. Before that time, it must not.
         if (expires_ns is not None and expires_ns <= row.time_ns) != (row.kind is LegKind.EXPIRE):
             yield "M9", f"{row_name} has the time {row.time_ns}, and {hold_id} is due at {expires_ns or 'no time'}"
         added = row.optional.get("asked", 0) if row.kind is LegKind.EXTEND else beyond
@@ -208,7 +221,7 @@ class _Follower:
         hold.expires_ns = _lifetime(row).extended_ns(expires_ns, row.time_ns)
         yield from self._change(row, growth)
         if added:
-            yield from self._admit(_Payment(row, added, adds_to=hold))
+            yield from self._check_bounds_and_limits(_Payment(row, added, adds_to=hold))
 
     def _change(self, row: TransferRecord, reserved: int) -> Broken:
         """Move the money of a row, and change what is reserved. Check that the states of its accounts allow this."""

@@ -1,5 +1,8 @@
 """Check that searches and turnovers equal the reference bank's, in memory and in history files (K47, K51).
 
+A *search* lists the history records (*rows*) that match a filter. A *turnover* reports the debits and credits of a
+period. The reference bank is a simple model of the ledger, and history files hold the rows that have left the memory.
+
 The checker queries after the run is over, so it cannot change the run. Each node gets different queries, and all pages
 are compared. The queries are drawn from the rows of the run: a search takes its conditions from one row, and a period
 begins and ends at the times of rows.
@@ -37,7 +40,7 @@ from bankd.types import NO_END, OPENING_ACCOUNT, LegKind, LogIndex, Reason
 
 TURNOVERS: Final = 4  # for each node
 PAGES: Final = 3  # Most answers are cut into this many pages, or one more.
-HALF: Final = PPM // 2
+HALF_PPM: Final = PPM // 2
 # Each node gets one search for each of these conditions that a row meets.
 CONDITIONS: Final = ("reference", "caller", "labels", "memo", "value_date", "amount", "prefix", "account", "time")
 # Boundaries have these dates. Clients use the first three as value dates.
@@ -56,7 +59,7 @@ class Reports:
         if not rows or not self._history.can_read(ledger):
             return
         for condition in CONDITIONS:
-            examples = [row for row in rows if _can_give(row, condition)]
+            examples = [row for row in rows if _has_value_for(row, condition)]
             if examples:
                 self._check_search(node, ledger, bank, _draw_search(self._stream, condition, examples))
         for _ in range(TURNOVERS):
@@ -65,7 +68,9 @@ class Reports:
 
     def _check_ending_accounts(self, node: NodeRecord, ledger: Ledger, bank: BankAt) -> None:
         """Ask for the accounts that end by each `spend_until` of the bank (K36)."""
-        for end_ns in sorted({one.spend_until for one in bank.accounts(ListAccounts())} - {NO_END}):
+        for end_ns in sorted(
+            {account_record.spend_until for account_record in bank.accounts(ListAccounts())} - {NO_END}
+        ):
             for query in ListAccounts(expires_before_ns=end_ns), SumBalances(expires_before_ns=end_ns):
                 if mistake := bank.mistake(query, self._history.read(ledger, query)):
                     raise node.violation("K36", f"answers {mistake}, for {query}")
@@ -115,7 +120,7 @@ def _in_order(lines: Sequence[TurnoverLine]) -> list[TurnoverLine]:
 # Searches
 
 
-def _can_give(row: TransferRecord, condition: str) -> bool:
+def _has_value_for(row: TransferRecord, condition: str) -> bool:
     """Whether a search can take this condition from the row."""
     match condition:
         case "amount" | "time":
@@ -131,13 +136,13 @@ def _can_give(row: TransferRecord, condition: str) -> bool:
 def _draw_search(stream: Stream, condition: str, examples: Sequence[TransferRecord]) -> ListTransfers:
     """Draw a search with this condition, and often with a second one from the same row."""
     row = stream.pick(examples)
-    second = stream.pick([other for other in CONDITIONS if _can_give(row, other)])
+    second = stream.pick([other for other in CONDITIONS if _has_value_for(row, other)])
     fields = _draw_condition(stream, condition, row)
-    if stream.chance(HALF):
+    if stream.chance(HALF_PPM):
         fields = _draw_condition(stream, second, row) | fields
     kinds = stream.pick(((), (row.kind,), tuple(LegKind)))
     statuses = stream.pick(((), (), (row.status,)))
-    return ListTransfers(kinds=kinds, statuses=statuses, newest_first=stream.chance(HALF), **fields)
+    return ListTransfers(kinds=kinds, statuses=statuses, newest_first=stream.chance(HALF_PPM), **fields)
 
 
 def _draw_condition(stream: Stream, condition: str, row: TransferRecord) -> dict[str, Any]:
@@ -147,7 +152,7 @@ def _draw_condition(stream: Stream, condition: str, row: TransferRecord) -> dict
             pairs = stream.shuffled(sorted(unpack_labels(row.optional["labels"]).items()))
             return {"labels": pack_labels(dict(pairs[: stream.between(1, 2)]))}
         case "memo":
-            text = row.optional.get("reference") if stream.chance(HALF) else None
+            text = row.optional.get("reference") if stream.chance(HALF_PPM) else None
             return {"text": (text or row.optional["memo"])[stream.below(2) :].upper()}
         case "value_date":
             return {stream.pick(("value_date_min", "value_date_max")): row.optional["value_date"]}
@@ -173,14 +178,14 @@ def _draw_turnover(stream: Stream, rows: Sequence[TransferRecord]) -> GetTurnove
     query = GetTurnover(
         since=stream.pick((since, since, None)),
         until=stream.pick((until, until, None)),
-        by_value_date=stream.chance(HALF),
+        by_value_date=stream.chance(HALF_PPM),
         prefix=stream.pick(("", "", stream.pick(rows).source[:1])),
         at_index=stream.pick((0, 0, stream.pick(rows).index)),
     )
-    if stream.chance(HALF):
+    if stream.chance(HALF_PPM):
         return query
     groups = _draw_groups(stream, rows)
-    if stream.chance(HALF):
+    if stream.chance(HALF_PPM):
         return attrs.evolve(query, groups=groups, splits=(split,))
     return attrs.evolve(query, groups=groups, group=stream.pick((None, "", stream.pick(groups).name)))
 

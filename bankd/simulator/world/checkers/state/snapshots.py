@@ -13,6 +13,10 @@ before it reports that the same snapshot is durable.
 The two newest snapshots must be found again at every start, unless newer ones replaced them, or the plan flipped bits.
 The log in memory may drop only entries that two snapshots cover, or that an installed snapshot replaces.
 `disks` checks the log on disk.
+
+A node reports that a snapshot is durable with `SnapshotSealed` if it is its own, and with `SnapshotReceived` if the
+leader sent it. `covered_index` is the index of the older of its two newest snapshots. The reference bank is a simple
+model of the ledger, and the plan lists the faults of the run.
 """
 
 from collections.abc import Sequence
@@ -31,7 +35,7 @@ from bankd.simulator.world.context import StartupState
 from bankd.simulator.world.plans.plan import Rot
 from bankd.types import LogIndex, NodeId, Term
 
-Place = tuple[LogIndex, Term]  # the index and term of a snapshot's last entry
+IndexAndTerm = tuple[LogIndex, Term]  # the index and term of a snapshot's last entry
 
 
 class Snapshots:
@@ -40,9 +44,9 @@ class Snapshots:
         self._cluster = cluster
         self._bank = bank
         self._states = states
-        self._making: dict[NodeId, set[Place]] = {node: set() for node in cluster.nodes}  # by this process
-        self._made: dict[NodeId, set[Place]] = {node: set() for node in cluster.nodes}  # that were ever durable
-        self._versions: dict[Place, set[int]] = {}  # the cluster versions of the snapshots made there
+        self._making: dict[NodeId, set[IndexAndTerm]] = {node: set() for node in cluster.nodes}  # by this process
+        self._made: dict[NodeId, set[IndexAndTerm]] = {node: set() for node in cluster.nodes}  # that were ever durable
+        self._versions: dict[IndexAndTerm, set[int]] = {}  # the cluster versions of the snapshots made there
 
     # Starts
 
@@ -56,7 +60,7 @@ class Snapshots:
         node.add_snapshots(found.snapshots)
         node.snapshots = found.snapshots[:SNAPSHOTS_KEPT]
         self._making[node.name].clear()
-        self._made[node.name].update(map(_place, found.snapshots))
+        self._made[node.name].update(map(_index_and_term, found.snapshots))
 
     def state_restored(self, node: NodeRecord, replica: Replica, found: StartupState) -> None:
         """Check the state that a process starts with."""
@@ -64,8 +68,8 @@ class Snapshots:
         node.read_history_file, node.history_files = found.read_history_file, set()
         self._list_files(node, replica.ledger)
         if restored is not None:
-            self._check_committed(node, _place(restored))
-            if found.restored_version not in self._versions.get(_place(restored), ()):
+            self._check_committed(node, _index_and_term(restored))
+            if found.restored_version not in self._versions.get(_index_and_term(restored), ()):
                 text = f"finds {_name(restored)} in the format of cluster version {found.restored_version}"
                 raise node.violation("S5", text)
             self._states.restored(node, restored, replica.digest_at(restored.index), replica.ledger)
@@ -76,7 +80,7 @@ class Snapshots:
             text = f"starts from {_name(found.restored)}, and {_name(found.snapshots[0])} is sound"
             raise node.violation("D1", text)
         for snapshot in found.snapshots:
-            if _place(snapshot) not in self._making[node.name] | self._made[node.name]:
+            if _index_and_term(snapshot) not in self._making[node.name] | self._made[node.name]:
                 raise node.violation("D1", f"has {_name(snapshot)}, which it never made")
         if self._cluster.is_tampered(node.name, Rot):
             return
@@ -96,9 +100,9 @@ class Snapshots:
 
     def _became_durable(self, node: NodeRecord, event: SnapshotSealed | SnapshotReceived) -> None:
         snapshot = event.snapshot
-        if _place(snapshot) not in self._making[node.name]:
+        if _index_and_term(snapshot) not in self._making[node.name]:
             raise node.violation("D1", f"has {_name(snapshot)}, which it never made")
-        self._made[node.name].add(_place(snapshot))
+        self._made[node.name].add(_index_and_term(snapshot))
         node.add_snapshots([snapshot])
         self._accept_unreported(node, event.covered_index)
         if event.covered_index > node.covered_index:
@@ -108,8 +112,10 @@ class Snapshots:
         """Allow for a snapshot that is already durable but not yet reported, which happens when two are in progress."""
         for index, term in sorted(self._making[node.name] - self._made[node.name]):
             if index == covered_index > node.covered_index:
+                # The unreported snapshot is the older of the two. Its size and content id are not known here.
                 node.add_snapshots([SnapshotRef(index, term, 0, b"")])
             elif index > covered_index and any(snapshot.index == covered_index for snapshot in node.snapshots):
+                # The unreported snapshot is the newer of the two.
                 node.covered_index = max(node.covered_index, covered_index)
 
     def received(self, node: NodeRecord, replica: Replica, events: Sequence[Event]) -> None:
@@ -118,7 +124,7 @@ class Snapshots:
             if isinstance(event, SnapshotReceived):
                 index, ledger = event.snapshot.index, event.ledger
                 self._list_files(node, ledger)
-                self._check_committed(node, _place(event.snapshot))
+                self._check_committed(node, _index_and_term(event.snapshot))
                 if event.configuration not in self._bank.configurations(index):
                     text = f"takes another configuration from {_name(event.snapshot)} than the log has there"
                     raise node.violation("S3", text)
@@ -134,15 +140,15 @@ class Snapshots:
         """A node makes a snapshot, or stores a part of the leader's."""
         if effects.snapshot_due is not None:
             self._check_due(node, effects.snapshot_due)
-            self._make(node.name, (effects.snapshot_due.index, effects.snapshot_due.term))
+            self._record_making(node.name, (effects.snapshot_due.index, effects.snapshot_due.term))
         for received in effects.chunks_received:
-            self._make(node.name, _place(received.snapshot))
+            self._record_making(node.name, _index_and_term(received.snapshot))
 
-    def _make(self, node: NodeId, place: Place) -> None:
+    def _record_making(self, node: NodeId, last_entry: IndexAndTerm) -> None:
         """Record that a node is making a snapshot. It may have had the same one before, until that was damaged."""
-        if place not in self._making[node]:
-            self._making[node].add(place)
-            self._made[node].discard(place)
+        if last_entry not in self._making[node]:
+            self._making[node].add(last_entry)
+            self._made[node].discard(last_entry)
 
     def _check_due(self, node: NodeRecord, due: SnapshotDue) -> None:
         index, head = due.index, due.state.head
@@ -172,12 +178,12 @@ class Snapshots:
         if base_index > max(node.covered_index, node.log.base_index + 1):
             raise node.violation("D1", _dropped(base_index, node.covered_index))
 
-    def _check_committed(self, node: NodeRecord, place: Place) -> None:
-        if not self._cluster.chain.has(*place):
-            raise node.violation("S3", f"has a snapshot at {place[0]}@{place[1]}, which is not committed")
+    def _check_committed(self, node: NodeRecord, last_entry: IndexAndTerm) -> None:
+        if not self._cluster.chain.has(*last_entry):
+            raise node.violation("S3", f"has a snapshot at {last_entry[0]}@{last_entry[1]}, which is not committed")
 
 
-def _place(snapshot: SnapshotRef) -> Place:
+def _index_and_term(snapshot: SnapshotRef) -> IndexAndTerm:
     return snapshot.index, snapshot.term
 
 

@@ -39,7 +39,7 @@ def check_statements(
                 expected[name].append(row)
         for account in accounts:
             query = ListTransfers(account.account, limit=PAGE_TRANSFERS, kinds=kinds)
-            found = _follow(node, account, _statement(ledger, history, query))
+            found = _check_running_balance(node, account, _statement(ledger, history, query))
             certain = [row for row in expected[account.account] if _is_listed(row, account)]
             if mistake := first_difference([row for row in found if _is_listed(row, account)], certain):
                 raise node.violation("M4", f"the statement of {account.account} lists {mistake}")
@@ -65,17 +65,17 @@ def check_closed_statements(node: NodeRecord, ledger: Ledger, history: HistoryFi
                 raise node.violation("K46", f"after {closing}, the payments by {order} have {mistake}")
 
 
-def _follow(
+def _check_running_balance(
     node: NodeRecord, account: AccountRecord, statement: Iterator[tuple[TransferRecord, int]]
 ) -> list[TransferRecord]:
     """Check the balances of a statement, and return its rows."""
     balance, rows = account.initial_balance, []
-    for row, after in statement:
+    for row, balance_after in statement:
         change = row.amount if row.target == account.account else -row.amount
         balance += change if row.status is TransferStatus.COMMITTED_OK else 0
         rows.append(row)
-        if balance != after:
-            text = f"{account.account} held {after} after {row.tx_id}, and {balance} by its transfers"
+        if balance != balance_after:
+            text = f"{account.account} held {balance_after} after {row.tx_id}, and {balance} by its transfers"
             raise node.violation("M4", text)
     if balance != account.balance:
         raise node.violation("M4", f"the statement of {account.account} ends with {balance}, not {account.balance}")
@@ -83,6 +83,7 @@ def _follow(
 
 
 def _statement(ledger: Ledger, history: HistoryFiles, query: ListTransfers) -> Iterator[tuple[TransferRecord, int]]:
+    """Yield each row of an account's statement, with the balance that the ledger reports after it."""
     for page in history.pages(ledger, query):
         yield from zip(comparable(page.records), page.balances, strict=True)
 

@@ -1,5 +1,9 @@
 """Check that all nodes have the same state at each index as the reference bank (S3, M1, M3, M8).
 
+The reference bank is a simple model of the ledger that applies the committed log. A *row* is a record of the bank's
+history. A hold is *due* if its expiry time has come, but no entry has expired it yet. The ids refer to
+docs/reference/guarantees.md and docs/reference/rules.md.
+
 The checker compares digests after every entry that a node applies. A digest covers the effects of an entry, so only the
 first node that applies an entry is compared with the bank. That comparison covers the accounts that the entry touches,
 and the sum of the balances of each currency. Every node must have the right numbers of open and of due holds. At the
@@ -52,17 +56,18 @@ class States:
         if not node.applied_index < applied <= node.commit_index:
             text = f"applied {applied} after {node.applied_index}, with {node.commit_index} committed"
             raise node.violation("S4", text)
-        digests, known = self.digests, len(self.digests)
+        digests = self.digests
+        first_new_index = len(self.digests)
         for index in range(node.applied_index + 1, applied + 1):
             digest = replica.digest_at(LogIndex(index))
-            if index >= known:
+            if index >= first_new_index:
                 digests.append(digest)
             elif digest != digests[index]:
                 text = f"state digest {_hex(digest)} at {index}, and {_hex(digests[index])} elsewhere"
                 raise node.violation("S3", text)
         node.applied_index = applied
-        if applied >= known:
-            self._check_touched(node, replica.ledger, known)
+        if applied >= first_new_index:
+            self._check_touched(node, replica.ledger, first_new_index)
         self._check_due(node, replica.ledger)
 
     def installed(self, node: NodeRecord, replica: Replica, index: LogIndex) -> None:
@@ -117,7 +122,9 @@ class States:
             raise node.violation("M3", f"{counts}, where the log makes {expected[0]} and {expected[1]}")
 
     def _check_touched(self, node: NodeRecord, ledger: Ledger, first: int) -> None:
-        touched, bank = self._bank.touched, self._bank.at(ledger.applied_index)
+        """Compare the accounts that the entries from index `first` on have touched with the reference bank."""
+        touched = self._bank.touched
+        bank = self._bank.at(ledger.applied_index)
         accounts = {account for at in range(first, node.applied_index + 1) for account in touched.get(LogIndex(at), ())}
         if accounts:
             _check_sums(node, ledger, _accounts(ledger))
