@@ -4,7 +4,10 @@ One client opens each account at the beginning, and a few are opened again later
 many clients call at the same moment, so that writes share an entry and reads share a round. Each run makes some of its
 calls during a fault or soon after. A transfer moves a little, or more than the balance. It may name an unknown account,
 or break a rule so that every node refuses it. Clients sometimes use an id again, with the same fields or with others
-(C03, M3).
+(C03 in tests/FAULTS.md), to test that an id takes effect only once (M3).
+
+To *draw* is to generate from a seeded random stream. Calls and faults happen in the first `safety_ns` of a run. A
+`Move` is a batch of transfers, its *rows*. Probabilities are in parts per million (PPM).
 """
 
 from collections.abc import Sequence
@@ -16,6 +19,7 @@ from bankd.simulator.world.plans.plan import READ_MODES, ClockJump, Fault, Move,
 from bankd.simulator.world.random import PPM, Stream
 from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, AccountId, TxId
 
+# Each run picks one value from each of these tuples. A repeated value is more likely.
 CLIENTS: Final = (1, 2, 4, 8, 30, 100, 100, 100)
 ACCOUNTS: Final = (2, 3, 6, 20)
 OPERATIONS: Final = (50, 300, 1_000, 2_000)

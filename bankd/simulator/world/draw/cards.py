@@ -1,5 +1,8 @@
 """Draw calls that extend holds, or capture more than a hold has reserved, as card payments do (K61 to K63).
 
+To *draw* is to generate from a seeded random stream, and a *teller* is a generator of client requests. `draw/plan.py`
+calls `with_cards` for the seeds that `has_cards` selects.
+
 These calls replace many of the captures and releases that `HoldTeller` generates. So they too race with expiries, cross
 a midnight, are sent twice, and name holds that have ended or belong to other accounts.
 
@@ -38,6 +41,7 @@ class CardTeller(HoldTeller):
     """Draws the calls of `HoldTeller`, with extensions and captures beyond a hold among them."""
 
     def _taking(self, hold_id: TxId, hold: Leg) -> Leg:
+        """Draw a leg that uses this hold: an ordinary capture or release, an extension, or a `beyond_hold` capture."""
         usual = super()._taking(hold_id, hold)
         if self._one_in(3):
             return usual
@@ -55,6 +59,7 @@ class CardTeller(HoldTeller):
         return self._stream.pick((self._unit, hold.amount, self._amount()))
 
     def _changed(self, leg: Leg) -> Leg:
+        """Vary one field of a leg, for a call that reuses the id of its transaction."""
         if leg.kind is LegKind.EXTEND or "beyond_hold" in leg.values:
             other_hold = attrs.evolve(leg, values={**leg.values, "hold": self._row_id()})
             return other_hold if self._one_in(2) else attrs.evolve(leg, amount=self._amount())

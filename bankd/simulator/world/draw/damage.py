@@ -10,7 +10,8 @@ there is no other fault than rot. All nodes connect with each other then, and th
 restart once. A node that rots in this time gets no older copy. Damage that peers cannot detect is not drawn
 (tests/FAULTS.md, D09 and D10).
 
-Only one minority of a run has damaged disks. So a majority has all acknowledged entries, and refills the others.
+Only one minority of a run has damaged disks. So a majority has all acknowledged entries, and can restore the others.
+`safety_ns` is the length of the part of the run in which faults happen.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -23,9 +24,9 @@ from bankd.simulator.world.random import PPM, Stream
 from bankd.types import NodeId
 
 ROTS_MAX: Final = 10  # The disk of one node rots at most this many times.
-SOON: Final = 10  # A damaged node starts again within the run's length divided by this.
+DOWNTIME_DIVISOR: Final = 10  # A damaged node starts again within the run's length divided by this.
 REPLACED_MAX: Final = 3  # One directory is replaced or emptied at most this many times.
-CONNECTED: Final = 4  # The quiet time is the run's length divided by this.
+QUIET_TIME_DIVISOR: Final = 4  # The quiet time is the run's length divided by this.
 
 
 @attrs.frozen
@@ -47,24 +48,26 @@ Kind = Callable[[Stream, NodeId, int], Iterator[Fault]]
 
 def rots(stream: Stream, node: NodeId, safety_ns: int) -> Iterator[Fault]:
     for _ in range(stream.between(1, ROTS_MAX)):
-        yield Rot(stream.below(safety_ns), stream.below(safety_ns // SOON), node)
+        yield Rot(stream.below(safety_ns), stream.below(safety_ns // DOWNTIME_DIVISOR), node)
 
 
 def older_copies(stream: Stream, node: NodeId, safety_ns: int) -> Iterator[Fault]:
     """Restart the node, and later replace its directory by copies from before that start."""
-    quiet_ns = safety_ns // CONNECTED
-    at_ns, for_ns = stream.between(quiet_ns // 4, quiet_ns // 2), stream.between(1, quiet_ns // 4)
+    quiet_ns = safety_ns // QUIET_TIME_DIVISOR
+    at_ns = stream.between(quiet_ns // 4, quiet_ns // 2)
+    for_ns = stream.between(1, quiet_ns // 4)
     yield Crash(at_ns, for_ns, node, power=stream.chance(PPM // 2))
     for _ in range(stream.between(1, REPLACED_MAX)):
+        # The copy is taken while the node is down, or while it still runs before the crash.
         taken_ns = at_ns + stream.below(for_ns) if stream.chance(PPM // 2) else stream.below(at_ns)
         replaced_ns = stream.between(quiet_ns, safety_ns - 1)
-        yield OlderCopy(replaced_ns, stream.below(safety_ns // SOON), node, taken_ns)
+        yield OlderCopy(replaced_ns, stream.below(safety_ns // DOWNTIME_DIVISOR), node, taken_ns)
 
 
 def wipes(stream: Stream, node: NodeId, safety_ns: int) -> Iterator[Fault]:
     for _ in range(stream.between(1, REPLACED_MAX)):
-        at_ns = stream.between(safety_ns // CONNECTED, safety_ns - 1)
-        yield Wipe(at_ns, stream.below(safety_ns // SOON), node)
+        at_ns = stream.between(safety_ns // QUIET_TIME_DIVISOR, safety_ns - 1)
+        yield Wipe(at_ns, stream.below(safety_ns // DOWNTIME_DIVISOR), node)
 
 
 KINDS: Final[tuple[tuple[Kind, ...], ...]] = (
@@ -79,14 +82,14 @@ KINDS: Final[tuple[tuple[Kind, ...], ...]] = (
 
 def draw_lost_disk(stream: Stream, nodes: Sequence[NodeId], safety_ns: int) -> Damage:
     """Draw one node whose directory is emptied, once or several times."""
-    return Damage(tuple(wipes(stream, stream.pick(nodes), safety_ns)), safety_ns // CONNECTED)
+    return Damage(tuple(wipes(stream, stream.pick(nodes), safety_ns)), safety_ns // QUIET_TIME_DIVISOR)
 
 
 def draw_damage(stream: Stream, minority: Sequence[NodeId], safety_ns: int) -> Damage:
     """Draw what happens to the disks of these nodes."""
     kinds = stream.pick(KINDS)
     faults = tuple(fault for node in minority for kind in kinds for fault in kind(stream, node, safety_ns))
-    quiet_ns = 0 if kinds == (rots,) else safety_ns // CONNECTED
+    quiet_ns = 0 if kinds == (rots,) else safety_ns // QUIET_TIME_DIVISOR
     # If rot makes a start fail, the peers never see that start, and cannot detect an older copy.
     rotted_early = {fault.node for fault in faults if isinstance(fault, Rot) and fault.at_ns < quiet_ns}
     detectable = (fault for fault in faults if not (isinstance(fault, OlderCopy) and fault.node in rotted_early))

@@ -2,6 +2,9 @@
 
 Each kind has a random stream that is named after its function. So leaving out one kind does not change the others, but
 renaming a function changes the faults that it draws.
+
+To *draw* is to generate from a seeded random stream. `plans/plan.py` explains the classes of faults. Probabilities are
+in parts per million (PPM), and ids such as N12 refer to tests/FAULTS.md.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -52,8 +55,8 @@ class Draw:
 
     stream: Stream
     nodes: Sequence[NodeId]
-    timeout_ns: int
-    safety_ns: int
+    timeout_ns: int  # This is the election timeout.
+    safety_ns: int  # Faults begin before this time.
     lengths: Sequence[int] = LENGTHS
     faults_max: Sequence[int] = FAULTS_MAX
 
@@ -159,7 +162,8 @@ def hand_overs(draw: Draw) -> Iterator[Fault]:
 
 
 def clock_jumps(draw: Draw) -> Iterator[Fault]:
-    between, by_ns_max = draw.stream.between, draw.stream.pick(JUMPS_NS_MAX)
+    between = draw.stream.between
+    by_ns_max = draw.stream.pick(JUMPS_NS_MAX)
     return (ClockJump(at_ns, draw.node(), between(-by_ns_max, by_ns_max)) for at_ns, _ in draw.times())
 
 
@@ -201,9 +205,10 @@ def sleepers(draw: Draw) -> Iterator[Fault]:
     at_ns = stream.below(draw.safety_ns)
     for _ in range(stream.between(5, SLEEPERS_MAX)):
         nodes = stream.shuffled(draw.nodes)
-        suspended_ns, for_ns = stream.below(timeout_ns // 2), stream.between(timeout_ns, 4 * timeout_ns)
-        isolated_ns = suspended_ns + for_ns + stream.between(1, timeout_ns)
-        yield Freeze(at_ns + suspended_ns, for_ns, nodes[0])
+        freeze_delay_ns = stream.below(timeout_ns // 2)
+        for_ns = stream.between(timeout_ns, 4 * timeout_ns)
+        isolated_ns = freeze_delay_ns + for_ns + stream.between(1, timeout_ns)
+        yield Freeze(at_ns + freeze_delay_ns, for_ns, nodes[0])
         if stream.chance(PPM // 2):
             yield Partition(at_ns, isolated_ns, tuple(isolated(nodes, stream)))
         else:
@@ -223,7 +228,8 @@ def failing_disks(draw: Draw) -> Iterator[Fault]:
 
 def wrong_leaders(draw: Draw) -> Iterator[Fault]:
     """One node is made the leader again and again, and then its clock jumps."""
-    node, by_ns_max = draw.node(), draw.stream.pick(JUMPS_NS_MAX)
+    node = draw.node()
+    by_ns_max = draw.stream.pick(JUMPS_NS_MAX)
     for at_ns, for_ns in draw.times():
         yield LeadershipTransfer(at_ns, for_ns, node)
         yield ClockJump(at_ns + for_ns, node, draw.stream.between(-by_ns_max, by_ns_max))
@@ -231,6 +237,7 @@ def wrong_leaders(draw: Draw) -> Iterator[Fault]:
 
 Kind = Callable[[Draw], Iterator[Fault]]
 
+# A process survives the CONTINUING kinds. The ENDING kinds can end it.
 CONTINUING: Final[tuple[Kind, ...]] = (
     partitions, flapping, clogs, storms, freezes, hand_overs, clock_jumps, slow_disks, hung_disks,
 )  # fmt: skip

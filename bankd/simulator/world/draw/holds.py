@@ -1,5 +1,9 @@
 """Draw calls that use holds and velocity limits (K38 to K44), timed to race with expiries, faults and midnight.
 
+To *draw* is to generate from a seeded random stream, and a *teller* is a generator of client requests. Calls and faults
+happen in the first `safety_ns` of a run. A hold is *due* from its expiry time on. A choice that is listed several times
+is that much more likely.
+
 Most holds live for a part of the run. Some become due during a fault, and some at the moment when a client captures
 them. Clients pause now and then, and some runs end with a long idle time. Then only the leader's own entries can expire
 a hold. A few runs have a backlog: more holds become due together than one entry may end, while clients capture and read
@@ -77,7 +81,11 @@ def with_holds(plan: Plan, count_max: int | None, kind: "type[HoldTeller]") -> P
     pause_start_ns = stream.between(safety_ns // 4, safety_ns)
     pause_length_ns = stream.pick((0, safety_ns // 5))
     operations = list(teller.operations(safety_ns // 12, moments, clients))
-    operations = [one for one in operations if not pause_start_ns <= one.at_ns < pause_start_ns + pause_length_ns]
+    operations = [
+        operation
+        for operation in operations
+        if not pause_start_ns <= operation.at_ns < pause_start_ns + pause_length_ns
+    ]
     if (backlog := Stream(plan.seed, "swarm backlog")).chance(BACKLOG_PPM):
         operations += _backlog(backlog, backlog.between(safety_ns // 4, safety_ns), clients)
         plan = attrs.evolve(plan, limits=attrs.evolve(plan.limits, history_file_rows=BACKLOG_FILE_ROWS))
@@ -85,6 +93,7 @@ def with_holds(plan: Plan, count_max: int | None, kind: "type[HoldTeller]") -> P
         plan = with_hasty_leader(plan)
     midnight_ns = (stream.pick(FIRST_DAYS) - date(1970, 1, 1)).days * DAY_NS - teller.offset_minutes * 60 * S
     midnight_at_ns = stream.between(safety_ns // 4, safety_ns)
+    # Shift all wall clocks, so that they show the chosen midnight at the simulated time `midnight_at_ns`.
     shift_ns = midnight_ns - EPOCH_NS - midnight_at_ns
     operations += _overnight(Stream(plan.seed, "overnight"), midnight_at_ns, teller.offset_minutes, clients)
     idle_ns = IDLE_NS + IDLE_ELECTION_TIMEOUTS * plan.product.election_timeout_ns if stream.chance(IDLE_PPM) else 0
@@ -94,7 +103,12 @@ def with_holds(plan: Plan, count_max: int | None, kind: "type[HoldTeller]") -> P
     return attrs.evolve(
         plan,
         clients=clients,
-        operations=tuple(sorted((one for one in operations if one.at_ns < safety_ns), key=lambda one: one.at_ns)),
+        operations=tuple(
+            sorted(
+                (operation for operation in operations if operation.at_ns < safety_ns),
+                key=lambda operation: operation.at_ns,
+            )
+        ),
         traits=tuple(attrs.evolve(traits, wall_offset_ns=traits.wall_offset_ns + shift_ns) for traits in plan.traits),
         idle_ns=idle_ns,
     )
@@ -109,7 +123,7 @@ def with_hasty_leader(plan: Plan) -> Plan:
     faults = list(plan.faults)
     if stream.chance(HASTY_PPM) and at_ns + timeout_ns < plan.safety_ns:
         faults += [LeadershipTransfer(at_ns, timeout_ns, node), ClockJump(at_ns + timeout_ns, node, 30 * DAY_NS)]
-    return attrs.evolve(plan, faults=tuple(sorted(faults, key=lambda one: one.at_ns)))
+    return attrs.evolve(plan, faults=tuple(sorted(faults, key=lambda fault: fault.at_ns)))
 
 
 def _last_hold(at_ns: int, client: int) -> Operation:
@@ -171,7 +185,7 @@ class HoldTeller(Teller):
         self._faults = sorted(faults, key=lambda fault: fault.at_ns)
         self._now_ns = 0
         self._holds: list[tuple[TxId, Leg]] = []  # These hold legs were sent, each with its id.
-        self._placed_by: dict[TxId, Transaction] = {}
+        self._placed_by: dict[TxId, Transaction] = {}  # This maps the id of a hold to its transaction.
         self._holds_before = 0  # the length of `_holds` before the last request
 
     def operations(self, first_ns: int, moments: Sequence[tuple[int, int]], clients: int) -> Iterator[Operation]:
@@ -269,6 +283,7 @@ class HoldTeller(Teller):
         return legs
 
     def _lifetime(self) -> dict[str, Any]:
+        """Draw the expiry fields of a hold, often so that it becomes due during a fault. {} is the default lifetime."""
         if self._one_in(300):  # Nodes must refuse the whole call.
             return self._stream.pick(({"expires_in_ms": 0}, {"expires_in_ms": 1, "never_expires": True}))
         if self._one_in(8):
@@ -281,6 +296,7 @@ class HoldTeller(Teller):
         return {"expires_in_ms": self._stream.pick(LIFETIMES_MS)}
 
     def _take(self) -> Leg:
+        """Draw a capture or a release of a recent hold."""
         return self._taking(*self._recent_hold())
 
     def _recent_hold(self) -> tuple[TxId, Leg]:
@@ -313,6 +329,7 @@ class HoldTeller(Teller):
         return [make_leg(LegKind.UPDATE, name, **(given(**self._settings()) or {"state": "frozen"}))]
 
     def _limiting(self) -> list[Leg]:
+        """Draw a leg that sets an account's velocity limits, or any update in a run without limits."""
         if not self._limited_ppm:
             return [self._update()]
         name = self._account() if self._one_in(3) else self._stream.pick(CARD_ACCOUNTS)
@@ -324,6 +341,7 @@ class HoldTeller(Teller):
         return super()._row()
 
     def _changed(self, leg: Leg) -> Leg:
+        """Vary a leg, for a call that reuses the id of its transaction."""
         if leg.kind is LegKind.HOLD:
             lasting = given(**{**leg.values, "expires_in_ms": 7, "never_expires": False})
             return attrs.evolve(leg, values=lasting) if self._one_in(2) else attrs.evolve(leg, amount=self._amount())

@@ -3,6 +3,9 @@
 An operator asks for one change after the other. Some follow before the last one is done, and some have so little time
 that they remain unfinished. Most changes make sense after those before them. Others are arbitrary, and may be refused.
 A node that lost its disk is removed, and added again under its old name.
+
+To *draw* is to generate from a seeded random stream. The *founders* are the initial members. All changes begin in the
+first `safety_ns` of the run.
 """
 
 from collections.abc import Iterator, Sequence
@@ -21,7 +24,8 @@ LENGTHS: Final = (3, 10, 30, 100)  # One of these limits the time for a change, 
 GAPS: Final = (1, 5, 20)  # One of these limits the time between two changes, in election timeouts.
 VOTERS_MIN: Final = (1, 2, 3, 3, 3, 3)
 ARBITRARY_PPM: Final = 150_000  # This share of the changes ignores the present roles of the nodes.
-RETURN: Final = 40  # An operator tries for this many election timeouts to remove or add a node that lost its disk.
+# An operator tries for this many election timeouts to remove or add a node that lost its disk.
+REJOIN_TIMEOUTS: Final = 40
 LEARNER_PPM: Final = 300_000  # This share of the added nodes become learners.
 
 
@@ -31,8 +35,8 @@ class Roles:
 
     voters: list[NodeId]
     learners: list[NodeId]
-    waiting: list[NodeId]
-    voters_min: int
+    waiting: list[NodeId]  # These nodes run, but have not been added yet.
+    voters_min: int  # A sensible removal leaves at least this many voters.
 
 
 def draw_joining(stream: Stream, founders: Sequence[NodeId]) -> tuple[NodeId, ...]:
@@ -54,7 +58,7 @@ def draw_changes(
     roles = Roles([*founders], [], [*joining], stream.pick(VOTERS_MIN))
     gap_ns_max = min(timeout_ns * stream.pick(GAPS), safety_ns // 4)
     for_ns_max = timeout_ns * stream.pick(LENGTHS)
-    changes = [change for fault in damage if isinstance(fault, Wipe) for change in _return(stream, fault, timeout_ns)]
+    changes = [change for fault in damage if isinstance(fault, Wipe) for change in _rejoin(stream, fault, timeout_ns)]
     at_ns = stream.below(safety_ns // 4)
     for _ in range(stream.between(1, stream.pick(CHANGES_MAX))):
         for_ns = stream.between(timeout_ns // 2, for_ns_max)
@@ -66,12 +70,15 @@ def draw_changes(
     return tuple(change for change in changes if change.at_ns < safety_ns)
 
 
-def _return(stream: Stream, lost: Wipe, timeout_ns: int) -> Iterator[MemberChange]:
+def _rejoin(stream: Stream, lost: Wipe, timeout_ns: int) -> Iterator[MemberChange]:
     """Remove the old node, and add the new one with its name."""
     at_ns = lost.at_ns + stream.below(lost.for_ns + 2 * timeout_ns)
-    yield RemoveNode(at_ns, RETURN * timeout_ns, lost.node)
+    yield RemoveNode(at_ns, REJOIN_TIMEOUTS * timeout_ns, lost.node)
     yield AddNode(
-        at_ns + stream.below(4 * timeout_ns), RETURN * timeout_ns, lost.node, learner=stream.chance(LEARNER_PPM)
+        at_ns + stream.below(4 * timeout_ns),
+        REJOIN_TIMEOUTS * timeout_ns,
+        lost.node,
+        learner=stream.chance(LEARNER_PPM),
     )
 
 
@@ -88,6 +95,7 @@ def _arbitrary_change(stream: Stream, at_ns: int, for_ns: int, nodes: Sequence[N
 
 def _sensible_change(stream: Stream, at_ns: int, for_ns: int, roles: Roles) -> MemberChange:
     """Draw a change that fits the current roles, and update `roles` as if it succeeds."""
+    # Multiplying by a bool leaves out the kinds that are impossible now. A promotion has twice the weight.
     kinds = [
         *["promote"] * 2 * bool(roles.learners),
         *["add", "replace"] * bool(roles.waiting),
@@ -95,22 +103,22 @@ def _sensible_change(stream: Stream, at_ns: int, for_ns: int, roles: Roles) -> M
     ]
     match stream.pick(kinds or ["none"]):
         case "promote":
-            roles.voters.append(node := _taken(stream, roles.learners))
+            roles.voters.append(node := _pop_random(stream, roles.learners))
             return AddNode(at_ns, for_ns, node)
         case "add":
-            node = _taken(stream, roles.waiting)
+            node = _pop_random(stream, roles.waiting)
             learner = stream.chance(LEARNER_PPM)
             (roles.learners if learner else roles.voters).append(node)
             return AddNode(at_ns, for_ns, node, learner)
         case "replace":
-            by = _taken(stream, roles.waiting)
-            node = _taken(stream, roles.voters)
+            by = _pop_random(stream, roles.waiting)
+            node = _pop_random(stream, roles.voters)
             roles.voters.append(by)
             return ReplaceNode(at_ns, for_ns, node, by)
         case "remove":
-            return RemoveNode(at_ns, for_ns, _taken(stream, roles.voters))
-    return AddNode(at_ns, for_ns, stream.pick(roles.voters))
+            return RemoveNode(at_ns, for_ns, _pop_random(stream, roles.voters))
+    return AddNode(at_ns, for_ns, stream.pick(roles.voters))  # No change is possible, so ask for one without effect.
 
 
-def _taken(stream: Stream, nodes: list[NodeId]) -> NodeId:
+def _pop_random(stream: Stream, nodes: list[NodeId]) -> NodeId:
     return nodes.pop(stream.below(len(nodes)))

@@ -1,5 +1,8 @@
 """Add closed periods (K45, K46) to a plan whose clients send transactions.
 
+A plan lists the faults and client calls of a simulated run, which happen in its first `safety_ns`. Once an accounting
+period is closed, the bank refuses legs whose value date lies in it.
+
 The plan's legs already have value dates on three consecutive days (`DAYS`). A day can be closed once it has ended at
 UTC-12, and the clocks are set so that the second day ends there during the run. So the first day can be closed from the
 start, the second day from its end on, and the third day only after clocks have jumped. Closings are sent at random
@@ -43,6 +46,7 @@ def with_periods(plan: Plan, traits: Sequence[NodeTraits]) -> Plan:
     stream = Stream(plan.seed, "periods")
     safety_ns = plan.safety_ns
     over_at_ns = stream.between(safety_ns // 3, safety_ns * 2 // 3)
+    # Shift all wall clocks, so that the second day ends at the simulated time `over_at_ns`.
     shift_ns = day_over_ns(DAYS[1]) - EPOCH_NS - over_at_ns
     operations = list(plan.operations)
     for number in range(CALLS):
@@ -57,7 +61,7 @@ def with_periods(plan: Plan, traits: Sequence[NodeTraits]) -> Plan:
     return attrs.evolve(
         plan,
         clients=plan.clients + CLIENTS,
-        operations=tuple(sorted(operations, key=lambda one: one.at_ns)),
+        operations=tuple(sorted(operations, key=lambda operation: operation.at_ns)),
         traits=tuple(attrs.evolve(node, wall_offset_ns=node.wall_offset_ns + shift_ns) for node in traits),
     )
 
@@ -67,7 +71,7 @@ def _request(stream: Stream, tx_id: TxId) -> Request:
         mode = stream.pick(tuple(READ_MODES.values()))
         return stream.pick((Ask("periods", mode), Ask("periods", mode), Ask("rows", mode, {"kinds": "close_period"})))
     day = stream.pick((*DAYS, DAYS[1], DAYS[1], stream.pick(EARLIER_DAYS)))
-    shared = given(value_date=stream.chance(PPM // 4) and day)
+    shared = given(value_date=stream.chance(PPM // 4) and day)  # `given` drops the value False.
     return Submit((Transaction(tx_id, tuple(closing_legs(stream, day)), shared),))
 
 
@@ -82,4 +86,4 @@ def closing_legs(stream: Stream, day: str) -> Iterator[Leg]:
     ]
     yield from stream.pick((closing, closing, payment, payment, payment + closing, closing + payment))
     if stream.chance(PPM // 6):
-        yield make_leg(LegKind.CHECK, "p0", balance_max=-1)
+        yield make_leg(LegKind.CHECK, "p0", balance_max=-1)  # This check always fails.

@@ -1,5 +1,9 @@
 """Draw a plan from a seed: every run gets its own mix of faults.
 
+A *plan* lists the nodes, settings, faults and client calls of one simulated run. To *draw* is to generate from a seeded
+random stream. Faults happen in the first `safety_ns` of the run, and the *repair* then ends them. "The product" is
+bankd itself. The order of the draws from a stream matters: changing it changes the plans of existing seeds.
+
 This is swarm testing (Groce et al., "Swarm Testing", ISSTA 2012). Runs that leave out most kinds of faults, and have
 many faults of the other kinds, find more bugs than runs with all kinds. So each kind of fault is on or off, each range
 is drawn from a few very different ones, and durations are multiples of the election timeout.
@@ -43,6 +47,7 @@ from bankd.types import NodeId
 
 SAFETY_NS: Final = 60 * S
 
+# Each run picks one value from each tuple below. A repeated value is more likely. PPM is parts per million.
 NODES: Final = (3, 3, 3, 4, 5, 5, 6, 7)
 HEARTBEATS_NS: Final = (20 * MS, 50 * MS, 100 * MS, 100 * MS, 100 * MS, 300 * MS)
 SHORT_HEARTBEATS_NS: Final = (20 * MS, 50 * MS)  # With these, a run with transactions is seldom without a leader.
@@ -76,13 +81,13 @@ ENCODED_PPM: Final = 125_000  # This share of the runs encodes and decodes its m
 PROMPT_PPM: Final = 250_000  # This share of the nodes takes a turn for every event.
 SNAPSHOTS_PPM: Final = 670_000  # This share of the runs takes snapshots often.
 SNAPSHOTS_EVERY: Final = (3, 10, 30, 100, 300)
-SNAPSHOTS_EVERY_AWAY: Final = (3, 10, 30)
+SNAPSHOTS_EVERY_AWAY: Final = (3, 10, 30)  # These intervals are for runs in which nodes are away for long.
 SNAPSHOTS_EVERY_BYTES: Final = (64 << 10, 64 << 20)
 SNAPSHOT_CHUNKS_BYTES: Final = (500, 4_000, 512 << 10)
 HISTORY_FILES_ROWS: Final = (20, 60, 300)  # History files are small, so that most runs of the new release have many.
 # In most runs a full history file causes no snapshot. Otherwise no log would grow long.
 SNAPSHOTS_ROWS: Final = (300, FILE_ROWS, FILE_ROWS)
-OVERLAP_FIRST_SEED: Final = 80_000
+OVERLAP_FIRST_SEED: Final = 80_000  # `has_overlap` is false for lower seeds.
 ABSENCES_PPM: Final = 750_000  # In this share of the runs with snapshots, nodes are away for long.
 DAMAGED_PPM: Final = 350_000  # In this share of the runs, the disks of a minority are damaged.
 CHANGES_PPM: Final = 400_000  # In this share of the runs, the members change.
@@ -96,7 +101,7 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
     The plan is the same in every process, until the modules of this folder change.
     """
     stream = Stream(seed, "swarm")
-    drawn_count = stream.pick(NODES)
+    drawn_count = stream.pick(NODES)  # Draw even if the count is given, so that the later draws stay the same.
     nodes = tuple(NodeId(f"n{number}") for number in range(1, (nodes_count or drawn_count) + 1))
     transacts = has_transactions(seed) or has_holds(seed)
     product = draw_product(stream, SHORT_HEARTBEATS_NS if transacts else HEARTBEATS_NS)
@@ -126,6 +131,7 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
     calls_stream = Stream(seed, "swarm calls")
     count_max = TIGHT_OPERATIONS_MAX if tight else None
     draw_calls = draw_transactions if transacts else draw_operations
+    # A run with holds gets its calls at the end, from `_with_calls_of_features`.
     clients, operations = (
         (0, ()) if has_holds(seed) else draw_calls(calls_stream, safety_ns, damage.among(faults), count_max)
     )
@@ -231,7 +237,8 @@ def draw_disk(product: ProductOptions, stream: Stream) -> DiskOdds:
 
 
 def draw_traits(count: int, product: ProductOptions, stream: Stream) -> tuple[NodeTraits, ...]:
-    drift_ppm_max, wall_ns_max = stream.pick(DRIFTS_PPM), stream.pick(WALL_OFFSETS_NS)
+    drift_ppm_max = stream.pick(DRIFTS_PPM)
+    wall_ns_max = stream.pick(WALL_OFFSETS_NS)
     # An election needs at least four turns.
     turn_ns = min(stream.pick(TURNS_NS), product.election_timeout_ns // 10)
     return tuple(

@@ -1,5 +1,8 @@
 """Draw calls that spend from several accounts in chains, and from credit that expires (K52 to K54).
 
+To *draw* is to generate from a seeded random stream, and a *teller* is a generator of client requests. A choice that is
+listed several times is that much more likely.
+
 A *grant* is an account with a little money and a `spend_until` time, its end. A *chain* is a run of legs that share one
 amount: each leg takes what the earlier legs could not.
 
@@ -51,8 +54,10 @@ def with_spending(plan: Plan, count_max: int | None, kind: "type[SpendTeller]") 
     teller = kind(Stream(plan.seed, "calls that spend"), plan.faults, start_ns)
     # Follow-ups add about as many calls again, and `count_max` is for all of them.
     moments = draw_moments(stream, clients, safety_ns, plan.faults, count_max and count_max // 2)
-    operations = [one for one in teller.operations(safety_ns // 12, moments, clients) if one.at_ns < safety_ns]
-    operations.sort(key=lambda one: one.at_ns)
+    operations = [
+        operation for operation in teller.operations(safety_ns // 12, moments, clients) if operation.at_ns < safety_ns
+    ]
+    operations.sort(key=lambda operation: operation.at_ns)
     plan = attrs.evolve(plan, clients=clients, operations=tuple(operations), old_version=kind.since - 1)
     return with_hasty_leader(plan)
 
@@ -78,7 +83,7 @@ class SpendTeller(HoldTeller):
         """Also yield retries of half of the chains. By then, their sources may have ended or have other balances."""
         yield from super().follow_ups()
         chains, self._new_chains = self._new_chains, []
-        yield from ((self._now_ns + self._stream.below(S), Submit((one,))) for one in chains if self._one_in(2))
+        yield from ((self._now_ns + self._stream.below(S), Submit((chain,))) for chain in chains if self._one_in(2))
 
     def _delay_ns(self, hold: Leg) -> int:
         """A hold on a grant that ends soon is often used right after the end."""
@@ -115,7 +120,7 @@ class SpendTeller(HoldTeller):
             *[lambda: [self._debit()]] * 2,
             lambda: [*self._chain(), *self._one_of(self._chain, self._refund, lambda: [self._transfer()])],
             lambda: [self._taking(*hold) for hold in self._holds[-2:]],  # It settles a reservation.
-            lambda: [make_leg(LegKind.UPDATE, self._grant(), spend_until=self._end())],
+            lambda: [make_leg(LegKind.UPDATE, self._grant(), spend_until=self._spend_until())],
             self._taking_back,
             *[self._refund] * 2,
         )
@@ -129,7 +134,7 @@ class SpendTeller(HoldTeller):
         else:
             self._grants.append(name := self._new_name("g"))
             self._currency_of[name] = ""
-            self._ends_ns[name] = self._end()
+            self._ends_ns[name] = self._spend_until()
             legs.append(make_leg(LegKind.OPEN, name, spend_until=self._ends_ns[name]))
         return [*legs, make_leg(LegKind.TRANSFER, FUNDER, name, max(self._amount(), self._amount()))]
 
@@ -144,9 +149,9 @@ class SpendTeller(HoldTeller):
         amount = self._amount()
         code = self._named(self._currency_of[target])
         legs = []
-        for place, source in enumerate(sources):
-            up_to = place < len(sources) - 1 or self._one_in(5)
-            values: dict[str, Any] = {"currency": code, "up_to": up_to, "continues": place > 0}
+        for position, source in enumerate(sources):
+            up_to = position < len(sources) - 1 or self._one_in(5)
+            values: dict[str, Any] = {"currency": code, "up_to": up_to, "continues": position > 0}
             values |= self._lifetime() if kind is LegKind.HOLD else {"sweep": up_to and self._one_in(10)}
             legs.append(make_leg(kind, FUNDER if source == target else source, target, amount, **values))
         return legs[::-1] if self._one_in(100) else legs  # Nodes must refuse the whole call.
@@ -176,8 +181,9 @@ class SpendTeller(HoldTeller):
         )
 
     def _changed(self, leg: Leg) -> Leg:
+        """Vary one field of a leg, for a call that reuses the id of its transaction."""
         if "spend_until" in leg.values:
-            return attrs.evolve(leg, values={**leg.values, "spend_until": self._end()})
+            return attrs.evolve(leg, values={**leg.values, "spend_until": self._spend_until()})
         if "continues" in leg.values and self._one_in(2):
             return attrs.evolve(leg, values=given(**{**leg.values, "continues": False}))
         return attrs.evolve(leg, source=AccountId(self._grant())) if leg.target == REVENUE else super()._changed(leg)
@@ -191,9 +197,10 @@ class SpendTeller(HoldTeller):
         return {} if self._one_in(2) else super()._lifetime()  # Many holds must outlive their grants.
 
     def _grant(self) -> str:
+        """Pick an existing grant, mostly a recent one."""
         return self._stream.pick(self._grants if self._one_in(8) else self._grants[-GRANTS_RECENT_MAX:])
 
-    def _end(self) -> int:
+    def _spend_until(self) -> int:
         if self._one_in(300):  # Nodes must refuse the whole call, which has seconds in place of nanoseconds.
             return self._time_ns() // S
         return NO_END if self._one_in(8) else self._time_ns() + self._stream.pick(ENDS_IN_NS)

@@ -1,5 +1,9 @@
 """Draw calls that use transactions, currencies and account settings (K23 to K36).
 
+To *draw* is to generate from a seeded random stream. A choice that is listed several times, as in `*[self._submit] *
+5`, is that much more likely. A `Submit` is a call with transactions, a `Move` a batch of plain transfers, and an `Ask`
+a query. The currency "" is the default currency.
+
 The generator does not know which calls will take effect, so it keeps everything small: few accounts, and amounts and
 bounds from the same few numbers. Then most legs succeed, and many meet a bound exactly. Each account has a usual
 currency. Calls keep adding currencies and opening accounts, because the first attempt may be refused or lost.
@@ -136,6 +140,7 @@ class Teller:
         return self._with_origin(transactions)
 
     def _with_origin(self, transactions: tuple[Transaction, ...]) -> Submit:
+        """Wrap transactions in a call, with a caller and the accounts on which that caller may not use `force`."""
         unforced = [AccountId(name) for name in ACCOUNTS if self._one_in(3)] if self._has_managers else []
         return Submit(transactions, self._stream.pick(CALLERS), frozenset(unforced))
 
@@ -151,8 +156,8 @@ class Teller:
     def _again(self, before: Transaction) -> Transaction:
         """Return a transaction with an id that was used before."""
         legs = tuple(before.legs)
-        place = self._stream.below(len(before.legs))
-        changed = (*legs[:place], self._changed(legs[place]), *legs[place + 1 :])
+        position = self._stream.below(len(before.legs))
+        changed = (*legs[:position], self._changed(legs[position]), *legs[position + 1 :])
         variants = [
             attrs.evolve(before, legs=changed),
             attrs.evolve(before, legs=changed),
@@ -192,6 +197,7 @@ class Teller:
         return Move(tx_ids, sources, targets, amounts, memos, references, reverses, currencies, caller)
 
     def _row(self) -> tuple[TxId, Leg]:
+        """Draw one transfer of a batch, with its id. Sometimes the id was used before."""
         if self._one_in(8):
             tx_id, leg = self._recent(self._transfers)
             return self._recent(self._sent).tx_id if self._one_in(4) else tx_id, leg
@@ -219,6 +225,7 @@ class Teller:
         return [*legs, self._transfer(target=name) if self._one_in(2) else self._one_of(self._transfer, self._check)]
 
     def _closing(self, name: str = "") -> list[Leg]:
+        """Draw legs that empty an account and close it. Without a name, the account is drawn too."""
         name = name or self._account()
         sweep = self._plain_transfer(source=name)
         values = {**sweep.values, "up_to": True, "sweep": True}
@@ -245,10 +252,10 @@ class Teller:
     def _reversal(self) -> Leg:
         return self._reversal_of(*self._recent(self._transfers))
 
-    def _reversal_of(self, leg_id: TxId, first: Leg) -> Leg:
-        amount = self._stream.pick((first.amount, self._unit, self._unit))
-        values = {"currency": first.values.get("currency"), "reverses": leg_id, "force": self._one_in(4)}
-        return make_leg(LegKind.TRANSFER, first.target, first.source, amount, **values)
+    def _reversal_of(self, leg_id: TxId, original: Leg) -> Leg:
+        amount = self._stream.pick((original.amount, self._unit, self._unit))
+        values = {"currency": original.values.get("currency"), "reverses": leg_id, "force": self._one_in(4)}
+        return make_leg(LegKind.TRANSFER, original.target, original.source, amount, **values)
 
     def _open(self) -> Leg:
         name = self._account()
@@ -331,6 +338,7 @@ class Teller:
         return self._stream.pick(alike if alike and not self._one_in(20) else others)
 
     def _named(self, code: str) -> str:
+        """Return the code to send for a currency. The default currency is sent as "", or sometimes by its code."""
         return code or (DEFAULT_CODE if self._one_in(8) else "")
 
     def _texts(self) -> dict[str, Any]:
@@ -358,6 +366,7 @@ class Teller:
         return f"{letter}{self._new_id()[1:]}"
 
     def _remember(self, transaction: Transaction) -> Transaction:
+        """Keep a transaction for later retries, reversals and lookups, and return it."""
         self._sent.append(transaction)
         legs = zip(transaction.row_ids[-len(transaction.legs) :], transaction.legs, strict=True)
         self._transfers += [(leg_id, leg) for leg_id, leg in legs if leg.kind is LegKind.TRANSFER]

@@ -1,5 +1,8 @@
 """Draw upgrades: nodes get the new release while the cluster serves, and operators raise the cluster version.
 
+To *draw* is to generate from a seeded random stream. The *cluster version* says which features the log may use, and can
+rise only when all members support it. `safety_ns` is the length of the part of the run in which faults happen.
+
 There are three kinds of runs:
 
 - In a "new" run, all nodes start with the new release. The leader raises the version before the first write.
@@ -15,7 +18,8 @@ have a reference, or reverse an earlier transfer. Runs with transactions have ca
 
 Seeds below `FIRST_SEED` draw no upgrades, because tests and reports refer to their runs.
 
-In a run without any new release, old releases compare their clocks as new ones do, so that most runs check K15.
+In a run without any new release, old releases compare their clocks as new ones do, so that most runs check the
+timestamps of log entries (K15).
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -31,13 +35,13 @@ FIRST_SEED: Final = 10_000
 UPGRADES_PPM: Final = 500_000  # This share of the runs from FIRST_SEED on draws an upgrade.
 KINDS: Final = ("new", "new", "upgraded", "upgraded", "unfinished")
 NEW_PPM: Final = 200_000  # This share of the nodes runs the new release from the beginning.
-WITHIN: Final = (20, 4, 2)  # All nodes are upgraded within the run's length divided by one of these.
-DOWN: Final = (10_000, 100, 20)  # A node is down for at most the run's length divided by one of these.
-RETURNS_MAX: Final = (0, 2, 6)  # One of these limits the number of downgrades.
-ALL_RETURN_PPM: Final = 200_000  # This share of the downgrades affects all nodes together.
+ROLLOUT_DIVISORS: Final = (20, 4, 2)  # All nodes are upgraded within the run's length divided by one of these.
+DOWNTIME_DIVISORS: Final = (10_000, 100, 20)  # A node is down for at most the run's length divided by one of these.
+DOWNGRADES_MAX: Final = (0, 2, 6)  # One of these limits the number of downgrades.
+ALL_DOWNGRADE_PPM: Final = 200_000  # This share of the downgrades affects all nodes together.
 UPGRADED_AGAIN_PPM: Final = 700_000  # This share of the nodes that went back is upgraded again before the repair.
 RAISES_MAX: Final = 3
-ASKING: Final = (20, 2, 1)  # An operator keeps asking for at most the run's length divided by one of these.
+ASKING_DIVISORS: Final = (20, 2, 1)  # An operator keeps asking for at most the run's length divided by one of these.
 # Each run picks one of these as the share of its transfer calls with memos.
 MEMOS_PPM: Final = (20_000, 300_000, 900_000)
 OTHER_MEMO_PPM: Final = 50_000  # This share of the rows with a reused id gets a memo that is drawn again.
@@ -48,49 +52,49 @@ def draw_upgrade(
 ) -> tuple[frozenset[NodeId], tuple[Fault, ...]]:
     """Return the nodes that start with the new release, and the upgrades, downgrades and raises of the run."""
     kind = stream.pick(KINDS)
-    down_ns_max = safety_ns // stream.pick(DOWN)
+    down_ns_max = safety_ns // stream.pick(DOWNTIME_DIVISORS)
     new = frozenset(nodes)
     faults = list[Fault]()
     if kind != "new":
         new = frozenset(node for node in nodes if stream.chance(NEW_PPM))
-        within_ns = safety_ns // stream.pick(WITHIN)
+        within_ns = safety_ns // stream.pick(ROLLOUT_DIVISORS)
         begins_ns = stream.below(safety_ns - within_ns)
         for node in nodes:
             if kind == "upgraded" or stream.chance(PPM // 2):
                 faults.append(Upgrade(begins_ns + stream.below(within_ns), stream.between(1, down_ns_max), node))
-    faults += _returns(stream, nodes, safety_ns, down_ns_max)
+    faults += _downgrades(stream, nodes, safety_ns, down_ns_max)
     if kind != "unfinished":
-        faults += _raises(stream, safety_ns)
+        faults += _version_raises(stream, safety_ns)
     return new, tuple(fault for fault in faults if fault.at_ns < safety_ns)
 
 
-def _returns(stream: Stream, nodes: Sequence[NodeId], safety_ns: int, down_ns_max: int) -> Iterator[Fault]:
-    for _ in range(stream.between(0, stream.pick(RETURNS_MAX))):
+def _downgrades(stream: Stream, nodes: Sequence[NodeId], safety_ns: int, down_ns_max: int) -> Iterator[Fault]:
+    for _ in range(stream.between(0, stream.pick(DOWNGRADES_MAX))):
         at_ns = stream.below(safety_ns)
         chosen = stream.pick(nodes)
-        for node in nodes if stream.chance(ALL_RETURN_PPM) else [chosen]:
+        for node in nodes if stream.chance(ALL_DOWNGRADE_PPM) else [chosen]:
             yield Downgrade(at_ns, stream.between(1, down_ns_max), node)
             if stream.chance(UPGRADED_AGAIN_PPM):
                 yield Upgrade(at_ns + stream.below(safety_ns // 2), stream.between(1, down_ns_max), node)
 
 
-def _raises(stream: Stream, safety_ns: int) -> Iterator[Fault]:
+def _version_raises(stream: Stream, safety_ns: int) -> Iterator[Fault]:
     for _ in range(stream.between(1, RAISES_MAX)):
-        yield RaiseVersion(stream.below(safety_ns), stream.between(1, safety_ns // stream.pick(ASKING)))
+        yield RaiseVersion(stream.below(safety_ns), stream.between(1, safety_ns // stream.pick(ASKING_DIVISORS)))
 
 
 def with_memos(stream: Stream, operations: Iterable[Operation]) -> Iterator[Operation]:
     """Return the same calls, some with memos. An id that is used again mostly has the memo that it had before."""
     memos_ppm = stream.pick(MEMOS_PPM)
-    known: dict[TxId, str] = {}
+    first_memos: dict[TxId, str] = {}
     # This has the first transfer from each account to each other one.
     first_between: dict[tuple[AccountId, AccountId], TxId] = {}
-    originals: dict[TxId, str] = {}
+    originals: dict[TxId, str] = {}  # This maps each id to the transfer that it reverses, or to "".
     for operation in operations:
         request = operation.request
         if isinstance(request, Move):
             has_memos = stream.chance(memos_ppm)
-            memos = [_memo(stream, known, tx_id, has_memo=has_memos) for tx_id in request.tx_ids]
+            memos = [_memo(stream, first_memos, tx_id, has_memo=has_memos) for tx_id in request.tx_ids]
             # The last digit of its memo decides whether a row gets a reference, and whether it is a reversal.
             references = [f"r{memo}" if memo.endswith(("3", "7")) else "" for memo in memos]
             reverses = []
@@ -105,6 +109,6 @@ def with_memos(stream: Stream, operations: Iterable[Operation]) -> Iterator[Oper
         yield operation
 
 
-def _memo(stream: Stream, known: dict[TxId, str], tx_id: TxId, *, has_memo: bool) -> str:
+def _memo(stream: Stream, first_memos: dict[TxId, str], tx_id: TxId, *, has_memo: bool) -> str:
     drawn = f"m{stream.below(100)}" if has_memo and stream.chance(PPM // 2) else ""
-    return drawn if stream.chance(OTHER_MEMO_PPM) else known.setdefault(tx_id, drawn)
+    return drawn if stream.chance(OTHER_MEMO_PPM) else first_memos.setdefault(tx_id, drawn)

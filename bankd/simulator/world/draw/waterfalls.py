@@ -1,7 +1,9 @@
 """Draw calls that pay several debts in waterfalls, and that cap the legs of chains (K56 to K58).
 
 A *debt* is an account with no floor and a ceiling of 0. A *waterfall* is a run of legs that share one amount, and fill
-their targets up to the ceiling in order. `spending.py` explains chains and grants.
+their targets up to the ceiling in order. A *chain* likewise drains several sources in order, and a *grant* is an
+account whose credit expires (`spending.py`). A *teller* generates ("draws") client requests from a seeded random
+stream.
 
 Clients keep borrowing on a few debts, and repay them from grants or from outside. The calls of `SpendTeller` go on
 meanwhile. These calls retry and refund the waterfalls, and they freeze, limit, close and hold money for the debts.
@@ -45,6 +47,7 @@ class LoanTeller(SpendTeller):
         self._currency_of |= dict.fromkeys(DEBTS, "")
 
     def _hold_legs(self) -> list[Leg]:
+        """Draw the legs of a transaction, mostly about debts instead of holds. A repeated choice is more likely."""
         if self._one_in(3):
             return super()._hold_legs()
         return self._one_of(
@@ -73,8 +76,8 @@ class LoanTeller(SpendTeller):
             targets.append(REVENUE)
         common = {"currency": self._named(""), "up_to": up_to, "sweep": up_to and self._one_in(10)}
         legs = []
-        for place, target in enumerate(targets):
-            flags = {"to_ceiling": up_to or place < len(targets) - 1 or self._one_in(5), "continues": place > 0}
+        for position, target in enumerate(targets):
+            flags = {"to_ceiling": up_to or position < len(targets) - 1 or self._one_in(5), "continues": position > 0}
             legs.append(self._capped(make_leg(LegKind.TRANSFER, source, target, amount, **common, **flags)))
         return legs
 
@@ -88,6 +91,7 @@ class LoanTeller(SpendTeller):
         return attrs.evolve(leg, values={**leg.values, "at_most": cap})
 
     def _changed(self, leg: Leg) -> Leg:
+        """Vary one field of a leg, for a call that reuses the id of its transaction."""
         if "at_most" in leg.values:
             return attrs.evolve(leg, values={name: value for name, value in leg.values.items() if name != "at_most"})
         return super()._changed(leg)

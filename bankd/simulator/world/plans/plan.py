@@ -95,6 +95,8 @@ class Limits:
 
 @attrs.frozen
 class LastingFault:
+    """A fault that begins at `at_ns`, and lasts for `for_ns`."""
+
     at_ns: int
     for_ns: int
 
@@ -299,7 +301,10 @@ class Move:
 
 @attrs.frozen
 class Submit:
-    """Transactions, and what the node adds to them: the caller's name, and the accounts that it does not manage."""
+    """Transactions, and what the node adds to them: the caller's name, and the accounts that it does not manage.
+
+    The accounts that the caller does not manage are `unforced`: a leg's `force` does not skip their rules.
+    """
 
     transactions: tuple[Transaction, ...] = attrs.field(hash=False)
     caller: str = ""
@@ -323,7 +328,10 @@ def first_version_with(transaction: Transaction) -> int:
 
 @attrs.frozen
 class Ask:
-    """A read that histories do not record. `transaction_text.QUESTIONS` has the values that each `question` takes."""
+    """A query other than for a balance or a transfer's outcome. Recorded client histories leave it out.
+
+    `question` is the kind of query, such as "holds". `transaction_text.QUESTIONS` lists the `values` of each kind.
+    """
 
     question: str
     mode: ReadMode

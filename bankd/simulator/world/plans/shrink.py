@@ -1,5 +1,8 @@
 """Find a small plan that breaks the same invariant as a large one.
 
+A plan lists the nodes, settings, faults and client calls of a simulated run. `bankd sim --shrink` uses this module for
+both `Plan` and `GossipPlan`, which is why fields are looked up by name.
+
 Each pass proposes simpler plans. The best plan so far is replaced whenever the same invariant breaks in one of them.
 Delta debugging removes items from the plan's lists (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing
 Input", 2002). The passes that remove the most come first. All passes repeat until none of them finds a simpler plan.
@@ -57,7 +60,7 @@ class Shrinking(Generic[P]):
         self.best = candidate
         return True
 
-    def keeps_any(self, variants: Callable[[Any], Iterator[Any]]) -> None:
+    def accept_variants(self, variants: Callable[[Any], Iterator[Any]]) -> None:
         """Continue with the first variant of the best plan in which the invariant breaks, until there is none."""
         while any(self.keeps(variant) for variant in variants(self.best)):
             pass
@@ -82,10 +85,11 @@ def thinned(items: Sequence[T], keeps: Callable[[Sequence[T]], bool]) -> None:
 
 def end_sooner(search: Shrinking[P]) -> None:
     """End the phase of faults earlier. What would come later is removed."""
-    search.keeps_any(lambda plan: (cut_off(plan, plan.safety_ns * eighths // 8) for eighths in (0, 4, 6, 7)))
+    search.accept_variants(lambda plan: (cut_off(plan, plan.safety_ns * eighths // 8) for eighths in (0, 4, 6, 7)))
 
 
 def cut_off(plan: Any, at_ns: int) -> Any:
+    """Return the plan without the faults and calls from about `at_ns` on, where its phase of faults now ends."""
     at_ns = max(at_ns - at_ns % TENTH_NS, TENTH_NS)
     lists = [name for name in ("faults", "operations") if hasattr(plan, name)]
     left = {name: tuple(item for item in getattr(plan, name) if item.at_ns < at_ns) for name in lists}
@@ -112,7 +116,7 @@ def among(plan: Any, kept: frozenset[NodeId]) -> Any:
     """Return the plan with only these nodes, or the unchanged plan if none of its first members would be left."""
     changed = {
         "nodes": tuple(node for node in plan.nodes if node in kept),
-        "faults": tuple(left for fault in plan.faults for left in fault_among(fault, kept)),
+        "faults": tuple(left for fault in plan.faults for left in fault_on_nodes(fault, kept)),
         "stays_down": plan.stays_down & kept,
     }
     if isinstance(plan, Plan):
@@ -126,7 +130,7 @@ def among(plan: Any, kept: frozenset[NodeId]) -> Any:
     return attrs.evolve(plan, **changed)
 
 
-def fault_among(fault: Any, kept: frozenset[NodeId]) -> Iterator[Any]:
+def fault_on_nodes(fault: Any, kept: frozenset[NodeId]) -> Iterator[Any]:
     """Yield the part of a fault that concerns only these nodes, if there is such a part."""
     for field in attrs.fields(type(fault)):
         value = getattr(fault, field.name)
@@ -141,7 +145,7 @@ def fault_among(fault: Any, kept: frozenset[NodeId]) -> Iterator[Any]:
 
 
 def default_settings(search: Shrinking[P]) -> None:
-    search.keeps_any(with_defaults)
+    search.accept_variants(with_defaults)
 
 
 def with_defaults(plan: Any) -> Iterator[Any]:
@@ -149,13 +153,13 @@ def with_defaults(plan: Any) -> Iterator[Any]:
 
     The limits for delays and syncs follow from the election timeout, so the timeout changes only together with them.
     """
-    calm = {name: calmed(getattr(plan, name)) for name in ("network", "disk") if hasattr(plan, name)}
+    calm = {name: towards_defaults(getattr(plan, name)) for name in ("network", "disk") if hasattr(plan, name)}
     calm |= {"traits": (), "idle_ns": 0} if isinstance(plan, Plan) else {"drift_ppm_max": 0}
     yield attrs.evolve(plan, **calm, **({"product": ProductOptions()} if isinstance(plan, Plan) else {}))
     yield from (attrs.evolve(plan, **{name: value}) for name, value in calm.items())
 
 
-def calmed(settings: Any) -> Any:
+def towards_defaults(settings: Any) -> Any:
     """Return the settings with each number at its default, unless the default is further from 0."""
     make = type(settings)
     defaults = attrs.asdict(make())
@@ -163,15 +167,17 @@ def calmed(settings: Any) -> Any:
 
 
 def simpler_items(name: str, search: Shrinking[P]) -> None:
-    def variants(place: int, plan: Any) -> Iterator[Any]:
+    """Simplify each item of the plan's list with this name, as far as the invariant still breaks."""
+
+    def variants(position: int, plan: Any) -> Iterator[Any]:
         items = getattr(plan, name)
         return (
-            attrs.evolve(plan, **{name: (*items[:place], variant, *items[place + 1 :])})
-            for variant in simpler(items[place])
+            attrs.evolve(plan, **{name: (*items[:position], variant, *items[position + 1 :])})
+            for variant in simpler(items[position])
         )
 
-    for place in range(len(getattr(search.best, name, ()))):
-        search.keeps_any(partial(variants, place))
+    for position in range(len(getattr(search.best, name, ()))):
+        search.accept_variants(partial(variants, position))
 
 
 def simpler(item: Any) -> Iterator[Any]:
@@ -206,9 +212,9 @@ def simpler_submits(submit: Submit) -> Iterator[Submit]:
     yield from (attrs.evolve(submit, transactions=fewer) for fewer in parts(transactions))
     if submit.caller or submit.unforced:
         yield Submit(transactions)
-    for place, transaction in enumerate(transactions):
+    for position, transaction in enumerate(transactions):
         for variant in simpler_transactions(transaction):
-            yield attrs.evolve(submit, transactions=(*transactions[:place], variant, *transactions[place + 1 :]))
+            yield attrs.evolve(submit, transactions=(*transactions[:position], variant, *transactions[position + 1 :]))
 
 
 def simpler_transactions(transaction: Transaction) -> Iterator[Transaction]:
@@ -217,10 +223,10 @@ def simpler_transactions(transaction: Transaction) -> Iterator[Transaction]:
     yield from (attrs.evolve(transaction, legs=fewer) for fewer in parts(legs))
     if transaction.values:
         yield Transaction(transaction.tx_id, legs)
-    for place, leg in enumerate(legs):
+    for position, leg in enumerate(legs):
         for values in simpler_values(leg.values) if leg.kind is not LegKind.CURRENCY else ():
             simpler_leg = attrs.evolve(leg, values=values)
-            yield attrs.evolve(transaction, legs=(*legs[:place], simpler_leg, *legs[place + 1 :]))
+            yield attrs.evolve(transaction, legs=(*legs[:position], simpler_leg, *legs[position + 1 :]))
 
 
 def simpler_values(values: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
@@ -235,7 +241,7 @@ def parts(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
     half = len(items) // 2
     if half:
         yield from (tuple(items[:half]), tuple(items[half:]))
-        yield from ((*items[:place], *items[place + 1 :]) for place in range(len(items)))
+        yield from ((*items[:position], *items[position + 1 :]) for position in range(len(items)))
 
 
 PASSES: Final[Sequence[Callable[[Shrinking[Any]], None]]] = (

@@ -1,5 +1,8 @@
 """Write a plan as text, and read it back. Each thing that a person may want to remove or change has its own line.
 
+A plan lists the nodes, settings, faults and client calls of a simulated run. `safety` is the length of the phase with
+faults.
+
     # what the run once showed
     seed 42
     nodes n1 n2 n3
@@ -71,7 +74,7 @@ CALLS: Final = {
     "ask": f"{'|'.join(QUESTIONS)} KIND [NAME=VALUE ...]",
 }
 ROW_WORDS: Final = 4  # A transfer without texts has this many words.
-TEXTS: Final = ("memo", "reference", "reverses", "currency")
+TEXTS: Final = ("memo", "reference", "reverses", "currency")  # These are the optional string fields of a transfer.
 
 
 def word_of(fault: type[object]) -> str:
@@ -98,8 +101,9 @@ class PlanFormat(Generic[P]):
 
     def dumps(self, plan: P) -> str:
         """Return the text of a plan. It ends with a newline."""
+        # The last of these lines is `stays-down`, which goes after the faults and calls.
         *first, last = (self._line(word, getattr(plan, field)) for word, field in self.lines.items())
-        return "\n".join(filter(None, [*first, *_traits(plan), *_timed(plan), last])) + "\n"
+        return "\n".join(filter(None, [*first, *_traits(plan), *_timed_lines(plan), last])) + "\n"
 
     def _line(self, word: str, value: object) -> str:
         match value:
@@ -135,7 +139,7 @@ def _traits(plan: attrs.AttrsInstance) -> Iterator[str]:
         yield " ".join(["traits", words.name(node), *words.fields_of(node_traits)])
 
 
-def _timed(plan: Any) -> Iterator[str]:
+def _timed_lines(plan: Any) -> Iterator[str]:
     faults = ((fault.at_ns, fault_text(fault)) for fault in plan.faults)
     operations = (
         (operation.at_ns, " ".join(["client", str(operation.client), *request_words(operation.request)]))
@@ -156,6 +160,7 @@ class Reader(Generic[P]):
         self._operations: list[Operation] = []
 
     def take(self, line: Sequence[str]) -> None:
+        """Parse one line, which is given as its words. Raises WordInvalid."""
         match line:
             case []:
                 pass
@@ -167,7 +172,7 @@ class Reader(Generic[P]):
             case ["at", at, kind, *rest]:
                 self._take_fault(kind, rest, at_ns=words.read_time(at))
             case ["traits", node, *rest] if "traits" in self._format.fields:
-                self._take_traits(self._known(words.read_name(node)), rest)
+                self._take_traits(self._known_node(words.read_name(node)), rest)
             case [kind, *rest]:
                 self._take_field(kind, rest)
 
@@ -192,7 +197,7 @@ class Reader(Generic[P]):
             self._fields[field] = type_(**words.read_fields(type_, kind, rest))
         else:
             names = [NodeId(words.read_name(word)) for word in rest]
-            self._fields[field] = tuple(names) if field == "nodes" else frozenset(map(self._known, names))
+            self._fields[field] = tuple(names) if field == "nodes" else frozenset(map(self._known_node, names))
 
     def _take_fault(self, kind: str, rest: Sequence[str], **timing: int) -> None:
         if kind not in self._format.faults:
@@ -211,13 +216,13 @@ class Reader(Generic[P]):
 
     def _require_known(self, type_: object, value: Any) -> None:
         if type_ is NodeId:
-            self._known(value)
+            self._known_node(value)
         elif type_ in (tuple[Link, ...], tuple[NodeId, ...]):
             for item in value:
                 for node in [item] if isinstance(item, str) else item:
-                    self._known(node)
+                    self._known_node(node)
 
-    def _known(self, node: str) -> NodeId:
+    def _known_node(self, node: str) -> NodeId:
         nodes: Any = self._fields.get("nodes", ())
         if node not in nodes:
             raise WordInvalid(f"{node} is not one of the nodes ({' '.join(nodes) or 'which must come first'})")
@@ -320,7 +325,7 @@ def _rows(rest: Sequence[str]) -> list[list[str]] | None:
 def _is_next_text(word: str, row: Sequence[str]) -> bool:
     """Whether a word gives a text that this row does not have yet."""
     name, is_given, _ = word.partition("=")
-    return bool(is_given) and name in TEXTS and not any(one.startswith(f"{name}=") for one in row[ROW_WORDS:])
+    return bool(is_given) and name in TEXTS and not any(earlier.startswith(f"{name}=") for earlier in row[ROW_WORDS:])
 
 
 def _mode_word(mode: ReadMode) -> str:

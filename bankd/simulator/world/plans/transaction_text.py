@@ -95,6 +95,7 @@ def value_words(values: Mapping[str, Any]) -> Iterator[str]:
 
 
 def read_submit(given: Sequence[str]) -> Submit:
+    """Parse the words after `submit`. A *part* is a `tx` header or a leg. Raises WordInvalid."""
     rest = deque(given)
     origin = _until_next_part(rest)
     unforced = [word for word in origin if word.startswith("unforced=")]
@@ -141,6 +142,7 @@ def read_values(kind: str, given: Sequence[str], names: Collection[str]) -> dict
         name, dot, key = left.partition(".")
         if name not in names or (name in values and name not in LABELS):
             raise WordInvalid(f"{kind} takes no {'second ' if name in names else ''}{name!r}{one_of(names)}")
+        # Only a label has a dot, and everything but a switch has "=" and a value.
         if (bool(dot), bool(equals)) != (name in LABELS, name not in SWITCHES) or (equals and not text):
             form = name if name in SWITCHES else f"{name}.KEY=VALUE" if name in LABELS else f"{name}=VALUE"
             raise WordInvalid(f"{word!r} does not have the form {form}")
@@ -149,5 +151,6 @@ def read_values(kind: str, given: Sequence[str], names: Collection[str]) -> dict
         if name in LABELS:
             values.setdefault(name, {})[words.read_name(key)] = words.read_name(text)
         else:
+            # A switch gets the value True.
             values[name] = name in SWITCHES or (words.read_count if name in NUMBERS else words.read_name)(text)
     return {name: pack_labels(value) if name in LABELS else value for name, value in values.items()}

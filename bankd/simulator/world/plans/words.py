@@ -1,5 +1,8 @@
 """Write each value of a plan as a word, and read it back exactly.
 
+A plan describes a simulated run, and `text.py` builds the lines of its file from these words. For example, the fields
+of a `Crash` become `n3 power operations=3`.
+
 The words for a class follow from the names and types of its fields, so a new field needs nothing here. Ids and links
 stand alone, in the order of the class. Then come switches that are on, by their names, and numbers as `key=value`, in
 the unit that the field's name contains.
@@ -61,9 +64,9 @@ def read_time(word: str) -> int:
     if parts is None:
         raise WordInvalid(f"{word!r} is not a time such as 1.25s, 300ms, 100us or 7ns")
     sign, whole, decimals, unit = parts[1], parts[2], parts[3] or "", parts[4]
-    smallest: int = 10 ** len(decimals)
-    ns, finer = divmod(int(whole + decimals) * dict(TIME_UNITS)[unit], smallest)
-    if finer:
+    scale: int = 10 ** len(decimals)
+    ns, remainder = divmod(int(whole + decimals) * dict(TIME_UNITS)[unit], scale)
+    if remainder:
         raise WordInvalid(f"{word!r} is finer than a nanosecond")
     return -ns if sign else ns
 
@@ -141,11 +144,12 @@ def read_fields(cls: type[attrs.AttrsInstance], kind: str, words: Sequence[str])
     """Read the fields of a class, and return them by name. `kind` is the word for the class, for error messages."""
     types = {field: given.type for field, given in attrs.fields_dict(cls).items() if field not in TIMING}
     numbers = [word for word in words if "=" in word]
-    alone = [word for word in words if "=" not in word]
-    return _read_alone(types, kind, alone) | _read_numbers(types, kind, numbers)
+    bare_words = [word for word in words if "=" not in word]
+    return _read_bare_words(types, kind, bare_words) | _read_numbers(types, kind, numbers)
 
 
-def _read_alone(types: Mapping[str, type | None], kind: str, words: Sequence[str]) -> dict[str, Value]:
+def _read_bare_words(types: Mapping[str, type | None], kind: str, words: Sequence[str]) -> dict[str, Value]:
+    """Read the words without "=". A tuple field takes them all. Otherwise ids come first, and then boolean switches."""
     readers: dict[object, Callable[[str], object]] = {tuple[Link, ...]: read_link, tuple[NodeId, ...]: read_name}
     for field, type_ in types.items():
         if type_ in readers:
@@ -154,7 +158,7 @@ def _read_alone(types: Mapping[str, type | None], kind: str, words: Sequence[str
     given: dict[str, Value] = dict(zip(ids, map(read_name, words), strict=False))
     switches = dict.fromkeys((field for field, type_ in types.items() if type_ is bool), False)
     for word in words[len(ids) :]:
-        if switches.get(word) is not False:
+        if switches.get(word) is not False:  # The switch is unknown, or given twice.
             raise WordInvalid(f"{kind} takes no {word!r}{one_of(switches)}")
         switches[word] = True
     return given | switches
