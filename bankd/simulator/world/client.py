@@ -1,9 +1,10 @@
 """The clients of a simulated cluster: each makes its calls one after the other.
 
 A client tries a call on one node, and after a timeout or a refusal on another one, mostly on the leader that the
-refusal names. A retry sends the same bytes, so the same ids. For watchers and for the history each attempt is a call of
-its own. It ends with a result, with a refusal that had no effect, or with an unknown outcome. An account that is opened
-without a request id is tried only once: a second attempt could not be distinguished from another call.
+refusal names. A retry sends the same bytes, so the same ids. For the watchers (the checkers and the trace) and for the
+recorded history, each attempt is a call of its own. It ends with a result, with a refusal that had no effect, or with
+an unknown outcome. An account that is opened without a request id is tried only once: a second attempt could not be
+distinguished from another call.
 
 An answer to an attempt that was given up is ignored. The plan says which ids are reused on purpose (`draw.calls`).
 
@@ -41,13 +42,13 @@ from bankd.wire.peers.origins import encode_origin
 from bankd.wire.transactions import transactions_request
 
 TIMEOUT_NS: Final = (300 * MS, 3_000 * MS)  # Each client draws its own timeout from this range.
-ATTEMPTS_MAX: Final = (1, 10)
+ATTEMPTS_MAX: Final = (1, 10)  # Each client draws its limit of attempts for a call from this range.
 PAUSE_NS: Final = (10 * MS, 300 * MS)  # A client pauses between two attempts for a time in this range.
-# A probe pauses less, because V1 may allow only 600 ms while a minority is down.
+# A probe pauses less, because the deadline for progress (V1) may be only 600 ms while a minority is down.
 PROBE_PAUSE_NS: Final = (1 * MS, 20 * MS)
 FOLLOWS_HINT_PPM: Final = 900_000  # A client follows this share of the refusals that name a leader.
-RETURNS_PPM: Final = 700_000  # This share of the calls goes to the node that answered the last one.
-assert max(FOLLOWS_HINT_PPM, RETURNS_PPM) <= PPM
+SAME_NODE_PPM: Final = 700_000  # This share of the calls goes to the node that answered the last one.
+assert max(FOLLOWS_HINT_PPM, SAME_NODE_PPM) <= PPM
 # After these codes the call may have taken effect (K11).
 UNKNOWN: Final = frozenset({Code.UNKNOWN, Code.DEADLINE_EXCEEDED})
 
@@ -67,10 +68,11 @@ class Client:
         probe_timeout_ns: int | None = None,
         in_turn: bool = False,
     ) -> None:
-        """Create a client. With `probe_timeout_ns`, it is a probe, which checks progress after the repair (V1).
+        """Create a client.
 
-        It then waits that long for each answer, never gives up, and loses no messages. With `in_turn`, it tries the
-        nodes in their order instead of at random.
+        With `probe_timeout_ns`, the client is a *probe*, which tests that the cluster makes progress once the faults
+        have ended (V1). A probe waits that long for each answer, never gives up, and loses no messages. With `in_turn`,
+        the client tries the nodes round-robin instead of at random.
         """
         self.number = number
         self.idle = False  # The client has made all its calls.
@@ -84,13 +86,13 @@ class Client:
         self._typical_ns = typical_delay_ns(odds, stream)
         self._loss_ppm = 0 if probe_timeout_ns else stream.between(0, odds.loss_ppm_max)
         self._timeout_ns = probe_timeout_ns or stream.between(*TIMEOUT_NS)
-        self._attempts_max = 0 if probe_timeout_ns else stream.between(*ATTEMPTS_MAX)
+        self._attempts_max = 0 if probe_timeout_ns else stream.between(*ATTEMPTS_MAX)  # 0 means no limit.
         self._pause_ns = PROBE_PAUSE_NS if probe_timeout_ns else PAUSE_NS
         self._target = stream.pick(nodes)
         self._request: Request | None = None  # This call is in progress.
         self._attempts = 0
-        self._attempt = 0  # This is the number of the attempt in progress, or 0 if there is none.
-        self._seen_index = LogIndex(0)
+        self._attempt_id = 0  # This is the number of the attempt in progress, or 0 if there is none.
+        self._seen_index = LogIndex(0)  # This is the highest log index that the client has learnt from an answer.
 
     def make_next_call(self) -> None:
         if self._operations:
@@ -111,7 +113,7 @@ class Client:
     def _begin(self, request: Request) -> None:
         self._request = request
         self._attempts = 0
-        if not self._stream.chance(RETURNS_PPM):
+        if not self._stream.chance(SAME_NODE_PPM):
             self._target = self._stream.pick(self._nodes)
         self._send()
 
@@ -121,7 +123,7 @@ class Client:
         assert request is not None, "there is no call to try"
         context.calls += 1
         self._attempts += 1
-        self._attempt = number = context.calls
+        self._attempt_id = number = context.calls
         now_ns = context.queue.now_ns
         for watcher in context.watchers:
             watcher.called(now_ns, self.number, number, request)
@@ -147,7 +149,7 @@ class Client:
             self._context.queue.after(self._delay_ns(), self._take_answer, number, result)
 
     def _take_answer(self, number: int, result: Result) -> None:
-        if number != self._attempt:
+        if number != self._attempt_id:
             return
         refusal = result if isinstance(result, Refusal) else None
         self._end_attempt(None if refusal is not None and refusal.code in UNKNOWN else result)
@@ -161,19 +163,20 @@ class Client:
             self._try_again(refusal.retry_after_ms * MS)
 
     def _time_out(self, number: int) -> None:
-        if number == self._attempt:
+        if number == self._attempt_id:
             self._end_attempt(None)
             self._choose_target("")
             self._try_again(0)
 
     def _end_attempt(self, result: Result | None) -> None:
-        number, self._attempt = self._attempt, 0
+        number, self._attempt_id = self._attempt_id, 0
         now_ns = self._context.queue.now_ns
         for watcher in self._context.watchers:
             watcher.answered(now_ns, self.number, number, result)
         self._seen_index = max(self._seen_index, self._recorder.answered(now_ns, number, result))
 
     def _choose_target(self, leader_id: str) -> None:
+        """Choose the node for the next attempt. `leader_id` is the hint of a refusal, or "" if there is none."""
         if leader_id and self._stream.chance(FOLLOWS_HINT_PPM):
             self._target = NodeId(leader_id)
         elif self._in_turn:
@@ -222,8 +225,8 @@ def version_needed(request: Request) -> int:
     """
     if isinstance(request, Submit):
         return max([PERIODS_SINCE, *map(first_version_with, request.transactions)])
-    is_later = isinstance(request, Ask) or (isinstance(request, Move) and request.currencies)
-    return PERIODS_SINCE if is_later else CLUSTER_VERSION_FIRST
+    needs_newer_version = isinstance(request, Ask) or (isinstance(request, Move) and request.currencies)
+    return PERIODS_SINCE if needs_newer_version else CLUSTER_VERSION_FIRST
 
 
 def origin_of(request: Request) -> bytes:

@@ -1,5 +1,8 @@
 """Carry out a plan: run a whole cluster, its clients and its faults on one queue of events.
 
+A plan lists the nodes, faults and client calls of one run. "The product" is the real bankd code that the simulated
+nodes run. V1 is the liveness guarantee in docs/reference/guarantees.md.
+
 A run has three phases:
 
 - In the safety phase, which lasts until `plan.safety_ns`, faults happen and clients call.
@@ -93,18 +96,18 @@ def violation_of(run: Callable[[], None], queue: EventQueue) -> Violation | None
     except Violation as found:
         violation = found
     except Exception as error:
-        places = " < ".join(_places(error.__traceback__))
-        violation = Violation("CRASH", f"{type(error).__name__}: {error} ({places})")
+        frames = " < ".join(_stack_frames(error.__traceback__))
+        violation = Violation("CRASH", f"{type(error).__name__}: {error} ({frames})")
     else:
         return None
     violation.at_ns = queue.now_ns
     return violation
 
 
-def _places(traceback: TracebackType | None) -> Iterator[str]:
+def _stack_frames(traceback: TracebackType | None) -> Iterator[str]:
     """Yield the places where an exception was raised, the innermost first, without the paths of this machine."""
     if traceback is not None:
-        yield from _places(traceback.tb_next)
+        yield from _stack_frames(traceback.tb_next)
         module = traceback.tb_frame.f_globals.get("__name__", "?")
         yield f"{module}.{traceback.tb_frame.f_code.co_qualname}:{traceback.tb_lineno}"
 
@@ -156,6 +159,7 @@ class Cluster:
         self.context.queue.after(CHECK_CONNECTIONS_NS, self._check_connections)
 
     def _repair(self) -> None:
+        """Begin the progress phase: end the faults, finish an upgrade, and start the two probe clients."""
         plan = self._plan
         context = self.context
         context.network.calm()
@@ -188,13 +192,13 @@ class Cluster:
         queue.run_until(queue.now_ns + REST_HEARTBEATS * product.heartbeat_ns)
         latest_ns = queue.now_ns + max(REST_ELECTION_TIMEOUTS_MAX * product.election_timeout_ns, REST_NS_MIN)
         latest_ns += self._chunks_max() * HEARTBEATS_PER_CHUNK * product.heartbeat_ns
-        self._settle(latest_ns)
+        self._run_until_at_rest(latest_ns)
         queue.run_until(queue.now_ns + REST_HEARTBEATS * product.heartbeat_ns)
         # An attempt that was given up may have arrived meanwhile, and a client whose time was up may try again.
-        self._settle(latest_ns + REST_NS_MIN)
+        self._run_until_at_rest(latest_ns + REST_NS_MIN)
         for client in self.clients:
             client.give_up_soon()
-        self._settle(latest_ns + 2 * REST_NS_MIN)
+        self._run_until_at_rest(latest_ns + 2 * REST_NS_MIN)
         if self._plan.idle_ns:
             self._idle()
         if self._checkers is not None:
@@ -209,21 +213,22 @@ class Cluster:
             if others:
                 leader.transfer_leadership(others[0], self._plan.product.election_timeout_ns)
         queue.run_until(queue.now_ns + self._plan.idle_ns)
-        self._settle(queue.now_ns + REST_NS_MIN)
+        self._run_until_at_rest(queue.now_ns + REST_NS_MIN)
 
     def _chunks_max(self) -> int:
         """Return the number of messages in the largest snapshot that a follower may still have to receive."""
         processes = [node.process for node in self.nodes.values() if node.process is not None]
         newest = [process.replica.snapshots.newest for process in processes]
         size_bytes = max((snapshot.size_bytes for snapshot in newest if snapshot is not None), default=0)
-        return -(-size_bytes // self._plan.limits.snapshot_chunk_bytes)
+        return -(-size_bytes // self._plan.limits.snapshot_chunk_bytes)  # The division rounds up.
 
-    def _settle(self, latest_ns: int) -> None:
+    def _run_until_at_rest(self, latest_ns: int) -> None:
         queue = self.context.queue
         while queue.now_ns < latest_ns and not self._is_at_rest():
             queue.run_until(queue.now_ns + self._plan.product.heartbeat_ns)
 
     def _is_at_rest(self) -> bool:
+        """Whether all clients and the operator are done, and every running member has applied all that is committed."""
         replicas = [node.process.replica for node in self.nodes.values() if node.process is not None]
         furthest = max(replicas, key=lambda replica: replica.raft.commit_index, default=None)
         members = furthest.raft.configuration.members if furthest is not None else ()

@@ -26,7 +26,7 @@ from bankd.types import DirectoryId, LogIndex, NodeId
 class StartupState:
     """What a process found on its disk. `snapshots` has those that are not known to be damaged, the newest first."""
 
-    recovered: Recovered
+    recovered: Recovered  # This has the log, the term and the vote.
     snapshots: tuple[SnapshotRef, ...] = ()
     restored: SnapshotRef | None = None  # The process begins with the state in this snapshot.
     segments: tuple[LogIndex, ...] = ()  # These are the first indexes of the log's files.
@@ -54,7 +54,12 @@ def startup_state_of(opened: Opened, disk: SimDisk) -> StartupState:
 
 
 class Watcher(Protocol):
-    """Observes every event of a run, in order. `checkers.Checkers` and `trace.ReplicaTrace` are watchers."""
+    """Observes every event of a run, in order. `checkers.Checkers` and `trace.ReplicaTrace` are watchers.
+
+    `turned` reports one iteration of a node's event loop: the events that the replica handled, and the effects that it
+    asks for. `durable` reports that the node's log writes up to `write_seq` are synced. `operation` numbers a client's
+    attempt, and its `result` is None if the outcome is unknown. `repaired` reports that the phase with faults is over.
+    """
 
     def process_started(self, now_ns: int, node: NodeId, replica: Replica, found: StartupState) -> None: ...
     def turned(

@@ -136,12 +136,12 @@ class SimDisk:
         self._stream = stream
         self._odds = odds or DiskOdds()
         self._elapsed_ns = 0
-        self._crash_at = 0  # The process ends in the operation with this number.
-        self._fail_at = 0
+        self._crash_at = 0  # The process ends in the operation with this number. 0 means never.
+        self._fail_at = 0  # The operation with this number raises `_failure`. 0 means never.
         self._failure = DiskFailed("")
-        self._failing: dict[str, DiskFailed] = {}
-        self._names: dict[Path, Inode] = {}
-        self._durable_names: dict[Path, Inode] = {}
+        self._failing: dict[str, DiskFailed] = {}  # The next operation of each of these names raises its error.
+        self._names: dict[Path, Inode] = {}  # These are the directory entries that the process sees.
+        self._durable_names: dict[Path, Inode] = {}  # These are the entries that were synced.
         self._name_changes: list[_NameChange] = []  # These changes are not synced yet. The oldest is first.
 
     # Faults
@@ -188,9 +188,9 @@ class SimDisk:
                 _set(self._durable_names, path, changed)
         self._name_changes.clear()
         # A file is lost if one of its parent directories did not survive.
-        directories = {_above(path): path.parent for path in self._durable_names}
-        lost = {name for name, directory in directories.items() if _missing(self._durable_names, directory)}
-        self._names = {path: inode for path, inode in self._durable_names.items() if _above(path) not in lost}
+        directories = {_parent_of(path): path.parent for path in self._durable_names}
+        lost = {name for name, directory in directories.items() if _missing_directories(self._durable_names, directory)}
+        self._names = {path: inode for path, inode in self._durable_names.items() if _parent_of(path) not in lost}
         self._durable_names = dict(self._names)
 
     def flip_durable_bit(self, stream: Stream) -> Flip | None:
@@ -232,7 +232,7 @@ class SimDisk:
         """End the process, and replace all files by these, durably."""
         self.wipe()
         for path, content in files.items():
-            self._names.update(dict.fromkeys(_missing(self._names, path.parent), _DIRECTORY))
+            self._names.update(dict.fromkeys(_missing_directories(self._names, path.parent), _DIRECTORY))
             self._names[path] = Inode.of(content)
         self._durable_names = dict(self._names)
 
@@ -311,10 +311,10 @@ class SimDisk:
     def listdir(self, path: Path) -> list[str]:
         self._find(path, "listdir")
         directory = path.as_posix()
-        return sorted(name.name for name in self._names if _above(name) == directory)
+        return sorted(name.name for name in self._names if _parent_of(name) == directory)
 
     def mkdir(self, path: Path) -> None:
-        missing = _missing(self._names, path)
+        missing = _missing_directories(self._names, path)
         self.operate("mkdir", path, takes_room=bool(missing))
         for directory in missing:
             self._change((directory, _DIRECTORY))
@@ -381,13 +381,13 @@ def _set(names: dict[Path, Inode], path: Path, inode: Inode | None) -> None:
         names[path] = inode
 
 
-def _above(path: Path) -> str:
+def _parent_of(path: Path) -> str:
     """Return the directory of a path as a string, because paths are slow to compare."""
     above, slash, _ = path.as_posix().rpartition("/")
     return above or slash or "."
 
 
-def _missing(names: Mapping[Path, Inode], directory: Path) -> list[Path]:
+def _missing_directories(names: Mapping[Path, Inode], directory: Path) -> list[Path]:
     """Return the directories on this path that do not exist, starting with the one nearest to the root."""
     above = [directory, *directory.parents][:-1]  # The last parent is the root or the working directory.
     return [path for path in reversed(above) if path not in names]

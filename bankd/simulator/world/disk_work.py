@@ -18,7 +18,7 @@ from bankd.storage.replica.jobs import JobQueue, Work, next_step
 GROUP_WRITES_MAX: Final = 1024
 SLICE_NS: Final = 1_000_000  # Encoding or restoring one block of a snapshot takes this long.
 
-Later = Callable[[int, Callable[[], None]], None]
+Later = Callable[[int, Callable[[], None]], None]  # It takes a delay in nanoseconds, and the action to call after it.
 
 
 class LogWriter:
@@ -39,8 +39,8 @@ class LogWriter:
         self._waiting: deque[Persist] = deque()
         self._group: Sequence[Persist] = ()  # This group is being written.
         self._sync_ns = 0
-        self._filling: Iterator[None] | None = None
-        self._filled_for = 0  # The successor of this segment was the last to be filled.
+        self._preallocation: Iterator[None] | None = None
+        self._preallocated_after = 0  # The successor of this segment was the last to be filled.
 
     def submit(self, persist: Persist) -> None:
         """Queue a write. If it begins immediately, this raises the DiskFailed or PowerLost of the disk."""
@@ -64,27 +64,30 @@ class LogWriter:
         group, self._group = self._group, ()
         self._report(group)
         self._begin_groups()
-        if self._wal.sequence != self._filled_for:
-            self._filled_for = self._wal.sequence
-            if self._filling is None:
-                self._filling = self._wal.preallocate_next()
-                self._fill()
+        if self._wal.sequence != self._preallocated_after:
+            self._preallocated_after = self._wal.sequence
+            if self._preallocation is None:
+                self._preallocation = self._wal.preallocate_next()
+                self._preallocate_step()
 
     def _report(self, group: Sequence[Persist]) -> None:
         self._durable(group[-1].write_seq, [message for write in group for message in write.then_send])
 
-    def _fill(self) -> None:
-        assert self._filling is not None, "no segment is being filled"
+    def _preallocate_step(self) -> None:
+        assert self._preallocation is not None, "no segment is being filled"
         # Run one step of the preallocation, and schedule the next step.
-        for _ in self._filling:
-            self._later(self._disk.take_elapsed(), self._fill)
+        for _ in self._preallocation:
+            self._later(self._disk.take_elapsed(), self._preallocate_step)
             return
-        self._filling = None
+        self._preallocation = None
 
 
 def run_jobs(jobs: JobQueue, disk: SimDisk, later: Later) -> None:
-    """Run the jobs of a queue as they come, for as long as the process runs. Each step is one event."""
-    in_progress: list[Work[None]] = []
+    """Run the jobs of a queue as they come, for as long as the process runs. Each step is one event.
+
+    A job is a generator. It yields a function that does disk I/O, or None after a slice of CPU work.
+    """
+    in_progress: list[Work[None]] = []  # This has the running job, or is empty.
 
     def begin() -> None:
         if not in_progress and (work := jobs.next_work()) is not None:

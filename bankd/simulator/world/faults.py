@@ -1,6 +1,9 @@
 """Carry out the faults of a plan: when each begins, what it does, and when it ends.
 
 All faults end with the safety phase, the first phase of a run. Only the nodes in `Plan.stays_down` stay down.
+
+`plans/plan.py` defines and explains each kind of fault. `cluster.py` calls `Faults.schedule` once, before the run
+begins.
 """
 
 from collections.abc import Mapping
@@ -57,6 +60,7 @@ class Faults:
     def schedule(self) -> None:
         for fault in self._plan.faults:
             if fault.at_ns < self._plan.safety_ns:
+                # An `OlderCopy` begins when the copy is taken. The copy replaces the directory later, at `at_ns`.
                 begins_ns = fault.taken_ns if isinstance(fault, OlderCopy) else fault.at_ns
                 self._queue.at(begins_ns, self._begin, fault)
 
@@ -132,6 +136,7 @@ class Faults:
                 watcher.bit_flipped(self._queue.now_ns, node.name, flip)
 
     def _length_ns(self, fault: LastingFault) -> int:
+        """Return the duration of a fault, cut off at the end of the safety phase unless its node stays down."""
         if isinstance(fault, NodeFault) and fault.node in self._plan.stays_down:
             return fault.for_ns
         return min(fault.for_ns, self._plan.safety_ns - fault.at_ns)

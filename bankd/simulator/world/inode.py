@@ -108,12 +108,14 @@ class Inode:
         return self.current[sector : sector + SECTOR] != self.durable[sector : sector + SECTOR]
 
     def _keep(self, start: int, end: int) -> None:
+        """Copy a range of bytes from the page cache to the disk."""
         if start > len(self.durable):
             self.durable.extend(bytes(start - len(self.durable)))
         written = self.current[start:end]
         self.durable[start : start + len(written)] = written
 
     def _keep_part(self, sector: int, part: slice) -> None:
+        """Tear a sector: only `part` of it gets the new bytes. `sector` is its offset in the file."""
         after = self.current[sector : sector + SECTOR]
         torn = self.durable[sector : sector + len(after)].ljust(len(after), b"\0")
         torn[part] = after[part]

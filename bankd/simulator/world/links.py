@@ -13,6 +13,7 @@ from bankd.simulator.world.random import Stream
 
 TAIL_FACTOR: Final = 9  # The slowest message is late by this many typical delays.
 # The possible extra delays, in units of 2**-20 typical delays: TAIL_FACTOR * x**8 for 1,024 values of x in [0, 1).
+# x is draw / 2**10, so x**8 is draw**8 / 2**80. A shift by 60 instead of 80 leaves the factor 2**20.
 TAIL: Final = tuple(TAIL_FACTOR * draw**8 >> 60 for draw in range(1024))
 
 
@@ -24,7 +25,10 @@ def drawn_delay_ns(typical_ns: int, stream: Stream) -> int:
 
 @attrs.define(eq=False)
 class Path:
-    """The delay and the fault rates of one link, with the random stream that decides what happens to each message."""
+    """The delay and the fault rates of one link, with the random stream that decides what happens to each message.
+
+    The rates are in parts per million. `last_arrival_ns` is the arrival of the last message that kept its order.
+    """
 
     stream: Stream
     typical_ns: int
@@ -34,7 +38,10 @@ class Path:
     last_arrival_ns: int = 0
 
     def arrivals_ns(self, now_ns: int, storm: Storm | None = None) -> list[int]:
-        """Return the time at which each copy of a message arrives. The list is empty if the message is lost."""
+        """Return the time at which each copy of a message arrives. The list is empty if the message is lost.
+
+        A `storm` is a temporary fault that replaces the link's own rates and delays.
+        """
         stream = self.stream
         if storm is not None:
             copies = 0 if stream.chance(storm.loss_ppm) else 1 + stream.chance(storm.duplicate_ppm)

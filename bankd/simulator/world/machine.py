@@ -1,5 +1,9 @@
 """A simulated machine: its disk, its clocks, and the process that starts and ends on it.
 
+`cluster.py` creates one machine for each node. The network delivers messages to it, and `faults.py` injects faults. A
+*founder* is an initial member of the cluster. A node that has lost data must *refill*: it counts for no quorum until a
+leader has sent it the log again. A `Hello` is the handshake message of a connection.
+
 Everything that happens in a process goes through `_enter`. It knows whether the process has ended or is suspended, and
 ends it when its disk fails or the machine loses power in the middle of a disk operation. A process that ended by itself
 starts again after a while, as under a supervisor. It stays down if it refuses its data directory, because only an
@@ -56,7 +60,7 @@ Action = Callable[..., None]
 class Ending:
     """How the process ends when its disk ends it, and how long it stays down."""
 
-    power: bool = False
+    power: bool = False  # The machine also loses power, so unsynced writes may be lost.
     for_ns: int = SUPERVISOR_NS
 
 
@@ -92,14 +96,15 @@ class Machine:
         self._has_space = True
         # If this is set, the last process lost data, and the next one must refill.
         self._loss: MustRefill | None = None
+        # This has how often this node has started, according to each peer.
         self._believed_starts: dict[NodeId, int] = {}
         self._ending = Ending()
         self._down_until_ns = 0
         self._is_refused = False  # The node has refused the data directory.
-        self._frozen_until_ns = 0
+        self._frozen_until_ns = 0  # This is 0 unless the process is suspended.
         self._held: list[tuple[Process, Action]] = []  # These actions wait until the process is resumed.
         self._hung_until_ns = 0
-        self._held_by_disk: list[tuple[Process, Action]] = []
+        self._held_by_disk: list[tuple[Process, Action]] = []  # These actions wait until the disk no longer hangs.
         self._operations = 0  # This is the number of the latest disk operation.
         self._in_progress: dict[int, tuple[Process, Action]] = {}  # This has the action that follows each operation.
         context.network.attach(self.name, self)
@@ -216,7 +221,7 @@ class Machine:
             self._believed_starts = {}
         boots_seen = max(self._believed_starts.values(), default=0)
         opened = open_disk(self.config, self.disk, self._new_u64, loss, boots_seen, self._admission(), self.version_max)
-        self.disk.take_elapsed()
+        self.disk.take_elapsed()  # Discard the time of these disk operations, because a start takes no time.
         limits = self.limits
         replica = make_replica(
             self.config,
@@ -263,7 +268,8 @@ class Machine:
 
     def _end(self, why: str) -> None:
         ending, self._ending = self._ending, Ending()
-        was_up, self.process = self.process is not None, None
+        was_up = self.process is not None
+        self.process = None
         self._frozen_until_ns = 0
         self._held.clear()
         self._held_by_disk.clear()
@@ -278,7 +284,8 @@ class Machine:
         self._stay_down(ending.for_ns)
 
     def _refuse_start(self, error: NodeError) -> None:
-        for_ns, self._ending = self._ending.for_ns, Ending()
+        for_ns = self._ending.for_ns
+        self._ending = Ending()
         self.disk.end_process()
         for watcher in self._context.watchers:
             watcher.start_refused(self._context.queue.now_ns, self.name, error)

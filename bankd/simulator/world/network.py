@@ -6,8 +6,8 @@ network counts them.
 - A partition loses messages that are in transit, too.
 - A link holds `IN_TRANSIT_MAX` messages, as a connection holds a number of bytes. The others are lost, and the sender's
   replica hears once that the peer is unreachable, as when a connection breaks.
-- A process that starts connects with all others that run, and they with it. Both check each other's Hello, as real
-  nodes do (`peers`). If one refuses the other, it says so, and no message passes between them.
+- A process that starts connects with all others that run, and they with it. Both check each other's handshake message
+  (`Hello`), as real nodes do (`peers`). If one refuses the other, it says so, and no message passes between them.
 - Where members change, nodes also open and close connections as real nodes do (`check_connections`).
 - A message to one data directory never reaches another directory with the same node id.
 
@@ -77,17 +77,17 @@ class Link:
 
     sender: NodeId
     receiver: NodeId
-    path: Path
-    cuts: int = 0
-    refused: bool = False
+    path: Path  # This decides the delay, loss and duplication of each message.
+    cuts: int = 0  # This counts the active partitions, which drop all messages.
+    refused: bool = False  # One of the two nodes has refused or closed the connection.
     accepted: Hello | None = None  # The receiver accepted the connection with this Hello of the sender.
     answered: Hello | None = None  # This Hello of the receiver tells the sender which versions it reads.
     directories: tuple[DirectoryId, DirectoryId] | None = None  # These are the directories at both ends.
-    clogs: int = 0
-    storms: list[Storm] = attrs.field(factory=list)
+    clogs: int = 0  # This counts the active clogs, which hold messages back until they end.
+    storms: list[Storm] = attrs.field(factory=list)  # A storm adds loss, duplication and delay. The latest applies.
     held: list[tuple[Action, tuple[object, ...]]] = attrs.field(factory=list)  # A clog holds these messages back.
-    in_progress: int = 0
-    overflowed: bool = False
+    in_progress: int = 0  # This counts the messages in transit.
+    overflowed: bool = False  # The sender has been told that the link is full.
 
     @property
     def closed(self) -> bool:
@@ -166,22 +166,20 @@ class Network:
 
     def _shake_hands(self, dialer: NodeId, acceptor: NodeId) -> None:
         """Let both nodes check each other's Hello. If the acceptor refuses, the dialer is told why."""
-        link, ours, theirs = (
-            self._links[dialer][acceptor],
-            self._endpoints[dialer].peers,
-            self._endpoints[acceptor].peers,
-        )
+        link = self._links[dialer][acceptor]
+        dialer_peers = self._endpoints[dialer].peers
+        acceptor_peers = self._endpoints[acceptor].peers
         link.refused, link.accepted, link.answered = True, None, None
-        if not ours.wants(acceptor):
+        if not dialer_peers.wants(acceptor):
             return
-        hello, answer = ours.hello(), theirs.hello()
-        refusal = theirs.check_dialer(hello)
+        hello, answer = dialer_peers.hello(), acceptor_peers.hello()
+        refusal = acceptor_peers.check_dialer(hello)
         if refusal is not None:
             self._endpoints[dialer].receive_refusal(acceptor, refusal, hello)
-        elif ours.check_acceptor(answer) is None:
+        elif dialer_peers.check_acceptor(answer) is None:
             directories = hello.directory_id, answer.directory_id
             if link.directories not in (None, directories):
-                link = self._replace(link)
+                link = self._replace(link)  # One end has a new data directory.
             link.refused, link.accepted, link.answered, link.directories = False, hello, answer, directories
 
     def _replace(self, old: Link) -> Link:

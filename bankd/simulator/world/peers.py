@@ -1,4 +1,9 @@
-"""Decide which peers a simulated process accepts, with the product's own address book and handshake checks."""
+"""Decide which peers a simulated process accepts, with the product's own address book and handshake checks.
+
+`network.py` calls these checks when it connects two nodes. The *dialer* opens the connection to the *acceptor*, and
+each sends a `Hello` with its identity and the number of its starts. A peer that remembers a later start can so detect a
+data directory that was replaced by an older copy. An *unlisted* peer has connected, but is not in the address book.
+"""
 
 from collections.abc import Callable, Collection
 from typing import Final
@@ -46,6 +51,7 @@ class Peers:
         self.follow_members()
 
     def follow_members(self) -> None:
+        """Update the address book from Raft's current configuration."""
         raft = self._replica.raft
         self._book.set_members(raft.possible_members, dict(raft.configuration.directory_ids))
 

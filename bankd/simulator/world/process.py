@@ -6,6 +6,9 @@ module supplies simulated ones.
 
 A turn takes no simulated time. To simulate batching, a node may delay each turn by `NodeTraits.turn_ns`. All events
 that arrive during the delay are handled in the same turn.
+
+The *watchers* are the checkers and the trace of the run. A *bundle* joins several client calls into one request.
+*History files* hold old transfers that have left the memory. A leader *refills* a node that has lost data.
 """
 
 from collections import defaultdict
@@ -298,6 +301,7 @@ class Process:
                 self._turn()
 
     def _release_appends(self, at_ns: int) -> None:
+        """Send the appends that the leader has held back in order to batch them."""
         if at_ns == self._releases_ns:  # Otherwise another timer has replaced this one.
             self._releases_ns = NEVER_NS
             self._turns.spare_appends.release()
@@ -305,6 +309,7 @@ class Process:
     # `Turns` calls the following methods.
 
     def ready(self, stepped: Sequence[Event], now_ns: int) -> Effects:
+        """Collect the replica's effects after it has handled the events in `stepped`, and show both to the watchers."""
         world_ns = self._context.queue.now_ns
         # The ledger has separate code for large batches, and a fast path for transactions. Simulated clients send only
         # small batches. So nodes with an even number treat every batch as large, and turn the fast path off. The
@@ -353,8 +358,10 @@ class Process:
                 raise NodeRemoved(event.sender, str(event.index))
 
     def keep(self, effects: Effects) -> None:
+        """Pass the effects on to the manager of snapshots and history files."""
         self.manager.handle_effects(effects)
 
     @property
     def needs_every_tick(self) -> bool:
+        """Whether forwarded calls are waiting, whose deadlines `_tick` must check."""
         return self._forwarded_count.waiting > 0

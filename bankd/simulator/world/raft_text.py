@@ -98,6 +98,7 @@ def _content(message: Message) -> str:
 
 
 def _refill(message: Message) -> str:
+    """Describe the fields about a refill, in which a leader restores a node that lost data. Return "" without one."""
     match message:
         case HeartbeatRequest(refilling=nonce, barrier_index=barrier_index) if nonce:
             return f", refill #{nonce} has barrier {barrier_index}" + (" of every voter" if message.unanimous else "")

@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 
 T = TypeVar("T")
 
-PPM: Final = 1_000_000
+PPM: Final = 1_000_000  # Probabilities are in parts per million, so this is certainty.
 _MASK: Final = 2**64 - 1
 _STEP: Final = 0x9E3779B97F4A7C15  # This is 2**64 divided by the golden ratio, and it is odd.
 
@@ -36,7 +36,7 @@ class Stream:
     def below(self, bound: int) -> int:
         """Return a number n with 0 <= n < bound. All are equally likely."""
         assert bound > 0, f"nothing is below {bound}"
-        return self.u64() * bound >> 64
+        return self.u64() * bound >> 64  # This scales the range [0, 2**64) down to [0, bound).
 
     def between(self, low: int, high: int) -> int:
         """Return a number n with low <= n <= high."""

@@ -1,5 +1,8 @@
 """Record the calls of a run as a history, for the checkers that see only what clients asked and got.
 
+Each simulated client calls `called` and `answered` for every attempt. This module converts the requests and responses
+to the types of `history/records.py`.
+
 Limits:
 - A history has no memos, references or labels of transactions. It has value dates only if the run closes periods, and
   only on legs. If a call differs from the recorded one by these four alone, its outcome is recorded as unknown.
@@ -52,34 +55,36 @@ class HistoryRecorder:
         legs = (leg for submit in submits for transaction in submit.transactions for leg in transaction.legs)
         self._needs_value_dates = any(leg.kind is LegKind.CLOSE_PERIOD for leg in legs)
         # This maps the number of a call in progress to its places in the history: one for each transaction.
-        self._places: dict[int, range] = {}
+        self._record_indexes: dict[int, range] = {}
 
     def called(self, now_ns: int, client: int, number: int, request: Request) -> None:
         operations = self._operations(request) if self._is_recording else []
-        self._places[number] = range(len(self.history), len(self.history) + len(operations))
+        self._record_indexes[number] = range(len(self.history), len(self.history) + len(operations))
         self.history += [Record(client, operation, now_ns) for operation in operations]
 
     def answered(self, now_ns: int, number: int, result: Result | None) -> LogIndex:
         """Record the end of a call, whose result is None if it is unknown. Return the answer's log index, or 0."""
-        places = self._places.pop(number)
+        record_indexes = self._record_indexes.pop(number)
         if isinstance(result, TransactionsDone):
-            for place, outcome in zip(places, result.outcomes, strict=self._is_recording):
-                self._answer(place, now_ns, self._transacted(outcome), _times(outcome))
+            for record_index, outcome in zip(record_indexes, result.outcomes, strict=self._is_recording):
+                self._answer(record_index, now_ns, self._transacted(outcome), _times(outcome))
             return max(outcome.index for outcome in result.outcomes)
         if result is None or (answer := self._result(result)) is None:
             return LogIndex(0)
         index = result.index if isinstance(result, TransfersDone | ReadDone) else None
-        for place in places:
-            self._answer(place, now_ns, answer, _times(result), None if isinstance(answer, records.Refused) else index)
+        for record_index in record_indexes:
+            self._answer(
+                record_index, now_ns, answer, _times(result), None if isinstance(answer, records.Refused) else index
+            )
         return index or LogIndex(0)
 
     def _answer(
-        self, place: int, now_ns: int, result: records.Result | None, times: Times, index: LogIndex | None = None
+        self, record_index: int, now_ns: int, result: records.Result | None, times: Times, index: LogIndex | None = None
     ) -> None:
         if result is not None:
-            record = self.history[place]
+            record = self.history[record_index]
             times = times if self._needs_times else {}
-            self.history[place] = attrs.evolve(record, return_ns=now_ns, result=result, index=index, times=times)
+            self.history[record_index] = attrs.evolve(record, return_ns=now_ns, result=result, index=index, times=times)
 
     def _operations(self, request: Request) -> list[Operation]:
         match request:
@@ -128,7 +133,8 @@ class HistoryRecorder:
 
     def _moved(self, done: TransfersDone) -> records.Moved | None:
         details = done.details.items()
-        differs = {row: self._recorded(detail.differs) for row, detail in details if detail.differs}
+        differs = {row: self._recorded_fields(detail.differs) for row, detail in details if detail.differs}
+        # An empty tuple is an id conflict only in fields that the history leaves out.
         if not all(differs.values()) or any(map(self._is_unexplained, done.outcomes)):
             return None
         return records.Moved(
@@ -142,9 +148,9 @@ class HistoryRecorder:
     def _transacted(self, done: TransactionDone) -> records.Result | None:
         if done.reason is not None:
             return records.Transacted(done.reason, done.index, done.leg, done.available, done.amounts)
-        return records.Conflict(differs) if (differs := self._recorded(done.differs)) else None
+        return records.Conflict(differs) if (differs := self._recorded_fields(done.differs)) else None
 
-    def _recorded(self, fields: tuple[str, ...]) -> tuple[str, ...]:
+    def _recorded_fields(self, fields: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(field for field in fields if field not in self._unrecorded)
 
     def _is_unexplained(self, status: int) -> bool:
@@ -158,7 +164,9 @@ def _times(answer: Result | TransactionDone) -> Times:
         case TransactionDone():
             return {answer.index: answer.time_ns}
         case TransfersDone():
-            return {answer.index: answer.time_ns} | {one.index: one.time_ns for one in answer.details.values()}
+            return {answer.index: answer.time_ns} | {
+                row_detail.index: row_detail.time_ns for row_detail in answer.details.values()
+            }
         case ReadDone(answer=TransferFound(record=row)):
             return {row.index: row.time_ns}
         case _:

@@ -67,7 +67,7 @@ class Trace:
     def lines(self, among: Collection[str] | None = None) -> list[str]:
         """Return the last notes of the world and of these columns, or of all columns. The oldest comes first."""
         columns = [column for column in self._notes if among is None or column in among or column == WORLD]
-        indents = {column: " " * COLUMN_WIDTH * min(place, COLUMNS_MAX) for place, column in enumerate(columns)}
+        indents = {column: " " * COLUMN_WIDTH * min(position, COLUMNS_MAX) for position, column in enumerate(columns)}
         notes = sorted(note for column in columns for note in self._notes[column])
         head = "   time (s)  " + "".join(column.ljust(COLUMN_WIDTH) for column in columns).rstrip()
         return [head, *(f"{at_ns / 1e9:11.6f}  {indents[column]}{words}" for _, at_ns, column, words in notes)]
@@ -96,15 +96,16 @@ class ReplicaTrace(Trace):
         self.note(now_ns, node, f"{node} starts {restored}{log}, term {state.term} vote {state.voted_for or 'none'}")
 
     def turned(self, now_ns: int, node: NodeId, replica: Replica, events: Sequence[Event], effects: Effects) -> None:
+        """Describe one iteration of a node's event loop. A snapshot is "sealed" once it is complete and durable."""
         raft = replica.raft
         self.count(now_ns, node, len(events), raft.term, raft.commit_index, len(effects.send_now))
-        for taken in events:
-            if isinstance(taken, SnapshotSealed | SnapshotReceived):
-                did = "sealed" if isinstance(taken, SnapshotSealed) else "received"
-                size = f"{taken.snapshot.size_bytes} bytes"
-                self.note(now_ns, node, f"{node} {did} snapshot {taken.snapshot.index}: {size}")
-            elif isinstance(taken, SnapshotFailed):
-                self.note(now_ns, node, f"{node} gave up its snapshot: {taken.reason}")
+        for handled in events:
+            if isinstance(handled, SnapshotSealed | SnapshotReceived):
+                did = "sealed" if isinstance(handled, SnapshotSealed) else "received"
+                size = f"{handled.snapshot.size_bytes} bytes"
+                self.note(now_ns, node, f"{node} {did} snapshot {handled.snapshot.index}: {size}")
+            elif isinstance(handled, SnapshotFailed):
+                self.note(now_ns, node, f"{node} gave up its snapshot: {handled.reason}")
         if effects.snapshot_due is not None:
             self.note(now_ns, node, f"{node} begins snapshot {effects.snapshot_due.index}")
         for wanted in effects.wanted:

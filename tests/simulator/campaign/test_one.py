@@ -15,7 +15,7 @@ from bankd.core.gossip.local_member import LocalMember
 from bankd.core.raft.log import RaftLog
 from bankd.simulator.campaign import one
 from bankd.simulator.campaign.run import CLUSTERS, GOSSIP, Broken, Seed
-from bankd.simulator.world.cluster import _places
+from bankd.simulator.world.cluster import _stack_frames
 from bankd.simulator.world.gossip import plan as gossip_plan
 from bankd.simulator.world.plans.plan import Crash, Freeze, Move, Open, Operation, Plan
 from bankd.types import AccountId, NodeId, TxId
@@ -245,4 +245,4 @@ def test_crash_names_its_functions_without_paths():
     with pytest.raises(KeyError) as crash:
         fail()
     outer = f"{__name__}.test_crash_names_its_functions_without_paths"
-    assert [place.partition(":")[0] for place in _places(crash.tb)] == [f"{outer}.<locals>.fail", outer]
+    assert [place.partition(":")[0] for place in _stack_frames(crash.tb)] == [f"{outer}.<locals>.fail", outer]

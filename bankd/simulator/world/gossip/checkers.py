@@ -1,5 +1,9 @@
 """Check what gossip members believe about each other (G1).
 
+The protocol is SWIM. A `Claim` is a statement about one member: its state at an incarnation. A *turn* is one iteration
+of a member's event loop, and a *period* is SWIM's protocol period. A *twin* is a second process that uses a member's
+name. A member is *disturbed* while a fault could make others rightly suspect it.
+
 After each turn that changed something, and once in a period, `GossipChecker` compares the beliefs of a member with the
 facts and with its earlier beliefs:
 
@@ -50,7 +54,7 @@ MESSAGE_HEAD_BYTES: Final = 1_000
 IDLE_MESSAGES: Final = 3  # An idle member may send this many messages in a period.
 PUSH_PULL_SCALE_MIN: Final = 32  # up to this size every member starts push/pulls equally often; beyond it, less often
 
-Life = tuple[NodeId, DirectoryId]  # a member's identity: its name and its data directory
+Identity = tuple[NodeId, DirectoryId]  # a member's identity: its name and its data directory
 
 
 class GossipLimits:
@@ -85,7 +89,7 @@ class View:
 
     claims: dict[NodeId, Claim] = attrs.field(factory=dict)
     # The incarnation at which each member died or left. It is kept even after the process forgets the member.
-    gone_at: dict[Life, int] = attrs.field(factory=dict)
+    gone_at: dict[Identity, int] = attrs.field(factory=dict)
     looked_ns: int = 0
 
 
@@ -97,8 +101,8 @@ class GossipChecker(Watcher):
         self._hosts = hosts
         self._safety_ns = plan.safety_ns
         self._is_lossy = plan.network.loss_ppm > LOSS_PPM_MAX
-        self._incarnations: dict[Life, int] = {}  # the highest that each member had
-        self._left: set[tuple[Life, int]] = set()  # at which incarnations members left
+        self._incarnations: dict[Identity, int] = {}  # the highest that each member had
+        self._left: set[tuple[Identity, int]] = set()  # at which incarnations members left
         self._views: dict[NodeId, View] = {}
         self._undisturbed_ns = dict.fromkeys(plan.nodes, 0)  # when each member's last disturbance ends
         self._calm_ns = 0  # the end of the last storm
@@ -130,6 +134,7 @@ class GossipChecker(Watcher):
         self._undisturbed_ns[node] = max(self._undisturbed_ns[node], until_ns)
 
     def process_started(self, now_ns: int, host: Host) -> None:
+        # A twin is not in `_hosts`.
         if self._hosts[host.name] is host:
             self._views[host.name] = View()
 
@@ -142,7 +147,7 @@ class GossipChecker(Watcher):
             view = self._views[host.name]
             if ready.events or now_ns - view.looked_ns >= self._limits.period_ns:
                 view.looked_ns = now_ns
-                self._look(now_ns, host, view)
+                self._check_view(now_ns, host, view)
 
     def _note_claim(self, host: Host, claim: Claim) -> None:
         identity = (host.name, host.directory_id)
@@ -152,7 +157,7 @@ class GossipChecker(Watcher):
 
     # Beliefs
 
-    def _look(self, now_ns: int, host: Host, view: View) -> None:
+    def _check_view(self, now_ns: int, host: Host, view: View) -> None:
         claims = view.claims
         known = host.known
         for node, member in known.items():

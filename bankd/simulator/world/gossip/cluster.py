@@ -5,6 +5,9 @@
     rest        as long as a suspicion may last: no member may change its view, and few messages may be sent (B1)
 
 Exceptions of the product are violations, too, and called CRASH.
+
+The plan lists the members and faults of one simulated run, and "the product" is bankd's real implementation of SWIM. A
+member agrees with the facts if it sees exactly the running members as alive.
 """
 
 import re

@@ -1,5 +1,8 @@
 """Draw the plan of a gossip cluster from a seed: every run gets its own mix of faults (see `world/draw/plan.py`).
 
+To *draw* is to generate from a seeded random stream. `gossip/plan.py` explains the classes of faults, which happen in
+the first `safety_ns` of a run. `seed` is the random seed, whereas `seeds` are the members through which others join.
+
 Most clusters are small, because most faults need only three members. Some have 50 members, a few have 200 and little
 time. The product promises to survive everything that is drawn.
 
@@ -78,6 +81,7 @@ def broken_links(draw: Draw) -> Iterator[Fault]:
     if len(draw.nodes) > 3:
         for at_ns, for_ns in draw.times():
             one, other, *_ = draw.stream.shuffled(draw.nodes)
+            # The slice breaks the link in one direction, or in both.
             yield BrokenLinks(at_ns, 10 * for_ns, ((one, other), (other, one))[: draw.stream.between(1, 2)])
 
 

@@ -1,6 +1,6 @@
 """Carry out the faults of a plan for a gossip cluster: when each begins, what it does, and when it ends.
 
-All faults end with the safety phase, except the absence of members that stay down.
+All faults end with the first phase of the run, at `plan.safety_ns`, except the absence of members that stay down.
 
 A forged message arrives under the name of a running member. The receiver can detect it, and must change nothing. The
 exception is `Forged.SLANDER`, a false report that a member is dead, which looks like an honest message.
@@ -43,7 +43,7 @@ from bankd.types import ClusterId, DirectoryId, NodeId
 from bankd.wire.peers.gossip_codec import decode_gossip_message, encode_gossip_message
 
 FOREVER_NS: Final = 10**18
-LABELS: Final = 1_000
+LABELS: Final = 1_000  # A forged claim has this many labels, which is more than a member may have.
 
 
 @attrs.define(eq=False)
@@ -99,6 +99,7 @@ class Faults:
                 assert_never(fault)
 
     def _begin_twin(self, node: NodeId, for_ns: int) -> None:
+        """Run a second process under this member's name for `for_ns`, with its own address and data directory."""
         plan, queue = self.plan, self.context.queue
         twin = Host(node, f"{node}-twin-{queue.now_ns}:7401", plan.seed, plan.drift_ppm_max, self.context)
         twin.start()

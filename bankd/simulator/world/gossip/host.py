@@ -1,7 +1,8 @@
 """One simulated machine and its process, which drives a `Mesh` as a node does.
 
-In a turn, the process handles all waiting messages, fires the timers that are due, and sends what the mesh returns.
-After a pause, either messages or timers may come first, because an operating system promises no order between them.
+`Mesh` is bankd's implementation of SWIM, a state machine without I/O. In each iteration of its event loop, a *turn*,
+the process handles all waiting messages, fires the timers that are due, and sends what the mesh returns. After a pause,
+either messages or timers may come first, because an operating system promises no order between them.
 """
 
 from collections.abc import Mapping, Sequence
@@ -53,6 +54,7 @@ class Host:
         self.address = address
         self.mesh: Mesh | None = None
         self.directory_id = DirectoryId(0)
+        # Members are named "n1", "n2" and so on.
         self.role = MemberRole.VOTER if int(name[1:]) <= VOTERS else MemberRole.OBSERVER
         self._seed = seed
         self._context = context
@@ -65,7 +67,7 @@ class Host:
         self._waiting: list[GossipMessage] = []
         self._turn_is_due = False
         self._timer_at_ns = 0  # 0: no timer is set
-        self.wipe()
+        self.wipe()  # This draws the id of the first data directory.
 
     @property
     def runs(self) -> bool:
@@ -188,6 +190,7 @@ class Host:
             self._turn(mesh)
 
     def _turn_late(self, mesh: Mesh) -> None:
+        """Take a turn that a `Busy` fault has delayed, unless the process has ended or is paused."""
         if self.mesh is mesh:
             self._turn_is_due = False
             if not self._pauses:
@@ -218,6 +221,7 @@ class Host:
             self._context.queue.after(delay_ns, self._wake, mesh, wakes_ns)
 
     def _wake(self, mesh: Mesh, wakes_ns: int) -> None:
+        """Handle a timer, unless its process has ended or an earlier timer has replaced it."""
         if self.mesh is mesh and wakes_ns == self._timer_at_ns:
             self._timer_at_ns = 0
             self._turn_soon()
