@@ -9,7 +9,16 @@ from typing import Any, cast
 
 import attrs
 
-from bankd.client import Account, AccountsPage, ChangesPage, Hold, Transaction, TransactionRequest, TransfersPage
+from bankd.client import (
+    Account,
+    AccountsPage,
+    ChangesPage,
+    Hold,
+    Transaction,
+    TransactionRequest,
+    Transfer,
+    TransfersPage,
+)
 from bankd.client.toolkit.lookups import Sources, as_source
 from bankd.errors import BankError, Code, HoldNotFound, Refusal, TransferNotFound
 from bankd.sql.core.database import BATCH_ROWS
@@ -25,6 +34,9 @@ class Bank:
     async def get_transaction(self, tx_id: str) -> Transaction | None:
         """Return what the bank has under an id. The read is linearizable, whatever the client's read mode is."""
         return cast("Transaction | None", await _result(self.client.get_transaction(tx_id)))
+
+    async def get_transfer_status(self, tx_id: str) -> Transfer | None:
+        return cast("Transfer | None", await _result(self.client.get_transfer_status(tx_id)))
 
     async def get_hold(self, hold_id: str) -> Hold | None:
         return cast("Hold | None", await _result(self.client.get_hold(hold_id, read=LINEARIZABLE)))

@@ -93,6 +93,39 @@ def test_only_payments_under_the_orders_id_that_have_money_left_are_pointed_out(
 
 
 @once
+def test_captured_hold_is_pointed_out_once_unless_its_capture_is_reversed(app, ledger):
+    with lost_by_database(app):
+        order(app)
+        for hold, capture in {"order:1:a": "payout", "order:1:b": "reversed", "order:1:c": "order:1:paid"}.items():
+            app.pay(hold, [legs.hold("ann", "bob", 1)], then=None)
+            app.pay(capture, [legs.capture(hold, source="ann", target="bob")], then=None)
+        ledger.reverse("reversed")
+        refund(app)
+    assert pointed_out(result := app.outbox.repair()) == ["order:1:royalty", "order:1:a", "order:1:paid"]
+    assert f"order:1:a  {ADVICE}; its hold was captured by payout\n" in str(result)
+
+
+@once
+@pytest.mark.parametrize(("refunded", "to_check"), [(10, ["order:1:share", "order:1:share:fee"]), (1, [])])
+def test_follow_up_of_a_follow_up_is_pointed_out_with_it(app, ledger, refunded, to_check):
+    def pay_share(session, tx, data):
+        if tx.legs[0].reversed < tx.legs[0].amount:
+            app.add(session, move("bob", "cy", 3), tx_id=f"{tx.tx_id}:share", then="share")
+
+    def pay_fee(session, tx, data):
+        app.add(session, move("bob", "cy", 1), tx_id=f"{tx.tx_id}:fee")
+
+    for name, handler in {"sale": pay_share, "share": pay_fee}.items():
+        app.on("done", name, handler)
+        app.outbox.on_lost(name)(lambda tx: None)
+    with lost_by_database(app):
+        app.pay("order:1", 10, then="sale")
+        app.outbox.flush()
+        ledger.reverse("order:1", amount=refunded)
+    assert pointed_out(app.outbox.repair()) == to_check
+
+
+@once
 @pytest.mark.parametrize("story", ["not refunded", "added again", "handled before the backup"])
 def test_order_whose_handler_has_not_skipped_leaves_nothing_to_check(app, ledger, story):
     if story == "handled before the backup":
@@ -220,7 +253,7 @@ def test_royalty_is_pointed_out_after_a_kill_at_any_point(app):
     [(10, calls.reverse_transaction("bad")), ([legs.hold("ann", "bob", 10)], calls.settle("bad", 0))],
     ids=["refund", "release"],
 )
-def test_advised_refund_or_release_turns_no_other_order_into_a_question(app, ledger, call, payment, undo):
+def test_advised_refund_or_release_turns_no_other_order_into_a_question(app, ledger, caplog, call, payment, undo):
     app.on("done", "broken", lambda session, tx, data: 1 / 0)
     app.outbox.on_lost("broken")(lambda tx: None)
     if call == "dismiss":
@@ -229,7 +262,9 @@ def test_advised_refund_or_release_turns_no_other_order_into_a_question(app, led
         app.promise("bad", payment, then="broken")
         app.outbox.flush()
         order(app)
+    caplog.clear()
     assert "refund it and release its holds without a handler or a key" in str(app.outbox.repair())
+    assert ("ZeroDivisionError" in caplog.text, "dismiss(" in caplog.text) == (True, False)
     follow(app, f"{call}('bad')")
     app.pay("undo", undo, then=None)
     assert lines(app.outbox.repair()) == ["adopt order:1", "record order:1:royalty"]

@@ -13,7 +13,7 @@ recorded. If its output is lost, `from_start` finds the candidates again among t
 
 from typing import Any
 
-from bankd.client import Transaction
+from bankd.client import Hold, Transaction, Transfer
 from bankd.core.labels import THEN_LABEL
 from bankd.sql.core import marks
 from bankd.sql.core.entries import Entry, State
@@ -37,23 +37,46 @@ async def point_out(run: Run, sender: Sender[Any]) -> None:
 
 
 async def _warnings(run: Run, sender: Sender[Any]) -> dict[str, str]:
-    """Return a warning for each candidate whose order's handler may have skipped it, by the candidate's id."""
-    marked, advice = await marks.read_all(sender.entries.database), {}
+    """Return a warning for each affected follow-up that has money left to reverse or to release, by its id."""
+    affected = await _affected_follow_ups(run, sender)
+    their_legs = {leg.tx_id for payment, _ in affected.values() for leg in payment.legs}
+    warnings = {}
+    for tx_id, (payment, cause) in affected.items():
+        holds = [await sender.bank.hold(leg.tx_id) for leg in payment.legs if leg.kind is LegKind.HOLD]
+        # A capture that belongs to an affected follow-up gets that payment's warning, and is not named twice.
+        captures = [capture for capture in await _paid_captures(sender, holds) if capture not in their_legs]
+        if captures:
+            warnings[tx_id] = f"{cause} {TAKE_BACK_ADVICE}; its hold was captured by {', '.join(captures)}"
+        elif any(map(_is_paid, payment.legs)) or any(hold.held for hold in holds):
+            warnings[tx_id] = f"{cause} {TAKE_BACK_ADVICE}"
+    return warnings
+
+
+async def _affected_follow_ups(run: Run, sender: Sender[Any]) -> dict[str, tuple[Transaction, str]]:
+    """Return the follow-ups whose order's handler may have skipped, by id, each with the start of its warning."""
+    marked = await marks.read_all(sender.entries.database)
     lost_ids = {tx_id for tx_id, mark in marked.items() if mark == Mark.LOST}
     if run.from_start:
         lost_ids.update(await sender.entries.ids_adopted_from_unknown())
     orders = await sender.entries.ended_among({stem for tx_id in lost_ids for stem in _order_ids(tx_id)})
+    affected: dict[str, tuple[Transaction, str]] = {}
     for tx_id in sorted(lost_ids):
         for order in [orders[stem] for stem in _order_ids(tx_id) if stem in orders]:
             cause = await _why_skipped(sender, order)
-            payment = await _payment_to_take_back(sender, tx_id) if cause else None
+            payment = await _recorded_payment(sender, tx_id) if cause else None
             # Warn only if the order was recorded after the restore. A mark shows that, but a worker or `adopt` leaves
             # none. The times show it, too, because normally an order is recorded before its follow-up is paid. They
             # come from two clocks, which is acceptable only because the result is a warning, and moves no money.
             if payment is not None and (order.tx_id in marked or order.ended_ns > payment.time_ns):
-                advice[tx_id] = f"{cause} {TAKE_BACK_ADVICE}"
+                affected[tx_id] = payment, cause
                 break
-    return advice
+    # The handler of a royalty does not see the order's refund, so it adds its own follow-ups again, such as an agent's
+    # fee. They are not LOST, but they stay paid for the same reason as the royalty.
+    for tx_id in sorted(marked.keys() - affected.keys()):
+        causes = [affected[stem][1] for stem in _order_ids(tx_id) if stem in affected]
+        if causes and (payment := await _recorded_payment(sender, tx_id)) is not None:
+            affected[tx_id] = payment, causes[0]
+    return affected
 
 
 def _order_ids(tx_id: str) -> list[str]:
@@ -76,13 +99,20 @@ async def _why_skipped(sender: Sender[Any], entry: Entry) -> str:
     return ""
 
 
-async def _payment_to_take_back(sender: Sender[Any], tx_id: str) -> Transaction | None:
-    """Return a payment if it is recorded, is no refund, and has money left to reverse or to release."""
+async def _recorded_payment(sender: Sender[Any], tx_id: str) -> Transaction | None:
+    """Return a payment if the outbox has recorded it, and it is no refund."""
     entry = await sender.entries.find(tx_id)
     payment = await sender.surviving_payment(entry) if entry is not None and entry.state == State.DONE else None
-    if payment is None or any(leg.reverses for leg in payment.legs):
-        return None
-    if any(leg.kind in (LegKind.TRANSFER, LegKind.CAPTURE) and leg.reversed < leg.amount for leg in payment.legs):
-        return payment
-    holds = [await sender.bank.hold(leg.tx_id) for leg in payment.legs if leg.kind is LegKind.HOLD]
-    return payment if any(hold.held for hold in holds) else None
+    return None if payment is None or any(leg.reverses for leg in payment.legs) else payment
+
+
+async def _paid_captures(sender: Sender[Any], holds: list[Hold]) -> list[str]:
+    """Return the ids of the captures of these holds that have not been reversed in full."""
+    ids = [row.tx_id for hold in holds for row in hold.rows if row.kind is LegKind.CAPTURE]
+    captures = [await sender.bank.get_transfer_status(tx_id) for tx_id in ids]  # `Hold.rows` do not show reversals.
+    return [capture.tx_id for capture in captures if capture is not None and _is_paid(capture)]
+
+
+def _is_paid(row: Transfer) -> bool:
+    """Whether a row has moved money that has not been reversed in full."""
+    return row.kind in (LegKind.TRANSFER, LegKind.CAPTURE) and row.reversed < row.amount

@@ -133,7 +133,8 @@ class Recorder(Generic[S]):
             except BankError as error:
                 if "handler" not in error.metadata:
                     raise
-                log.error("%s", error, exc_info=error)
+                # The error's own advice is for a sender, and can contradict the question's.
+                log.error("the handler %r of %s has failed", error.metadata["handler"], tx_id, exc_info=error.__cause__)
                 raise _handler_failed(tx_id, entry, decided, error) from error
 
     async def _step(self, tx_id: str, entry: Entry | None, decided: Transaction) -> bool:
