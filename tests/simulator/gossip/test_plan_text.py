@@ -60,3 +60,17 @@ def test_lines_of_replicas_are_refused():
         loads("seed 1\nclients 3\n")
     with pytest.raises(PlanInvalid, match="the text ends without nodes and seeds and faults"):
         loads("seed 1\n")
+
+
+@pytest.mark.parametrize(
+    ("right", "wrong", "error"),
+    [
+        ("period=500ms", "period=5ms", "line 5: options: period_ns"),
+        ("nodes n1", "nodes n1 n1", "no name twice"),
+        ("delay_min=100us", "delay_min=1s", "delay_min is more than delay_max"),
+        ("slander", "gossip", "there is no kind 'gossip'"),
+    ],
+)
+def test_a_plan_that_cannot_be_run_is_refused(right, wrong, error):
+    with pytest.raises(PlanInvalid, match=error):
+        loads(EVERY_LINE.replace(right, wrong))

@@ -14,7 +14,7 @@ import attrs
 
 from bankd.core.gossip.options import MeshOptions
 from bankd.simulator.world.plans.plan import LastingFault, LinkFault, NodeFault, Storm, Wipe
-from bankd.simulator.world.plans.text import PlanFormat
+from bankd.simulator.world.plans.text import PlanFormat, PlanInvalid
 from bankd.types import NodeId
 
 
@@ -151,4 +151,17 @@ FORMAT: Final = PlanFormat(
     },
 )
 dumps = FORMAT.dumps
-loads = FORMAT.loads
+
+
+def loads(text: str) -> GossipPlan:
+    """Return the plan that a text describes. Raises PlanInvalid if it cannot be read, or cannot be run."""
+    plan = FORMAT.loads(text)
+    if not plan.nodes or len(set(plan.nodes)) < len(plan.nodes):
+        raise PlanInvalid("nodes: at least one, and no name twice")
+    if plan.network.delay_ns_min > plan.network.delay_ns_max:
+        raise PlanInvalid("network: delay_min is more than delay_max")
+    kinds = [forged.value for forged in Forged]
+    for fault in plan.faults:
+        if isinstance(fault, Forgery) and fault.forged not in kinds:
+            raise PlanInvalid(f"forgery: there is no kind {fault.forged!r} (one of {', '.join(kinds)})")
+    return plan

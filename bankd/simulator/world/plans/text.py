@@ -194,7 +194,11 @@ class Reader(Generic[P]):
                 raise WordInvalid(f"{kind} takes one word, not {len(rest)}")
             self._fields[field] = words.read_number(field, rest[0])
         elif attrs.has(type_):
-            self._fields[field] = type_(**words.read_fields(type_, kind, rest))
+            settings = words.read_fields(type_, kind, rest)
+            try:
+                self._fields[field] = type_(**settings)
+            except ValueError as error:
+                raise WordInvalid(f"{kind}: {error}") from None
         else:
             names = [NodeId(words.read_name(word)) for word in rest]
             self._fields[field] = tuple(names) if field == "nodes" else frozenset(map(self._known_node, names))
