@@ -26,7 +26,7 @@ async def keep_preferred_leader(settings: RaftSection, node: Node) -> None:
         if node.has_caught_up:  # Until then, its list of members may be old.
             warned, unknown = unknown, set(preferred) - raft.configuration.members
             for name in sorted(unknown - warned):
-                why = "raft.preferred_leaders names a node that is no member (correct the name, or add the node)"
+                why = "raft.preferred_leaders names a node that is no member (unless it is rejoining, correct the list)"
                 log.warning("preferred_leader_unknown node=%s name=%s why=%r", raft.node_id, name, why)
         failures = preference.failures
         target = preference.check(trio.current_time(), _unfit_nodes(node))
