@@ -141,7 +141,8 @@ class ClusterOperations(Client, Protocol):
         Both changes happen in one step. The other arguments and the errors are those of `add_node`.
 
         If both names are the same, the node comes back with another disk: the old member is removed, and the node is
-        added as soon as it runs.
+        added as soon as it runs. The call first asks the nodes for their status, which can take 5 s in addition to
+        `timeout_s`.
         """
         add, remove = (Newcomer(NodeId(new), address),), (NodeId(old),)
         steps = [Step(add, remove)]
