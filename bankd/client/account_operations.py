@@ -1,4 +1,9 @@
-"""Define the methods for accounts, once for both clients (see operations.py)."""
+"""Define the client methods that open, update, close and read accounts, and that add up balances.
+
+`BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
+either client. A read builds its request with core/calls.py, and sends it with `run` (operations.py). Most writes are
+sent as transactions.
+"""
 
 from collections.abc import AsyncIterator, Iterable, Mapping
 from datetime import UTC, tzinfo
@@ -93,7 +98,7 @@ class AccountOperations(Client, Protocol):
             account, currency=currency, floor=floor, ceiling=ceiling, state=state, labels=labels, velocity=velocity,
             spend_until=spend_until,
         )  # fmt: skip
-        if not leg.values:
+        if not leg.values:  # Without a currency or settings, a plain `CreateAccount` request is enough.
             request = AccountRequest(account, initial_balance, id_or_new(self, tx_id))
             return await send_opening(self, request, timeout_s)
         if money("initial_balance", initial_balance):
@@ -120,9 +125,9 @@ class AccountOperations(Client, Protocol):
         Raises:
           InvalidArgument: a request is invalid. `metadata["row"]` is its number, counted from 0. Nothing was sent.
         """
-        made = list(openings(requests, self._driver.make_id))
-        results = await send_many(self, made, timeout_s, PACE)
-        return results + [Unavailable(NOT_SENT)] * (len(made) - len(results))
+        batches = list(openings(requests, self._driver.make_id))
+        results = await send_many(self, batches, timeout_s, PACE)
+        return results + [Unavailable(NOT_SENT)] * (len(batches) - len(results))
 
     async def update_account(
         self,
@@ -185,23 +190,25 @@ class AccountOperations(Client, Protocol):
           InvalidAccount: one of the accounts does not exist.
           AccountNotFound: there is a `sweep_to`, and `account` does not exist. Nothing was sent.
         """
-        left_s, sweeps, end = countdown(self, timeout_s), [], None
+        left_s = countdown(self, timeout_s)
+        sweeps = []
+        spend_until_ns = None
         if flag("sweep_expired", sweep_expired) and sweep_to is None:
             raise ValueError("sweep_expired needs sweep_to, the account that takes the ended credit")
         if sweep_to is not None:
-            found = await run(self, calls.get_account(account, LINEARIZABLE), left_s())
-            sweeps = [legs.transfer(account, sweep_to, BALANCE_MAX, currency=found.currency, up_to=True, sweep=True)]
+            current = await run(self, calls.get_account(account, LINEARIZABLE), left_s())
+            sweeps = [legs.transfer(account, sweep_to, BALANCE_MAX, currency=current.currency, up_to=True, sweep=True)]
             # Lift `spend_until` even if it has not passed yet, so that a later retry sends the same legs.
-            end = found.spend_until_ns if sweep_expired else None
-        steps = _closing_legs(account, sweeps, end)
-        done = await TransactionOperations.try_submit(self, steps, tx_id=tx_id, timeout_s=left_s())
+            spend_until_ns = current.spend_until_ns if sweep_expired else None
+        closing_legs = _closing_legs(account, sweeps, spend_until_ns)
+        done = await TransactionOperations.try_submit(self, closing_legs, tx_id=tx_id, timeout_s=left_s())
         if sweep_expired and isinstance(done.error, IdConflict):
             # `spend_until` may have changed since an earlier try, which would explain the conflict. Retry with the
             # recorded value to get the original outcome. The id is already used, so no money can move.
             recorded = await TransactionOperations.get_transaction(self, done.tx_id, timeout_s=left_s())
             if recorded is not None:
-                steps = _closing_legs(account, sweeps, recorded.legs[-1].settings.get("spend_until"))
-                done = await TransactionOperations.try_submit(self, steps, tx_id=done.tx_id, timeout_s=left_s())
+                closing_legs = _closing_legs(account, sweeps, recorded.legs[-1].settings.get("spend_until"))
+                done = await TransactionOperations.try_submit(self, closing_legs, tx_id=done.tx_id, timeout_s=left_s())
         if (error := done.error) is None:
             return done
         if isinstance(error, AccountNotEmpty):
@@ -243,6 +250,8 @@ class AccountOperations(Client, Protocol):
         Raises:
           AccountNotFound: the account does not exist.
         """
+        # Fast path: a node in this process (`bankd.embedded`) can often return the balance and its log index without a
+        # request.
         node = self._options.local_node
         if node is not None and node.inbox is not None and read is None and at_least is None and timeout_s is None:
             is_linearizable = self._options.read is LINEARIZABLE
@@ -405,7 +414,8 @@ class AccountOperations(Client, Protocol):
         if one_of("by", by, ("time", "value-date")) == "value-date":
             if at is None:
                 raise ValueError("a trial balance by value date needs at, the first day that does not count")
-            dated = await TurnoverOperations.turnover(
+            # The closing balances of an empty period at `at` are the balances by value date.
+            turnover = await TurnoverOperations.turnover(
                 self,
                 since=at,
                 until=at,
@@ -415,10 +425,10 @@ class AccountOperations(Client, Protocol):
                 read=read,
                 timeout_s=timeout_s,
             )
-            accounts = await _with_balances(self, dated, prefix, labels, timeout_s)
-            added = await _add_up(self, accounts, dated.index, dated.provisional, read, timeout_s)
-            late = _late_openings(accounts, dated.since_ns) if labels else dated.late_openings
-            return attrs.evolve(added, by=by, late_openings=late)
+            accounts = await _with_balances(self, turnover, prefix, labels, timeout_s)
+            result = await _add_up(self, accounts, turnover.index, turnover.provisional, read, timeout_s)
+            late_openings = _late_openings(accounts, turnover.since_ns) if labels else turnover.late_openings
+            return attrs.evolve(result, by=by, late_openings=late_openings)
         pages = list[AccountsPage]()
         while not pages or pages[-1].more:
             after, index = (pages[-1].next_after, pages[0].index) if pages else ("", at_index)
@@ -432,24 +442,28 @@ class AccountOperations(Client, Protocol):
 
 
 async def _with_balances(
-    client: Client, dated: Turnover, prefix: str, labels: object, timeout_s: float | None
+    client: Client, turnover: Turnover, prefix: str, labels: object, timeout_s: float | None
 ) -> list[Account]:
     """Return the accounts of a turnover that have these labels, with their closing balances.
 
     The other fields come from the current list of accounts. They never change, so the node need not read the history.
     """
-    balances = {line.account: line.closing_balance for line in dated.accounts}
-    found, after, mode = list[Account](), "", AtLeast(LogIndex(dated.index))
+    balances = {line.account: line.closing_balance for line in turnover.accounts}
+    accounts = list[Account]()
+    after = ""
+    mode = AtLeast(LogIndex(turnover.index))
     while True:
         call = calls.list_accounts(after, PAGE_RECORDS_MAX, True, mode, Moment(), prefix, labels, balances_only=True)
         page = await run(client, call, timeout_s)
-        found += [
-            attrs.evolve(one, balance=balances[one.account], index=dated.index, provisional=dated.provisional)
-            for one in page.accounts
-            if one.account in balances
+        accounts += [
+            attrs.evolve(
+                account, balance=balances[account.account], index=turnover.index, provisional=turnover.provisional
+            )
+            for account in page.accounts
+            if account.account in balances
         ]
         if not page.more:
-            return found
+            return accounts
         after = page.next_after
 
 
@@ -471,6 +485,7 @@ async def _add_up(
     read: ReadMode | None,
     timeout_s: float | None,
 ) -> TrialBalance:
+    """Return the trial balance of these accounts. The currencies are read only if an account has a currency code."""
     sums = RunningSums()
     sums.add(accounts)
     mode = LINEARIZABLE if read in (None, LINEARIZABLE) else AtLeast(LogIndex(index))  # A stale read needs no leader.
@@ -481,7 +496,7 @@ async def _add_up(
 def _moment_of(
     client: Client, at: TimeLike | None, at_index: IntLike | None, read: ReadMode | None, at_least: IntLike | None
 ) -> tuple[Moment, ReadMode]:
-    """Return the moment and the read mode of a list or a sum.
+    """Return the point in the history that a list or a sum reads, and the read mode. In a `Moment`, 0 means no limit.
 
     With `at`, the default is a linearizable read, because a node that lags may lack transfers from before that time.
     """
@@ -492,6 +507,7 @@ def _moment_of(
     at_index = whole("at_index", at_index)
     if not 0 < at_index < 2**64:
         raise ValueError(f"at_index must be a log index, which is 1 or more, not {at_index}")
+    # A weaker read mode could reach a node that has not applied `at_index` yet, so `AtLeast` replaces it.
     return Moment(at_index, at_ns), mode if isinstance(mode, Linearizable | Lease) else AtLeast(LogIndex(at_index))
 
 
@@ -506,15 +522,15 @@ def _closing_legs(account: TextLike, sweeps: list[Leg], end: TimeLike | None) ->
     return [legs.update(account, spend_until=NEVER), *sweeps, close]
 
 
-def _with_holds(error: AccountNotEmpty, now: Balance) -> AccountNotEmpty:
+def _with_holds(error: AccountNotEmpty, balance: Balance) -> AccountNotEmpty:
     """Add the account's open holds to the error. The ledger records only that the account was not empty."""
-    if not (now.held or now.incoming):
+    if not (balance.held or balance.incoming):
         return error
     message = (
-        f"{error}: open holds reserve {now.held} from it and {now.incoming} for it (minor units; capture or release "
-        "them first)"
+        f"{error}: open holds reserve {balance.held} from it and {balance.incoming} for it "
+        "(minor units; capture or release them first)"
     )
-    metadata = {**error.metadata, "held": str(now.held), "incoming": str(now.incoming)}
+    metadata = {**error.metadata, "held": str(balance.held), "incoming": str(balance.incoming)}
     return AccountNotEmpty(attrs.evolve(error.refusal, message=message, metadata=metadata))
 
 

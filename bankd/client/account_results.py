@@ -1,4 +1,9 @@
-"""Define the results of the calls for accounts. They follow the conventions of results.py."""
+"""Define the results of the calls for accounts: `Account`, `Balance` and `AccountsPage`.
+
+Amounts are ints of minor units, and fields that end in `_ns` are nanoseconds since 1970 UTC. `index` is the index in
+the Raft log that a result reflects. A field of the type `X | OrNone` is None only if settings and holds were not read,
+as for a past balance. results.py has the other conventions.
+"""
 
 from collections.abc import Mapping
 from datetime import datetime
@@ -75,6 +80,7 @@ class Account:
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`. Default settings are left out."""
+        # Without a floor, holds or an expiry, the JSON omits `available`, which follows from the balance.
         is_plain = not (self.floor or self.held or self.incoming or self.expired)
         return without_none(
             {

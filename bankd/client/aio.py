@@ -79,6 +79,7 @@ class BankClient:
         self._set_up(options)
 
     def _set_up(self, options: ClientOptions) -> None:
+        """Create all that depends on the options. toolkit/caller_clients.py also calls this, on a copy of a client."""
         self._driver = AioDriver(options, self._environment)
         self._options = options
         self.cluster = ClusterAdmin(self._driver, options)

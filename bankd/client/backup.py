@@ -1,4 +1,9 @@
-"""Offer `bank.backup`: wait until writes are in the continuous backup, and ask how the backup is doing."""
+"""Offer `bank.backup`: wait until writes are in the continuous backup, and ask how the backup is doing.
+
+Only an *embedded* bank has this feature: a bank that runs in the application's own process (`bankd.embedded`). Its
+*shipper* copies the log in the background to the *archive*, which is the backup's storage. The classes here only
+forward calls to the `LocalBackup` that the embedded bank supplies.
+"""
 
 import time
 from collections.abc import Generator
@@ -37,11 +42,13 @@ class LocalBackup(Protocol):
 
 
 class _BackupCalls:
+    """The base of `SyncBackup` and `Backup`. `local` is None unless the bank was opened with `backup=`."""
+
     def __init__(self, options: ClientOptions, local: LocalBackup | None = None) -> None:
         self._options = options
         self._local = local
 
-    def _required(self) -> LocalBackup:
+    def _local_or_raise(self) -> LocalBackup:
         if self._local is None:
             raise NoBackup(
                 "this bank was opened without backup= (give open_bank a folder and backup=; "
@@ -50,7 +57,7 @@ class _BackupCalls:
         return self._local
 
     def _pauses(self, timeout_s: float | None) -> closing[Generator[float, None, None]]:
-        return closing(self._required().pauses_until_stored(self._options.limit_s(timeout_s)))
+        return closing(self._local_or_raise().pauses_until_stored(self._options.limit_s(timeout_s)))
 
 
 class SyncBackup(_BackupCalls):
@@ -80,7 +87,7 @@ class SyncBackup(_BackupCalls):
 
     def status(self) -> BackupStatus:
         """Return how the backup is doing. This sends no request, so a health route can call it."""
-        return self._required().status()
+        return self._local_or_raise().status()
 
 
 class Backup(_BackupCalls):
@@ -94,6 +101,6 @@ class Backup(_BackupCalls):
                 await anyio.sleep(pause_s)
 
     async def status(self) -> BackupStatus:
-        return self._required().status()
+        return self._local_or_raise().status()
 
     wait.__doc__, status.__doc__ = SyncBackup.wait.__doc__, SyncBackup.status.__doc__

@@ -1,4 +1,12 @@
-"""Define the methods for transfers, once for both clients (see operations.py)."""
+"""Define the client methods that make transfers, singly or in bulk, and that look a transfer up by its id.
+
+`BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
+either client.
+
+The request for plain transfers has no fields for a value date, labels, `up_to`, `force` or `to_ceiling`. A transfer
+with one of these is sent as a transaction of one leg, which the ledger records in the same way. In both cases the write
+is a *row*, which `send_row` may batch with the writes of concurrent callers.
+"""
 
 from collections.abc import Iterable, Mapping
 from datetime import date
@@ -83,8 +91,8 @@ class BankOperations(Client, Protocol):
             leg = legs.transfer(
                 source, target, amount, currency=currency, up_to=up_to, force=force, to_ceiling=to_ceiling
             )
-            alone = transaction_row([leg], tx_id, memo, reference, value_date, labels)
-            [transfer] = (await send_row(self, alone, timeout_s)).legs
+            transaction = transaction_row([leg], tx_id, memo, reference, value_date, labels)
+            [transfer] = (await send_row(self, transaction, timeout_s)).legs
         if transfer.error is not None:
             raise transfer.error
         return transfer
@@ -119,8 +127,8 @@ class BankOperations(Client, Protocol):
             row = calls.transfer_row(source, target, amount, tx_id, memo=memo, reference=reference, currency=currency)
             return await send_row(self, row, timeout_s)
         leg = legs.transfer(source, target, amount, currency=currency, up_to=up_to, force=force, to_ceiling=to_ceiling)
-        alone = transaction_row([leg], tx_id, memo, reference, value_date, labels)
-        return (await send_row(self, alone, timeout_s)).legs[0]
+        transaction = transaction_row([leg], tx_id, memo, reference, value_date, labels)
+        return (await send_row(self, transaction, timeout_s)).legs[0]
 
     async def get_transfer_status(
         self,
@@ -212,6 +220,6 @@ class BankOperations(Client, Protocol):
         required = {"sources": sources, "targets": targets, "amounts": amounts}
         others = {"memos": memos, "references": references, "reverses": reverses, "currencies": currencies}
         columns = reading.read_columns({**required, "tx_ids": tx_ids, **others, "value_dates": value_dates})
-        made = batches.batches(columns, batch_size, self._driver.make_ids)
-        answers = await send_many(self, made, timeout_s, batches.PACE)
-        return results.TransferResults([batch.transfers for batch in made], answers)
+        requests = batches.batches(columns, batch_size, self._driver.make_ids)
+        answers = await send_many(self, requests, timeout_s, batches.PACE)
+        return results.TransferResults([batch.transfers for batch in requests], answers)

@@ -1,4 +1,6 @@
-"""Define the methods for operators, once for both clients (see operations.py).
+"""Define the methods of `bank.cluster`: node status, membership changes, upgrades and snapshots.
+
+The async client uses these coroutines as they are, and the blocking client wraps them (operations.py).
 
 A membership change takes long, but a node soon answers with its progress. So the client asks again until the change is
 done (core/replica/membership_changes.py). The next request may go to another leader, and an interrupted change
@@ -38,8 +40,8 @@ STATUS_S_MAX: Final = 2.0  # a running node answers for itself immediately
 CALL_S_MIN: Final = 0.001  # with less time left no request is sent, since a clock may not even move by this much
 LAST_CALL_S_MIN: Final = 0.1  # the timeout of a second call, if the first call has used up the time
 
-Watch = Callable[[MembershipReport], object]
-Answers = list[tuple[str, NodeStatus | BankError]]
+Watch = Callable[[MembershipReport], object]  # a callback for the progress of a membership change
+Answers = list[tuple[str, NodeStatus | BankError]]  # for each address, the node's status or the error of the request
 
 
 @attrs.frozen
@@ -169,7 +171,7 @@ class ClusterOperations(Client, Protocol):
         def left_s() -> float:
             return max(give_up_at - self._driver.now(), LAST_CALL_S_MIN)
 
-        # This waits for a leader, so the statuses that follow are those of a working cluster.
+        # A minimal linearizable read waits for a leader, so the statuses that follow are those of a working cluster.
         index = (await self._driver.run(calls.list_accounts("", 1, False, LINEARIZABLE), limit_s)).index
         answers = await _statuses(self, min(left_s() / 2, STATUS_S_MAX))
         statuses = [answer for _, answer in answers if isinstance(answer, NodeStatus)]
@@ -195,6 +197,7 @@ class ClusterOperations(Client, Protocol):
         limit_s = self._options.limit_s(timeout_s)
         if at_least is None:
             give_up_at = self._driver.now() + limit_s
+            # A minimal linearizable read returns a log index that covers all acknowledged writes.
             at_least = (await self._driver.run(calls.list_accounts("", 1, False, LINEARIZABLE), limit_s)).index
             limit_s = max(give_up_at - self._driver.now(), LAST_CALL_S_MIN)
         return await _run(self, cluster_calls.trigger_snapshot(at_least), endpoint, limit_s)
@@ -243,7 +246,11 @@ async def fetch_parts(
     write: Callable[[bytes], Awaitable[object]],
     time_for_part: Callable[[], tuple[float, Extension | None]],
 ) -> None:
-    """Download a byte range of a snapshot file. `time_for_part` returns each part's timeout and `Extension`."""
+    """Download a byte range of a snapshot file.
+
+    `time_for_part` returns the timeout for the next part, and an optional `Extension`, which lets the download exceed
+    that timeout while bytes keep arriving.
+    """
     async with client._driver.pinned_to(endpoint, client._options.retry) as driver:
         while offset < end:
             timeout_s, extension = time_for_part()
@@ -261,10 +268,11 @@ async def _statuses(client: Client, limit_s: float) -> Answers:
 
 
 async def _member_addresses(client: Client, limit_s: float) -> tuple[str, ...]:
+    """Find the addresses of the members. This uses at most 3/4 of `limit_s`, to leave time for asking each member."""
     try:
         status = await client._driver.run(cluster_calls.node_status(), limit_s / 2)
     except BankError:
-        return client._driver.known_addresses()  # a node may have named the others in its Hello
+        return client._driver.known_addresses()  # a node may have named the others in its handshake
     if status.leader_id and status.members:
         return member_addresses([status])
     known = client._driver.known_addresses()
@@ -302,24 +310,25 @@ async def _take_step(
     If that step removed the node and it is not back yet, `watch` gets a report in which the node is `awaited`, and
     `last_index` is 0.
     """
-    absent: BankError | None = None  # the last answer, if it said that the node is not back yet
+    absent_error: BankError | None = None  # the last answer, if it said that the node is not back yet
     while True:
         left_s = give_up_at - client._driver.now()
         if left_s < CALL_S_MIN:
-            raise absent or _change_under_way()
+            raise absent_error or _change_under_way()
         call = cluster_calls.change_members(step.add, step.remove, is_dry=dry_run)
         try:
             report = await client._driver.run(call, min(left_s, STEP_S))
         except BankError as error:
-            if absent is not None and isinstance(error, DeadlineExceeded):
+            if absent_error is not None and isinstance(error, DeadlineExceeded):
                 continue
+            # Keep waiting only in the second step of a replacement, while the removed node has not restarted yet.
             if error.reason not in ("NODE_NOT_SEEN", "FORMER_MEMBER") or report is None or len(step.add) != 1:
                 raise
-            absent = error
+            absent_error = error
             awaited = step.add[0].node_id
             watch(attrs.evolve(report, is_done=False, awaited=awaited, last_index=LogIndex(0)))
         else:
-            absent = None
+            absent_error = None
             watch(report)
             if report.is_done or dry_run:
                 return report
@@ -340,6 +349,7 @@ def is_member_with_its_disk(node: str, answers: Answers) -> bool:
     """
     statuses = [status for _, status in answers if isinstance(status, NodeStatus)]
     leader = max((status for status in statuses if status.role == "leader"), key=lambda one: one.term, default=None)
+    # A member's `identity` and a node's `incarnation` both identify a data directory.
     known = {one.identity for one in leader.members if one.node_id == node} if leader is not None else set()
     return any(status.node_id == node and status.incarnation in known for status in statuses)
 
@@ -360,14 +370,14 @@ def one_answer_each(answers: Answers, addresses: Iterable[str]) -> Answers:
     answer_at = dict(answers)
     statuses = [(address, answer) for address, answer in answers if isinstance(answer, NodeStatus)]
     node_at = {member.address: member.node_id for _, status in statuses for member in status.members}
-    place_of = {status.node_id: address for address, status in statuses}
-    places = [
+    answering_address = {status.node_id: address for address, status in statuses}
+    listed_addresses = [
         address
         if isinstance(answer_at[address], NodeStatus)
-        else place_of.get(node_at.get(address, NodeId("")), address)
+        else answering_address.get(node_at.get(address, NodeId("")), address)
         for address in addresses
     ]
-    return [(place, answer_at[place]) for place in dict.fromkeys(places)]
+    return [(listed, answer_at[listed]) for listed in dict.fromkeys(listed_addresses)]
 
 
 def _change_under_way() -> BankError:

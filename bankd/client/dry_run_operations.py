@@ -1,4 +1,8 @@
-"""Define the dry run and its values, once for both clients (see operations.py)."""
+"""Define the client method `dry_run`, which shows what writes would do without recording them, and its result.
+
+The method builds the same calls as the real writes. core/dry_run.py wraps these calls in dry run requests, and collects
+the results. Both the async and the blocking client use this coroutine (operations.py).
+"""
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby
@@ -7,7 +11,7 @@ from typing import Any, Protocol
 import attrs
 
 from bankd.client.core import calls, transactions
-from bankd.client.core.call_errors import in_row
+from bankd.client.core.call_errors import with_row_number
 from bankd.client.core.openings import AccountRequest as AccountRequest  # stored pickles find it here
 from bankd.client.core.openings import openings
 from bankd.client.core.pending import ClientCall
@@ -95,22 +99,25 @@ class DryRunOperations(Client, Protocol):
 
 
 def _steps(client: Client, requests: Iterable[Request]) -> Iterator[tuple[Write, ClientCall[Any]]]:
-    """Yield the real calls for these writes. Raises TypeError and InvalidArgument."""
-    first = 0
+    """Yield the ledger command and the call of each batch that would really be sent for these writes.
+
+    Only neighbouring requests of one type share a batch, so the order is kept. Raises TypeError and InvalidArgument.
+    """
+    first_row = 0
     for kind, group in groupby(requests, type):
-        same: list[Any] = list(group)
+        of_kind: list[Any] = list(group)
         try:
             if kind is TransactionRequest:
-                for some in transactions.batches(same, LEGS_MAX, client._driver.make_id):
-                    yield some.command, some.call()
+                for transaction_batch in transactions.batches(of_kind, LEGS_MAX, client._driver.make_id):
+                    yield transaction_batch.command, transaction_batch.call()
             elif kind is TransferRequest:
-                for batch in calls.batches(same, LEGS_MAX, client._driver.make_ids):
+                for batch in calls.batches(of_kind, LEGS_MAX, client._driver.make_ids):
                     yield batch.command, batch.call()
             elif kind is AccountRequest:
-                yield from [(one.command, one.call()) for one in openings(same, client._driver.make_id)]
+                yield from [(one.command, one.call()) for one in openings(of_kind, client._driver.make_id)]
             else:
                 kinds = "a TransferRequest, a TransactionRequest or an AccountRequest"
-                raise TypeError(f"row {first} must be {kinds}, not {kind.__name__}")
+                raise TypeError(f"row {first_row} must be {kinds}, not {kind.__name__}")
         except InvalidArgument as error:
-            raise in_row(error, first + int(error.metadata.get("row", 0))) from None
-        first += len(same)
+            raise with_row_number(error, first_row + int(error.metadata.get("row", 0))) from None
+        first_row += len(of_kind)

@@ -1,12 +1,12 @@
 """The fast path for `transfer` and `submit` of a blocking client, which runs as little code as possible.
 
 A worker process makes one call at a time, and finds the processor's caches cold after each wait. So its CPU time
-depends on how much different code it runs. The general methods convert their arguments, build a row that could share a
-request, and pass it through several coroutines. The methods here skip all of that.
+depends on how much different code it runs. The general methods convert their arguments, prepare the write for batching
+with those of other callers, and pass it through several coroutines. The methods here skip all of that.
 
-Like the fast paths of the ledger, they may accept a write, but never refuse one. They pass any other write to the
-general method, and any response other than the success of a new write to the general decoder. So the error handling is
-not duplicated.
+The methods here handle only a write that is certainly valid and has only the common arguments. They pass any other
+write to the general method, and any response other than the success of a new write to the general decoder. So the error
+handling is not duplicated.
 """
 
 from collections.abc import Callable
@@ -37,6 +37,11 @@ _general_submit: Final = blocking(TransactionOperations.submit)
 
 
 class _FastWrite(Protocol[Done]):
+    """A `FastTransfer` or a `FastTransaction`, whose result type is `Done`.
+
+    `call` returns None unless the write is certainly valid. `batch` returns the same write in its general form.
+    """
+
     def call(self) -> ClientCall[list[Done]] | None: ...
 
     def batch(self) -> Batch[Done]: ...
@@ -103,6 +108,7 @@ def _try_fast_path(client: Client, write: _FastWrite[Done], timeout_s: float | N
     if type(driver) is not SyncDriver or options.local_node is not None or (call := write.call()) is None:
         return None
     limit_s = options.limit_s(timeout_s)
+    # The general method decides about a write that contains the client's access token (sending/own_token.py).
     if options.token.is_secret() and options.token.text.encode() in call.body:
         return None
     give_up_at = real_monotonic() + limit_s
@@ -112,6 +118,7 @@ def _try_fast_path(client: Client, write: _FastWrite[Done], timeout_s: float | N
         raise_if_from_signal_handler(error)
         [done] = write.batch().failed(error)
     if done.error is not None:
+        # This may replace `done.error` with a more detailed error.
         run_blocking(explain(client, done, give_up_at - real_monotonic(), None))
         raise done.error
     return done

@@ -1,4 +1,11 @@
-"""Define the methods that read the history, once for both clients (see operations.py)."""
+"""Define the client methods that read the history: lists of transfers, past balances and the change feed.
+
+`BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
+either client.
+
+A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
+several legs. `Transfer` represents all of these.
+"""
 
 from collections.abc import AsyncIterator, Callable, Collection
 from datetime import UTC, timedelta, tzinfo
@@ -116,7 +123,7 @@ class HistoryOperations(Client, Protocol):
             raise ValueError(f"at_index must be 1 or more, not {at_index}")
         zone = time_zone(timezone)
         until_ns = None if at is None else moment("at", start_of_day(at, zone))
-        afterwards = Period(until_ns or 0, None, zone)
+        afterwards = Period(until_ns or 0, None, zone)  # from `at` on, without an end
         if by_value_date:
             afterwards.check_whole_days()
         is_future = until_ns is not None and until_ns > wall_ns(self)
@@ -124,25 +131,31 @@ class HistoryOperations(Client, Protocol):
         if read is not None:
             conditions["read"] = read
         left_s = countdown(self, timeout_s)
+        # With `newest_first`, `page.balance` is the balance at the requested point, or None if the account was not open
+        # yet.
         page = await HistoryOperations.list_transfers(self, account, limit=1, timeout_s=timeout_s, **conditions)
         late_openings: tuple[str, ...] = ()
         if by_value_date:
             last_index = min(at_index or page.index, page.index)
-            moved = await _value_date_adjustment(self, text("account", account), afterwards, last_index, left_s)
+            adjustment = await _value_date_adjustment(self, text("account", account), afterwards, last_index, left_s)
             if (
-                page.balance is None and moved is not None
+                page.balance is None and adjustment is not None
             ):  # The account was opened later, and payments were dated back.
                 opened = await run(self, calls.get_account(account, AtLeast(LogIndex(page.index))), left_s())
                 late_openings = (opened.account,) if opened.initial_balance else ()
-            balance = page.balance if moved is None else (page.balance or 0) + moved
+            balance = page.balance if adjustment is None else (page.balance or 0) + adjustment
             page = attrs.evolve(page, balance=balance, index=last_index)
-        found = calls.past_balance(text("account", account), page, at_index, read_mode(read, None, LINEARIZABLE))
+        past = calls.past_balance(text("account", account), page, at_index, read_mode(read, None, LINEARIZABLE))
         # Only a transfer that took effect certainly has the currency of the account.
-        known: Transfer | Balance | None = next((row for row in page.transfers if row.ok), None)
-        if known is None:
-            known = await run(self, calls.get_balance(account, AtLeast(LogIndex(page.index))), left_s())
+        with_currency: Transfer | Balance | None = next((row for row in page.transfers if row.ok), None)
+        if with_currency is None:
+            with_currency = await run(self, calls.get_balance(account, AtLeast(LogIndex(page.index))), left_s())
         return attrs.evolve(
-            found, provisional=is_future, currency=known.currency, exponent=known.exponent, late_openings=late_openings
+            past,
+            provisional=is_future,
+            currency=with_currency.currency,
+            exponent=with_currency.exponent,
+            late_openings=late_openings,
         )
 
     async def list_changes(
@@ -180,8 +193,8 @@ class HistoryOperations(Client, Protocol):
         """
         if unknown := conditions.keys() - Conditions.__annotations__.keys():
             advice = "it yields all pages; leave the loop early, or call list_transfers for one page"
-            is_of_page = not unknown.isdisjoint(("limit", "page_token"))
-            raise TypeError(f"iter_transfers has no argument {min(unknown)!r}" + (f" ({advice})" if is_of_page else ""))
+            is_paging = not unknown.isdisjoint(("limit", "page_token"))
+            raise TypeError(f"iter_transfers has no argument {min(unknown)!r}" + (f" ({advice})" if is_paging else ""))
         token = ""
         while True:
             page = await HistoryOperations.list_transfers(
@@ -285,20 +298,20 @@ async def _value_date_adjustment(
     """
     if afterwards.since_ns == TIME_NS_MAX:  # A far end such as 9999-12-31 means that every payment counts.
         return None
-    dated_back = Conditions(since=afterwards.since_ns, value_date_max=afterwards.first_day - timedelta(days=1))
-    dated_ahead = Conditions(until=afterwards.since_ns, value_date_min=afterwards.first_day)
-    moved = None
-    for sign, conditions in (1, dated_back), (-1, dated_ahead):
+    backdated = Conditions(since=afterwards.since_ns, value_date_max=afterwards.first_day - timedelta(days=1))
+    postdated = Conditions(until=afterwards.since_ns, value_date_min=afterwards.first_day)
+    adjustment = None
+    for sign, conditions in (1, backdated), (-1, postdated):
         conditions.update({"statuses": [TransferStatus.COMMITTED_OK], "until_index": index, "at_least": index})
         token = ""
         while True:
             page = await run(client, history_call(account, PAGE_RECORDS_MAX, token, conditions), left_s())
             for transfer in page.transfers:
                 received = -transfer.amount if transfer.source == account else transfer.amount
-                moved = (moved or 0) + sign * received
+                adjustment = (adjustment or 0) + sign * received
             if not (token := page.next_page_token):
                 break
-    return moved
+    return adjustment
 
 
 def history_call(
@@ -310,7 +323,11 @@ def history_call(
     *,
     only_refunded: bool = False,
 ) -> ClientCall[TransfersPage]:
-    """Return the call for one page of a history."""
+    """Return the call for one page of the history of an account, or of the whole bank for None.
+
+    `totals` and `only_refunded` are hints from a search for payments. They allow the node to omit the rows of payments
+    that have none of these amounts, or that were not refunded.
+    """
     if unknown := conditions.keys() - Conditions.__annotations__.keys():
         raise TypeError(f"list_transfers has no argument {min(unknown)!r}")
     until = conditions.get("until")

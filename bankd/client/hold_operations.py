@@ -1,4 +1,12 @@
-"""Define the methods for holds, once for both clients (see operations.py)."""
+"""Define the client methods for holds, which reserve money as a card authorization does.
+
+`BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
+either client.
+
+Each write is a transaction of one leg. The ledger records that leg as a *row* of its history, and `Transfer` represents
+a row of any kind. A leg that changes a hold must name the hold's accounts and currency, so a method that gets only the
+id reads the hold first.
+"""
 
 from collections.abc import AsyncIterator, Mapping
 from datetime import date, timedelta
@@ -65,7 +73,8 @@ class HoldOperations(Client, Protocol):
         [done] = (await send_row(self, row, timeout_s)).legs
         if done.error is not None:
             raise done.error
-        state, reserved = _OPEN if done.held else HoldState.EMPTY, done.held
+        state = _OPEN if done.held else HoldState.EMPTY
+        reserved = done.held
         captured = released = expired = 0
         return new_hold(
             done.tx_id, done.source, done.target, state, reserved, done.held, captured, released, expired, done.time_ns,
@@ -253,6 +262,7 @@ class HoldOperations(Client, Protocol):
 
 def _id_of_hold(given: Hold | Transfer | Transaction | TextLike) -> str:
     """Return the id of the hold that a result places or changes. In a longer transaction, a hold has its leg's id."""
+    # A capture with `beyond_hold` that took nothing from its hold has the hold's id in `named_hold`.
     if isinstance(given, Transfer) and (named := given.hold or given.named_hold):
         return named
     own_id = id_of("hold_id", given)

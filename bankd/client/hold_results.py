@@ -1,4 +1,9 @@
-"""Define the results of the calls for holds. They follow the conventions of results.py."""
+"""Define the results of the calls for holds, which reserve money as a card authorization does.
+
+Amounts are ints of minor units, and fields that end in `_ns` are nanoseconds since 1970 UTC. `index` is the index in
+the Raft log that a result reflects. A *row* is a record of the ledger's history, and `Transfer` represents a row of any
+kind. A capture *beyond the hold* takes more than was reserved, as for a tip. results.py has the other conventions.
+"""
 
 from datetime import datetime
 
@@ -6,7 +11,7 @@ import attrs
 
 from bankd.base.text.times import rfc3339
 from bankd.client.pages import Page
-from bankd.client.result_parts import EXPONENT, currency_json, fast_maker, without_none
+from bankd.client.result_parts import EXPONENT, currency_json, fast_constructor, without_none
 from bankd.client.results import Transfer
 from bankd.types import HoldState
 from bankd.values.json_result import Json, fields_json, json_result
@@ -85,7 +90,7 @@ class Hold:
         )
 
 
-new_hold = fast_maker(Hold)
+new_hold = fast_constructor(Hold)
 
 
 @json_result

@@ -57,6 +57,8 @@ __all__ = [
     "waterfall",
 ]
 
+# A `Leg` keeps its optional arguments in the dict `values`, without those that have their defaults. For speed, the most
+# common functions skip the conversion of arguments that have exactly the right type, or their default.
 _TRANSFER, _HOLD, _CAPTURE = LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE  # globals are faster than members
 
 
@@ -166,6 +168,8 @@ def hold(
     """
     if not (type(source) is type(target) is str and type(amount) is int):  # rare
         source, target, amount = text("source", source), text("target", target), money("amount", amount)
+    # `lifetime` returns {} for 7 days. The dict subclass `NamedLifetime` records that the caller has passed that value
+    # explicitly, which an import of history requires.
     values = {} if expires_in is EXPIRES_IN_DEFAULT else lifetime(expires_in) or NamedLifetime()
     if not (up_to is force is continues is False and currency == memo == reference == "" and value_date is None):
         values |= notes(memo, reference, value_date) | _non_empty(continues=flag("continues", continues))
@@ -257,8 +261,8 @@ def waterfall(
         accounts.append((first, {"at_most": 0}))
     last = len(accounts) - 1
     return [
-        Leg(_TRANSFER, source, target, amount, values | cap | _non_empty(to_ceiling=place < last, continues=place > 0))
-        for place, (target, cap) in enumerate(accounts)
+        Leg(_TRANSFER, source, target, amount, values | cap | _non_empty(to_ceiling=i < last, continues=i > 0))
+        for i, (target, cap) in enumerate(accounts)
     ]
 
 
@@ -488,11 +492,16 @@ def close_period(
 def _chain(
     kind: LegKind, sources: Iterable[TextLike | AtMost], target: TextLike, amount: IntLike, values: dict[str, Any]
 ) -> list[Leg]:
+    """Return a *chain*: one leg for each source, which together move or reserve exactly `amount`.
+
+    Each leg names the whole amount. All but the first have `continues`, so they cover only what is still missing. All
+    but the last have `up_to`, so only the last leg can fail for insufficient funds.
+    """
     accounts = _with_caps("source", sources, '["gift:4", "wallet:ann"]')
     target, amount, last = AccountId(text("target", target)), money("amount", amount), len(accounts) - 1
     return [
-        Leg(kind, source, target, amount, values | cap | _non_empty(up_to=place < last, continues=place > 0))
-        for place, (source, cap) in enumerate(accounts)
+        Leg(kind, source, target, amount, values | cap | _non_empty(up_to=i < last, continues=i > 0))
+        for i, (source, cap) in enumerate(accounts)
     ]
 
 
@@ -520,8 +529,10 @@ def _hold_leg(
     currency: str,
     values: dict[str, Any],
 ) -> Leg:
+    """Return a leg that extends, captures or releases a hold. An `amount` of None means all that is still held."""
     if isinstance(hold, Hold):
         own = (hold.source, hold.target, hold.currency)
+        # Each of the three arguments must be empty, or agree with the hold.
         if (source or target or currency) and (source or own[0], target or own[1], currency or own[2]) != own:
             raise ValueError(f"hold {hold.id} has another source, target or currency (with a Hold, leave them out)")
         values["hold"], (source, target, currency) = hold.id, own
@@ -557,5 +568,5 @@ def _bounds(**given: IntLike | None) -> dict[str, Any]:
 
 
 def _non_empty(**given: str | bool) -> dict[str, Any]:
-    """Leave out empty texts and false flags, which are not values in a row."""
+    """Return the arguments without empty strings and false flags, which a leg does not store."""
     return {name: value for name, value in given.items() if value}

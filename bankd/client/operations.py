@@ -1,8 +1,8 @@
-"""Say how the methods of a client are defined, once for both clients.
+"""Provide the base protocol and the helpers for the methods that the async and the blocking client share.
 
-The methods are coroutines. `BankClient` uses them as they are. `SyncBankClient` wraps them in `blocking`, which runs
-each in a single step, because its driver blocks on sockets and never waits for an event loop. It wraps async
-generators in `blocking_iterator`.
+The methods are coroutines. `BankClient` uses them as they are. `SyncBankClient` wraps them in `blocking`, which runs a
+coroutine to its end without an event loop. That works because the client's *driver*, the object that does the I/O,
+blocks on sockets and never suspends. `SyncBankClient` wraps async generators in `blocking_iterator`.
 
 So `self` is either client, and a method may use only its `_driver` and `_options`. The classes in the modules
 `*_operations` are protocols that the clients satisfy.
@@ -50,6 +50,7 @@ def id_or_new(client: Client, given: TextLike | None) -> TextLike:
 
 
 def mode_of(client: Client, read: ReadMode | None, at_least: IntLike | None) -> ReadMode:
+    """Return the read mode of a call: `at_least` if it is given, or else `read`, or else the client's default."""
     return read_mode(read, at_least, client._options.read)
 
 
@@ -65,6 +66,7 @@ def wall_ns(client: Client) -> int:
 
 
 async def run(client: Client, call: ClientCall[T], timeout_s: float | None) -> T:
+    """Send a call, with retries, and return its decoded result. A `timeout_s` of None means the client's default."""
     return await client._driver.run(call, client._options.limit_s(timeout_s))
 
 

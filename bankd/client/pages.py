@@ -1,4 +1,4 @@
-"""Let programs read the pages of all lists in the same way."""
+"""Define `Page`, the base class of the results of paginated calls, such as `AccountsPage` and `TransfersPage`."""
 
 from collections.abc import Iterator
 from typing import ClassVar, Generic, TypeVar
@@ -25,7 +25,11 @@ class Page(Generic[T]):
         return len(getattr(self, self._ITEMS))
 
     def __bool__(self) -> bool:
-        """Return True, with a RuntimeWarning if the page is empty. Programs use `if page:` to test for None."""
+        """Return True, with a RuntimeWarning if the page is empty.
+
+        Applications use `if page:` to test for None, so an empty page must stay true. The warning is for a caller that
+        expects an empty page to be false, like an empty list.
+        """
         if len(self) == 0:
             warn_of_truth("this list is empty", "`len(page)`")
         return True

@@ -1,4 +1,14 @@
-"""Provide the building blocks of results and of their JSON (see results.py)."""
+"""Provide the helpers that the client's result classes share, such as `Transfer`, `Transaction` and `Account`.
+
+Results are frozen attrs classes (results.py). The helpers do four jobs:
+
+- `Fields` is an immutable dict for labels and settings.
+- `error_comparison_key`, `reason_of` and `warn_if_failed_write` interpret the `status` and the `error` of a write. The
+  status is the coarse outcome, such as COMMITTED_INVALID_ACCOUNT. The error has the precise reason, such as
+  ACCOUNT_CLOSED.
+- `fast_constructor` and `unfrozen_subclass` let the decoders of responses build results quickly.
+- `without_none` and the functions that end in `_json` build parts of what `to_dict` returns.
+"""
 
 from collections.abc import Callable, Mapping
 from datetime import datetime
@@ -16,11 +26,11 @@ from bankd.values.json_result import Json
 
 T = TypeVar("T")
 
-# `int | OrNone` marks a field that is None only in a result for a past moment. Unlike `int | None`, it does not make
-# type checkers demand a test for None wherever the field is used.
+# `int | OrNone` marks a field that is None only in a historical read, such as `held` in a past balance. In contrast to
+# `int | None`, it does not make type checkers demand a test for None wherever the field is used.
 OrNone: TypeAlias = Any
 
-EXPONENT: Final = DEFAULT_CURRENCY.exponent
+EXPONENT: Final = DEFAULT_CURRENCY.exponent  # the number of decimal places, unless a result names another currency
 
 
 class Fields(dict[str, Any]):
@@ -35,6 +45,7 @@ class Fields(dict[str, Any]):
         return hash(frozenset(self.items()))
 
     def __reduce__(self) -> tuple[object, ...]:
+        # By default, pickle and copy would fill the new dict with `__setitem__`, which raises.
         return Fields, (dict(self),)
 
 
@@ -45,77 +56,97 @@ def without_none(fields: Json) -> Json:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def beyond_status(error: BankError | None) -> str | None:
-    """Return the part of a result's error that comparisons use: its reason, unless the status already implies it."""
-    is_told = isinstance(error, TransferRefused) and f"COMMITTED_{error.reason}" in TransferStatus.__members__
-    return None if error is None or is_told else error.reason
+def error_comparison_key(error: BankError | None) -> str | None:
+    """Return what `==` compares in place of a result's `error`, because exceptions compare by identity.
+
+    The key is the error's reason. It is None if there is no error, or if the reason only repeats the result's status,
+    as INSUFFICIENT_FUNDS repeats COMMITTED_INSUFFICIENT_FUNDS.
+    """
+    repeats_status = isinstance(error, TransferRefused) and f"COMMITTED_{error.reason}" in TransferStatus.__members__
+    return None if error is None or repeats_status else error.reason
 
 
-# This attribute marks the `error` of a refused write. The mark cannot be a field of the result, because the same row
-# must be equal in all fields when it is read back.
-OF_WRITE: Final = "_of_write"
+# The name of an attribute that core/records.py sets on the `error` in the response to a refused write. The marker
+# cannot be a field of the result, because the response must equal the same transfer when it is read from the history.
+REFUSED_WRITE_MARKER: Final = "_of_write"
 
 
 def warn_if_failed_write(status: TransferStatus, error: BankError | None) -> None:
-    """Warn if the result of a failed write is used as a truth value.
+    """Warn if a result belongs to a failed write. The results call this from `__bool__`.
 
-    Rows that were read from the history never warn: their status is not UNKNOWN, and their error lacks `OF_WRITE`.
+    A result is always true, so `if bank.try_transfer(...):` would mistake a failure for a success. But after a read,
+    `if result:` is a correct test for None. So a refused transfer that was read from the history does not warn: its
+    status is not UNKNOWN, and its error lacks `REFUSED_WRITE_MARKER`.
     """
-    if error is not None and (status is TransferStatus.UNKNOWN or hasattr(error, OF_WRITE)):
+    if error is not None and (status is TransferStatus.UNKNOWN or hasattr(error, REFUSED_WRITE_MARKER)):
+        # The stack level skips `warn_of_truth`, this function and `__bool__`, and so names the application's line.
         warn_of_truth(f"this write is not ok ({error.reason})", "`.ok`", stacklevel=4)
 
 
+# Each recorded status has a `Reason` with the same number.
 _REASONS: Final[Mapping[TransferStatus, Reason]] = {
     status: Reason(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN
 }
 
 
 def reason_of(status: TransferStatus, error: BankError | None) -> Reason | None:
-    of_status = _REASONS.get(status)
-    return of_status if error is None or of_status is None else Reason.__members__.get(error.reason, of_status)
+    """Return the error's precise reason, or else the reason of the status. Return None if the status is UNKNOWN."""
+    coarse = _REASONS.get(status)
+    return coarse if error is None or coarse is None else Reason.__members__.get(error.reason, coarse)
 
 
-def fast_maker(cls: type[T]) -> Callable[..., T]:
+def fast_constructor(cls: type[T]) -> Callable[..., T]:
     """Return a function that makes an instance of a frozen class in a third of the usual time.
 
     attrs sets each field of a frozen class with a call of its own, and a batch has thousands of results. So the fields
     are set in an instance of a subclass that is not frozen, which then changes its class.
     """
 
-    def freeze(made: object) -> None:
-        made.__class__ = cls
+    def freeze(instance: object) -> None:
+        instance.__class__ = cls
 
-    return open_class(cls, __attrs_post_init__=freeze)
+    return unfrozen_subclass(cls, __attrs_post_init__=freeze)
 
 
-def open_class(cls: type, **last_step: Callable[[Any], None]) -> Callable[..., Any]:
-    """Return a subclass of a frozen class that is not frozen. Setting an instance's `__class__` to `cls` freezes it."""
+def unfrozen_subclass(cls: type, **init_hooks: Callable[[Any], None]) -> Callable[..., Any]:
+    """Return a mutable subclass of the frozen attrs class `cls`.
+
+    The caller fills in an instance with plain assignments, and then freezes it by setting its `__class__` to `cls`.
+    `init_hooks` may have an `__attrs_post_init__`, which the constructor calls last.
+    """
     fields = {field.name: attrs.field(default=field.default) for field in attrs.fields(cls)}
     methods: dict[str, Any] = {
-        "__slots__": (),
+        "__slots__": (),  # Python allows a change of `__class__` only between classes with the same memory layout.
         "__setattr__": object.__setattr__,
-        "__delattr__": object.__delattr__,  # with only one of them, Python would look both up each time
-        "__init__": vars(attrs.make_class("Fields", fields, class_body=last_step, repr=False, eq=False))["__init__"],
+        # CPython takes its fast path only if both `__setattr__` and `__delattr__` are those of `object`.
+        "__delattr__": object.__delattr__,
+        # Borrow the constructor that attrs generates for a mutable class with the same fields.
+        "__init__": vars(attrs.make_class("Fields", fields, class_body=init_hooks, repr=False, eq=False))["__init__"],
     }
-    return type(f"_Open{cls.__name__}", (cls,), methods | last_step)
+    return type(f"_Open{cls.__name__}", (cls,), methods | init_hooks)
 
 
 def currency_json(code: str, exponent: int) -> Json:
+    """Return the JSON fields of a currency, or {} for a default currency that has no code."""
     return {"currency": code, "exponent": exponent} if code else {}
 
 
 def setting_json(name: str, value: object) -> object:
+    """Return an account's setting, or another item of `Transfer.settings`, as a JSON value.
+
+    Amounts become strings, because JavaScript would round 64-bit numbers.
+    """
     if (name, value) in (("floor", NO_FLOOR), ("ceiling", NO_CEILING), ("spend_until", NEVER)):
         return "none"
     if isinstance(value, datetime):
         return rfc3339(moment(name, value))
-    if isinstance(value, Mapping):
+    if isinstance(value, Mapping):  # labels
         return dict(value)
-    if isinstance(value, tuple):
+    if isinstance(value, tuple):  # velocity limits
         return [limit.to_dict() for limit in value]
     return value if isinstance(value, bool) or name == "exponent" else str(value)
 
 
 def holds_json(held: int, incoming: int) -> Json:
-    """Return the sums of open holds, or nothing if there are none."""
+    """Return the JSON fields for the sums of an account's outgoing and incoming holds, or {} if both are 0."""
     return {"held": str(held), "incoming": str(incoming)} if held or incoming else {}

@@ -1,4 +1,8 @@
-"""Define the method for statements, once for both clients (see operations.py)."""
+"""Define the client method `statement`, which returns the statement of one account for a period.
+
+This module checks the arguments, and `StatementReader` reads the history. Both the async and the blocking client use
+this coroutine (operations.py).
+"""
 
 from datetime import UTC, date, tzinfo
 from typing import Literal, Protocol
@@ -69,12 +73,14 @@ class StatementOperations(Client, Protocol):
         if at_index is not None and at_index < 1:
             raise ValueError(f"at_index must be a log index, which is 1 or more, not {at_index}")
         mode = read_mode(read, None, LINEARIZABLE)
-        found = await run(self, calls.get_account(account, mode), timeout_s)
-        reader = StatementReader(self, found, period, mode, lambda: timeout_s, lines_max)
+        current_account = await run(self, calls.get_account(account, mode), timeout_s)
+        reader = StatementReader(self, current_account, period, mode, lambda: timeout_s, lines_max)
         if not is_by_time:
             return await reader.by_value_date(at_index)
+        # The reader returns one partial statement for each page of the history. Join them.
         first = await reader.first_part()
-        lines, last = list(first.lines), first
+        lines = list(first.lines)
+        last = first
         while (part := await reader.next_part()) is not None:
             lines += part.lines
             last = part

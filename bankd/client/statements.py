@@ -1,4 +1,9 @@
-"""Define a statement and its lines. They follow the conventions of results.py."""
+"""Define the result of the client method `statement`: an account statement and its lines.
+
+Amounts are ints of minor units, and fields that end in `_ns` are nanoseconds since 1970 UTC. `index` is the index in
+the Raft log that a result reflects. `exponent` is the number of decimal places of the currency. results.py has the
+other conventions.
+"""
 
 from datetime import UTC, date, datetime, tzinfo
 

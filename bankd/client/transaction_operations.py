@@ -1,4 +1,11 @@
-"""Define the methods for transactions, currencies and periods, once for both clients (see operations.py)."""
+"""Define the client methods that submit and read transactions, add currencies and close accounting periods.
+
+`BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
+either client.
+
+`transaction_row` validates and encodes one transaction. `send_row` sends it, perhaps in one request with the
+transactions of concurrent callers.
+"""
 
 from collections.abc import Iterable, Mapping
 from datetime import date

@@ -1,4 +1,10 @@
-"""Define the values of the calls for transactions, sums and periods. They follow the conventions of results.py."""
+"""Define the requests and results of the calls for transactions, sums of balances and closed periods.
+
+Amounts are ints of minor units, and fields that end in `_ns` are nanoseconds since 1970 UTC. `index` is the index in
+the Raft log that a result reflects. The ledger records each leg as a *row* of its history, and `Transfer` represents a
+row of any kind. A field of the type `X | OrNone` is None only in a trial balance or a historical read. results.py has
+the other conventions.
+"""
 
 from collections.abc import Mapping, Sequence
 from datetime import date, datetime
@@ -9,8 +15,8 @@ from bankd.base.text.times import rfc3339
 from bankd.client.result_parts import (
     NO_FIELDS,
     OrNone,
-    beyond_status,
-    fast_maker,
+    error_comparison_key,
+    fast_constructor,
     holds_json,
     reason_of,
     warn_if_failed_write,
@@ -60,7 +66,7 @@ class Transaction:
     index: int
     time_ns: int
     legs: tuple[Transfer, ...]
-    error: BankError | None = attrs.field(default=None, eq=beyond_status)
+    error: BankError | None = attrs.field(default=None, eq=error_comparison_key)
     leg: int = 0  # the number of the leg that was refused, counted from 1; 0 if no single leg was
     memo: str = ""
     reference: str = ""
@@ -120,7 +126,7 @@ class Transaction:
         )
 
 
-new_transaction = fast_maker(Transaction)
+new_transaction = fast_constructor(Transaction)
 
 
 @json_result

@@ -1,4 +1,8 @@
-"""Ask for the turnover of a period, once for both clients (see operations.py)."""
+"""Define the client method `turnover` and its results: the debits, credits and balances of accounts in a period.
+
+The node computes the figures. The client converts the period to a `GetTurnover` query, reads all pages at one log
+index, and joins them. Both the async and the blocking client use this coroutine (operations.py).
+"""
 
 from collections.abc import Iterable, Mapping
 from datetime import UTC, date, datetime, timedelta, tzinfo
@@ -10,7 +14,7 @@ from bankd.base.text.times import is_utc, local_time, rfc3339
 from bankd.client.core import calls
 from bankd.client.core.arguments import read_mode
 from bankd.client.operations import Client, run
-from bankd.client.result_parts import currency_json, fast_maker, without_none
+from bankd.client.result_parts import currency_json, fast_constructor, without_none
 from bankd.client.toolkit.answers import warn_of_wildcard
 from bankd.client.toolkit.argument_types import IntLike, TextLike, TimeLike
 from bankd.client.toolkit.arguments import moment, one_of, start_of_day, text, whole
@@ -72,7 +76,7 @@ class TurnoverLine:
         )
 
 
-_new_line: Final = fast_maker(TurnoverLine)
+_new_line: Final = fast_constructor(TurnoverLine)
 
 
 @json_result
@@ -196,7 +200,8 @@ class TurnoverOperations(Client, Protocol):
           InvalidArgument: the groups are invalid, or `group` is none of them.
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
-        period, has_beginning = _period(month, since, until, timezone), month is not None or since is not None
+        period = _period(month, since, until, timezone)
+        has_beginning = month is not None or since is not None
         query = attrs.evolve(
             _query_of(period, by, has_beginning),
             prefix=text("prefix", prefix),
@@ -208,8 +213,9 @@ class TurnoverOperations(Client, Protocol):
         if query.lists_groups and (after or limit is not None):
             raise ValueError("after and limit select accounts, so with groups they need a group")
         days = _days(period, query) if daily else []
-        query, most = _with_daily_splits(query, period, days), None if limit is None else _positive("limit", limit)
-        page = await _read_pages(self, query, most, read_mode(read, None, LINEARIZABLE), timeout_s)
+        query = _with_daily_splits(query, period, days)
+        lines_max = None if limit is None else _positive("limit", limit)
+        page = await _read_pages(self, query, lines_max, read_mode(read, None, LINEARIZABLE), timeout_s)
         if not (page.totals or page.lines or after):
             warn_of_wildcard(prefix)
         return _turnover_of(page, query, period, days)
@@ -265,7 +271,8 @@ async def _read_pages(
     client: Client, query: GetTurnover, limit: int | None, mode: ReadMode, timeout_s: float | None
 ) -> TurnoverPage:
     """Return one page that has all lines, or the first `limit`."""
-    first, lines = None, list[queries.TurnoverLine]()
+    first = None
+    lines = list[queries.TurnoverLine]()
     while True:
         left = PAGE_RECORDS_MAX if limit is None else min(limit - len(lines), PAGE_RECORDS_MAX)
         page = await run(client, calls.get_turnover(attrs.evolve(query, limit=left), mode), timeout_s)
@@ -273,10 +280,16 @@ async def _read_pages(
         lines += page.lines
         if not page.next_after or len(lines) == limit:
             return attrs.evolve(first, lines=tuple(lines), next_after=page.next_after)
+        # Read all further pages at the same log index, from any node that has applied it.
         query, mode = attrs.evolve(query, after=page.next_after, at_index=page.index), AtLeast(LogIndex(page.index))
 
 
 def _boundary(period: Period, time_ns: int, begins_day: bool) -> Boundary:
+    """Return a start or an end of the period, with the first day that begins at `time_ns` or later.
+
+    The node does not know the time zone, so the client names the day. `begins_day` says that `time_ns` is already known
+    to be the start of a day.
+    """
     day = period.day_of(time_ns) if begins_day else period.day_of(time_ns - 1) + timedelta(days=1)
     return Boundary(time_ns, day.isoformat())
 

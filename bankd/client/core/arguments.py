@@ -1,4 +1,9 @@
-"""Convert the arguments of calls to the values that rows and queries store. toolkit/arguments.py has the others."""
+"""Convert labels, lifetimes, velocity limits and other arguments of client methods to the ledger's format.
+
+A *row* is a record of the ledger's history, such as a transfer or a leg. Its *values* are a dict of its optional
+fields. toolkit/arguments.py has the converters for simple types: `text` (str), `whole` and `money` (int), `day` (an ISO
+date) and `moment` (nanoseconds).
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import timedelta
@@ -65,7 +70,7 @@ class NamedLifetime(dict[str, Any]):
 
 
 def names_lifetime(values: Mapping[str, Any]) -> bool:
-    """Whether the caller of a hold has chosen its lifetime, which an import requires."""
+    """Whether the caller passed `expires_in` for a hold. `bankd.embedded.import_history` requires that."""
     return isinstance(values, NamedLifetime) or "expires_in_ms" in values or "never_expires" in values
 
 
@@ -167,9 +172,12 @@ def read_mode(read: ReadMode | None, at_least: IntLike | None, default: ReadMode
 
 
 def column(
-    kind: type[T], take: Callable[[str, object], T], name: str, values: Sequence[object], first_row: int
+    kind: type[T], convert: Callable[[str, object], T], name: str, values: Sequence[object], first_row: int
 ) -> list[T]:
-    """Return one field of many transfers as values of the type `kind`. If any has another type, `take` converts all."""
+    """Return one field of many transfers as a list of the type `kind`.
+
+    If any value has another type, all go through `convert`. Its error names the row, counted from `first_row`.
+    """
     if {kind}.issuperset(map(type, values)):
         return values  # type: ignore[return-value]
-    return [take(f"row {row}: {name}", value) for row, value in enumerate(values, first_row)]
+    return [convert(f"row {row}: {name}", value) for row, value in enumerate(values, first_row)]

@@ -1,5 +1,8 @@
 """Define what transfers and transactions have in common: they travel in batches, and each gets a result of its own.
 
+A `Batch` is the writes of one request. Bulk methods such as `transfer_many` build their own batches, which
+`send_batches` pipelines. A single write is a `BatchRow`, which coalescer.py may join with those of other callers.
+
 A refusal that the ledger recorded is a result here, and its `error` is the exception that a caller may raise. A whole
 request fails only if it gets no such answer.
 """
@@ -24,7 +27,7 @@ BATCHES_AHEAD_MAX: Final = 8  # requests in progress of one call, such as `trans
 class Pace(NamedTuple):
     """How `send_batches` sends the requests of one call."""
 
-    ahead_max: int = BATCHES_AHEAD_MAX
+    ahead_max: int = BATCHES_AHEAD_MAX  # the most requests in flight
     written_together: int = 1  # requests per write to the socket; writing a small request costs more than building it
     stops_at_failure: bool = False  # once a request has failed as a whole, no further one starts
 
@@ -43,7 +46,7 @@ class Batch(Protocol[T]):
 
 
 class JoinedRows(Batch[T], Protocol[T]):
-    """A batch of single writes. Unlike other batches, it may be invalid."""
+    """A batch that was joined from single writes. Unlike other batches, it has not been validated yet."""
 
     def validate(self) -> Refusal | None:
         """Return why it cannot be sent, or None."""
@@ -71,7 +74,7 @@ class BatchRow(Pending[T]):
         raise NotImplementedError
 
     def contains(self, token: Token) -> bool:
-        """Return whether one of its ids or texts contains the token."""
+        """Return whether an id or another string of this write contains the client's access token."""
         raise NotImplementedError
 
 
@@ -113,27 +116,27 @@ async def send_batches(sender: Sender, batches: Iterable[Batch[T]], limits_s: It
     that are not started, because another one has failed, have no results.
     """
     results: list[T] = []
-    under_way: deque[tuple[Batch[T], Pending[list[T]]]] = deque()
+    in_flight: deque[tuple[Batch[T], Pending[list[T]]]] = deque()
 
     async def finish_first() -> bool:
         """Wait for the oldest batch, and return whether further ones may start."""
-        batch, pending = under_way[0]
+        batch, pending = in_flight[0]
         if not pending.done:
             await sender.wait(pending)
         results.extend(pending.take() if pending.error is None else batch.failed(pending.error))
-        under_way.popleft()
+        in_flight.popleft()
         return pending.error is None or not pace.stops_at_failure
 
     try:
         for count, batch in enumerate(batches, 1):
-            under_way.append((batch, sender.submit(batch.call(), next(limits_s))))
+            in_flight.append((batch, sender.submit(batch.call(), next(limits_s))))
             if count % pace.written_together == 0:
                 sender.flush()
-            if len(under_way) == pace.ahead_max and not await finish_first():
+            if len(in_flight) == pace.ahead_max and not await finish_first():
                 break
-        while under_way:
+        while in_flight:
             await finish_first()
     except BaseException:
-        sender.cancel([pending for _batch, pending in under_way])
+        sender.cancel([pending for _batch, pending in in_flight])
         raise
     return results

@@ -3,6 +3,8 @@
 The error says only what is certainly true. If some try of a write may have taken effect, the write ends in
 OutcomeUnknown, unless the last refusal is valid regardless of what earlier tries did. Every other call ends with its
 last refusal. Each caller gets an exception of its own.
+
+A `Refusal` is an error as plain data, from a node or from the client itself. `to_error` turns it into an exception.
 """
 
 import sys
@@ -18,7 +20,7 @@ from bankd.errors import BankError, Code, DeadlineExceeded, OutcomeUnknown, Refu
 from bankd.wire.hello import PROGRAM_TOO_OLD
 from bankd.wire.refusal_codec import to_error
 
-# These are answers of the ledger, or refusals of the request's content. They are valid regardless of what earlier tries
+# These codes come from the ledger, or reject the request's content. So they are valid regardless of what earlier tries
 # did.
 _DEFINITE: Final = frozenset({Code.INVALID_ARGUMENT, Code.ALREADY_EXISTS, Code.NOT_FOUND})
 
@@ -58,13 +60,13 @@ def outcome_unknown(idempotency_key: str, why: str) -> OutcomeUnknown:
     return OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", why, retryable=True, metadata=metadata))
 
 
-def own_error(error: BankError, idempotency_key: str) -> BankError:
+def error_for_write(error: BankError, idempotency_key: str) -> BankError:
     """Return the error of one write of a batch that failed with `error`. An OutcomeUnknown names this write's id."""
     return outcome_unknown(idempotency_key, error.refusal.message) if isinstance(error, OutcomeUnknown) else error
 
 
-def in_row(error: BankError, row: int) -> BankError:
-    """Return the error with this row number, in place of the one that it may have."""
+def with_row_number(error: BankError, row: int) -> BankError:
+    """Return the error with `row`, the position of the write in a bulk call. It replaces any earlier row number."""
     message = error.refusal.message.removeprefix(f"row {error.metadata.get('row')}: ")
     metadata = {**error.metadata, "row": str(row)}
     return to_error(attrs.evolve(error.refusal, message=f"row {row}: {message}", metadata=metadata))
@@ -84,7 +86,8 @@ def final_error(refusal: Refusal) -> ErrorFor:
 def deadline_error(request: RetryState | None, failure: Refusal | None, idempotency_key: str) -> BankError:
     """Return the error of a call whose time ran out.
 
-    `request` is None if the call was still waiting to be admitted. `failure` says why there is no connection, if so.
+    `request` is None if the call was still queued, and so was never sent. `failure` says why the client has no
+    connection, or is None.
     """
     if request is not None and request.outcome_unknown:
         return outcome_unknown(idempotency_key, f"no answer in time: {_SEND_AGAIN}")

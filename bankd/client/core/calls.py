@@ -2,6 +2,14 @@
 
 Nothing is sent from here. A request that is wrong whatever the ledger holds is refused here, by the checks of a node,
 before it costs a round trip.
+
+The client's methods pass each `ClientCall` to a driver, which sends it. A node announces its `Feature` flags in the
+handshake. Some calls have a `for_node` function, which picks a fallback request once these flags are known.
+`Feature.CARDS` stands for extensions of holds, captures with `beyond_hold`, and `GetRows`.
+
+A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
+several legs. `Transfer` represents all of these. A *tenant* is a caller that may read only the accounts with certain
+prefixes.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -17,9 +25,9 @@ from bankd.client.core.pending import ClientCall, T
 from bankd.client.core.records import account_of, hold_of, past_account_of, transaction_of, transfer_of
 from bankd.client.core.refusals import repeat_note
 from bankd.client.core.transactions import LegBatch, leg_batches
-from bankd.client.core.transfers import TransferBatch, TransferRow, check_batch_size, columns_of, judge_batch
+from bankd.client.core.transfers import TransferBatch, TransferRow, check_batch_size, columns_of, validate_batch
 from bankd.client.hold_results import Hold, HoldsPage
-from bankd.client.result_parts import EXPONENT, fast_maker
+from bankd.client.result_parts import EXPONENT, fast_constructor
 from bankd.client.results import (
     Account,
     AccountsPage,
@@ -52,10 +60,11 @@ from bankd.wire.methods import Feature, Method
 from bankd.wire.refusal_codec import to_error
 from bankd.wire.turnover import check_together
 
+# For each optional field of a transfer, such as the memo: the value that means "not given", and the converter.
 _EMPTY: Final = {one.name: one.empty for one in OPTIONAL}
 _CONVERTERS: Final = {one.name: whole if one.kind is Kind.NUMBER else text for one in OPTIONAL}
 _NOW: Final = Moment()
-_new_balance: Final = fast_maker(Balance)
+_new_balance: Final = fast_constructor(Balance)
 
 
 def create_account(account: TextLike, initial_balance: IntLike, request_id: TextLike) -> ClientCall[Account]:
@@ -68,7 +77,8 @@ def create_account(account: TextLike, initial_balance: IntLike, request_id: Text
         created = codec.decode_create_account(body)
         if not created.success:
             raise to_error(not_opened(account, created))
-        balance, created_ns = initial_balance, 0
+        balance = initial_balance
+        created_ns = 0
         return Account(account, balance, initial_balance, created.index, created_ns, created.index, created.repeated)
 
     body = codec.encode_create_account(account, initial_balance, request_id)
@@ -85,6 +95,8 @@ def read_call(
     rpc = RPC_OF[type(query)]
     _raise_if(rpc.validate(query))
     call = ClientCall(rpc.method, encode(query, mode), decode, features=rpc.needed_features(query))
+    # `GLANCE` is a stale read, except on a leaderless node whose cluster id the client has not pinned yet. That node
+    # may be left over from before a restore, so it gets the linearizable `unbound_body`.
     return call._replace(unbound_body=encode(query, LINEARIZABLE)) if mode is GLANCE else call
 
 
@@ -95,15 +107,15 @@ def _rows_call(
     encode: Callable[[Any, ReadMode], bytes],
 ) -> ClientCall[T]:
     """Like `read_call`, but drop `LegKind.EXTEND` from a filter of several kinds if the node is too old for it."""
-    asked = read_call(query, mode, decode, encode)
+    preferred = read_call(query, mode, decode, encode)
     other_kinds = tuple([kind for kind in query.kinds if kind != LegKind.EXTEND])
-    if other_kinds in ((), query.kinds):
-        return asked
-    older = read_call(attrs.evolve(query, kinds=other_kinds), mode, decode, encode)
+    if other_kinds in ((), query.kinds):  # The filter has only EXTEND, or no EXTEND.
+        return preferred
+    fallback = read_call(attrs.evolve(query, kinds=other_kinds), mode, decode, encode)
 
     def for_node(features: int) -> ClientCall[T]:
-        call = asked if features & Feature.CARDS else older
-        return call._replace(features=older.features, for_node=for_node)
+        call = preferred if features & Feature.CARDS else fallback
+        return call._replace(features=fallback.features, for_node=for_node)
 
     return for_node(Feature.CARDS)
 
@@ -119,6 +131,7 @@ def get_account(account: TextLike, mode: ReadMode) -> ClientCall[Account]:
 
 
 def get_balance(account: TextLike, mode: ReadMode) -> ClientCall[Balance]:
+    # Fast path: a short id of printable ASCII needs no further validation.
     if type(account) is str and 0 < len(account) <= SHORT_BYTES_MAX and account.isascii() and account.isprintable():
         if mode is LINEARIZABLE:  # nearly always
             return ClientCall(
@@ -128,8 +141,8 @@ def get_balance(account: TextLike, mode: ReadMode) -> ClientCall[Balance]:
         account = text("account", account)
         _raise_if(validate_account_id(account, system_allowed=True))
     body, decode = codec.encode_get_balance(account, mode), partial(_decode_balance, account, mode)
-    latest = codec.encode_get_balance(account, LINEARIZABLE) if mode is GLANCE else None
-    return ClientCall(Method.GET_BALANCE, body, decode, unbound_body=latest)
+    linearizable_body = codec.encode_get_balance(account, LINEARIZABLE) if mode is GLANCE else None
+    return ClientCall(Method.GET_BALANCE, body, decode, unbound_body=linearizable_body)
 
 
 def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:
@@ -241,11 +254,11 @@ def closed_periods_if_known(account: str, mode: ReadMode) -> ClientCall[tuple[Cl
 
     An old node is sent a read of `account` as a placeholder, and the response is discarded.
     """
-    asked = list_closed_periods(mode)
-    older = asked._replace(method=Method.GET_ACCOUNT, body=get_account(account, mode).body, decode=lambda _: ())
+    preferred = list_closed_periods(mode)
+    fallback = preferred._replace(method=Method.GET_ACCOUNT, body=get_account(account, mode).body, decode=lambda _: ())
 
     def for_node(features: int) -> ClientCall[tuple[ClosedPeriod, ...]]:
-        call = asked if features & Feature.TRANSACTIONS else older
+        call = preferred if features & Feature.TRANSACTIONS else fallback
         return call._replace(features=Feature.HISTORY, for_node=for_node)
 
     return for_node(Feature.TRANSACTIONS)
@@ -324,12 +337,12 @@ def get_rows(query: queries.GetRows, mode: ReadMode) -> ClientCall[tuple[queries
 
     A node that is too old for `GetRows` is sent a status request as a cheap placeholder, and the result is `(None, 0)`.
     """
-    asked: ClientCall[tuple[queries.RowsFound | None, int]]
-    asked = read_call(query, mode, lambda body: codec.decode_answer(queries.RowsFound, body)[:2])
-    older = asked._replace(method=Method.GET_NODE_STATUS, body=b"", decode=lambda _: (None, 0))
+    preferred: ClientCall[tuple[queries.RowsFound | None, int]]
+    preferred = read_call(query, mode, lambda body: codec.decode_answer(queries.RowsFound, body)[:2])
+    fallback = preferred._replace(method=Method.GET_NODE_STATUS, body=b"", decode=lambda _: (None, 0))
 
     def for_node(features: int) -> ClientCall[tuple[queries.RowsFound | None, int]]:
-        call = asked if features & Feature.CARDS else older
+        call = preferred if features & Feature.CARDS else fallback
         return call._replace(features=Feature.TRANSACTIONS, for_node=for_node)
 
     return for_node(Feature.CARDS)
@@ -347,6 +360,7 @@ def get_transaction_rows(tx_id: TextLike, mode: ReadMode) -> ClientCall[tuple[li
         found, index, _age_ms = codec.decode_answer(queries.TransactionFound, body)
         rows = found.rows
         legs = rows[0].optional.get("legs", 0) if rows else 0
+        # `legs` is 0 for a single leg, which is exactly one row. Otherwise expect the header and 1 to `legs` legs.
         if not min(legs, 1) < len(rows) <= legs + 1:  # A tenant gets only its own legs.
             raise ProtocolError(f"{len(rows)} rows that are not a whole transaction")
         return [*map(transfer_of, rows)], index
@@ -410,22 +424,24 @@ def _batches(
     first_row = 0
     while rows := list(islice(transfers, batch_size)):
         _check_row_types(rows, first_row)
-        made = make_ids(sum([row.tx_id is None for row in rows]))
-        has_made_ids, fresh_ids = len(made) == len(rows), iter(made)
-        tx_ids = made if has_made_ids else [next(fresh_ids) if row.tx_id is None else row.tx_id for row in rows]
+        new_ids = make_ids(sum([row.tx_id is None for row in rows]))
+        has_made_ids = len(new_ids) == len(rows)
+        fresh_ids = iter(new_ids)
+        tx_ids = new_ids if has_made_ids else [next(fresh_ids) if row.tx_id is None else row.tx_id for row in rows]
         columns = columns_of(
             column(str, text, "tx_id", tx_ids, first_row),
             column(str, text, "source", [row.source for row in rows], first_row),
             column(str, text, "target", [row.target for row in rows], first_row),
             column(int, money, "amount", [row.amount for row in rows], first_row),
         )
+        # Build a column only for those optional fields that at least one transfer has set.
         optional = {
             name: column(type(empty), _CONVERTERS[name], name, values, first_row)
             for name, empty in _EMPTY.items()
             if (values := list(map(getattr, rows, repeat(name), repeat(empty)))).count(empty) < len(rows)
         }
         columns = attrs.evolve(columns, optional={name: values for name, values in optional.items() if any(values)})
-        _raise_if(judge_batch(columns, first_row, has_made_ids=has_made_ids))
+        _raise_if(validate_batch(columns, first_row, has_made_ids=has_made_ids))
         if _needs_legs(rows):
             yield from leg_batches(columns, rows, first_row)
         else:
@@ -453,7 +469,7 @@ def _check_row_types(rows: list[TransferRequest], first_row: int) -> None:
             raise TypeError(f"row {row} must be a TransferRequest, not {type(request).__name__}")
 
 
-_new_change: Final = fast_maker(Change)
+_new_change: Final = fast_constructor(Change)
 
 
 def _change(change: codec.ReadChange) -> Change:
@@ -478,6 +494,7 @@ def past_balance(account: str, page: TransfersPage, index: int | None, mode: Rea
 
 
 def not_opened(account: str, created: AccountCreated) -> Refusal:
+    """Return the refusal for a `CreateAccount` that the ledger has refused."""
     note = repeat_note(f"index {created.index}") if created.repeated else ""
     if created.limit_exceeded:
         message = f"account {account!r} was not opened: all opening balances together would leave their range{note}"

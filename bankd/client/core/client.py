@@ -29,6 +29,10 @@ Only a call on the fast path is in none of them. The blocking driver sends it by
 it over with `sent` if anything happens but its answer (drivers/sockets.py).
 
 This module moves calls between these places. connector.py decides which connections exist.
+
+A *row* is a single transfer or transaction that may share a request. A *Hello* is the handshake message that each side
+sends first. A call to a leaderless node may need a *claim*, which keeps other threads from pinning a different cluster
+id meanwhile. Ending the claim with `binds` pins that node's id (known_cluster.py).
 """
 
 from collections import deque
@@ -47,7 +51,7 @@ from bankd.client.core.call_errors import (
     unreachable,
     with_cause,
 )
-from bankd.client.core.coalescer import Coalescer, rows_after
+from bankd.client.core.coalescer import Coalescer, split_size_after
 from bankd.client.core.connection import PING_AFTER_S, Connection, ConnectionState
 from bankd.client.core.connector import Action, Connector
 from bankd.client.core.outages import LEADERLESS
@@ -182,7 +186,8 @@ class ClientCore:
 
         That needs a ready connection whose node has answered before, no other call in progress, and a call that needs
         no span, and no feature that the node lacks. The driver takes the call's number from `next_call_id`. It calls
-        `sent` unless the next bytes that arrive are the answer. It applies `for_node` itself.
+        `sent` unless the next bytes that arrive are the answer. The driver also adapts the call to the node's features
+        (`for_node`).
         """
         if self._outages.silences:
             self._connector.leave_if_reported_silent()
@@ -198,7 +203,7 @@ class ClientCore:
             or self._connector.search.is_running
             or not connection.is_quiet
             or connection.has_no_accounts
-            or connection.unbound_id
+            or connection.unpinned_cluster_id
         ):
             return None
         return connection
@@ -231,7 +236,7 @@ class ClientCore:
         return pending
 
     def take_back(self, connection: Connection, call_id: int, pending: Pending[T], now: float) -> None:
-        """Forget a call that was `sent`, because the driver has got its answer in another way."""
+        """Forget a call that was passed to `sent`, because an in-process node has answered it without the socket."""
         if (request := connection.calls.get(call_id)) is None:  # The call has ended, or is being retried.
             self.cancel(pending, now)
         else:
@@ -332,6 +337,7 @@ class ClientCore:
             self._admit(item, pending, now)
 
     def _admit(self, item: Request | AnyRow, pending: Pending[T], now: float) -> None:
+        """Count a call as in flight, and send or queue it."""
         self._in_flight += 1
         pending.admitted = True
         self._connector.leave_if_empty()
@@ -360,6 +366,7 @@ class ClientCore:
         self.wake_at = min(self.wake_at, request.not_before)
 
     def _dispatch(self, now: float) -> None:
+        """Send the queued requests whose backoff has ended, if there is a connection."""
         connection = self._connector.current
         if connection is None or not self._queue:
             return
@@ -375,12 +382,12 @@ class ClientCore:
             if request.call.features & ~connection.features:
                 self._skip_old_node(connection, request, now)
                 return
-        if connection.unbound_id and not self._known.claim(request, connection.unbound_id):
+        if connection.unpinned_cluster_id and not self._known.claim(request, connection.unpinned_cluster_id):
             self._connector.leave_other_cluster(connection)
             self._enqueue(request, now, delay_s=0.0)
             self._ensure_connection(now)
             return
-        if connection.unbound_id and request.call.unbound_body is not None:
+        if connection.unpinned_cluster_id and request.call.unbound_body is not None:
             request.call = request.call._replace(body=request.call.unbound_body)
         if not connection.calls:  # The connection was idle, so the ping timer starts now.
             self.wake_at = min(self.wake_at, now + PING_AFTER_S)
@@ -388,6 +395,7 @@ class ClientCore:
 
     def _skip_old_node(self, connection: Connection, request: Request, now: float) -> None:
         """Try each other node once, because this node is too old for the call. A rolling upgrade may be in progress."""
+        # Set the error at the first old node. Further old nodes do not overwrite the request's last refusal.
         if request.refusal is None or not request.passed_over:
             request.refusal = too_old(connection.node_id, connection.software)
         is_new = connection.address not in request.passed_over
@@ -413,7 +421,7 @@ class ClientCore:
                     self._answered(connection, frame.call_id, frame.body, now)
                 if frame.flags & FLAG_HOPPED:
                     self._connector.answer_was_forwarded(connection, now)
-            case FrameKind.ERROR if frame.call_id == 0:
+            case FrameKind.ERROR if frame.call_id == 0:  # The call id 0 means the whole connection.
                 self._connection_lost(connection, decode_refusal(frame.body), now)
             case FrameKind.ERROR:
                 self.refused(connection, frame.call_id, decode_refusal(frame.body), now)
@@ -433,10 +441,10 @@ class ClientCore:
         request = connection.calls[call_id]
         if request.is_shared:
             self._coalescer.note_round_trip(connection.address, now - request.sent_at, now)
-        if connection.unbound_id:
+        if connection.unpinned_cluster_id:
             self._known.end_claim(request, binds=request.call.binds)
             if request.call.binds:
-                connection.unbound_id = ClusterId(0)
+                connection.unpinned_cluster_id = ClusterId(0)
         if self._local_node is not None:
             self._local_node.note_answer(request.call.method, body)
         try:
@@ -461,20 +469,20 @@ class ClientCore:
             return
         self._outages.refused(connection.address, request.call, refusal)
         can_succeed = request.refuse_try(refusal)
-        is_answer = refusal.code in (Code.NOT_FOUND, Code.ALREADY_EXISTS)
-        self._known.end_claim(request, binds=request.in_doubt or is_answer)
+        is_from_ledger = refusal.code in (Code.NOT_FOUND, Code.ALREADY_EXISTS)
+        self._known.end_claim(request, binds=request.in_doubt or is_from_ledger)
         if self._connector.dialer.may_renew_token(refusal) and not request.has_renewed_token:
             self._renew_token(connection, call_id, now)
-        elif (rows_max := rows_after(refusal, request)) is not None:
+        elif (rows_max := split_size_after(refusal, request)) is not None:
             self._remove(connection, call_id, request)
             for part in self._coalescer.split(request, rows_max):
                 self._enqueue(part, now, delay_s=refusal.retry_after_ms / 1000)
             self._ensure_connection(now)
         elif can_succeed and self._may_retry(request):
             del connection.calls[call_id]
-            moved = self._connector.redirect(connection, refusal, request.tries, now)
+            is_redirected = self._connector.redirect(connection, refusal, request.tries, now)
             wait_s = request.pause_s(self._backoff)
-            self._enqueue(request, now, delay_s=0.0 if moved else wait_s)
+            self._enqueue(request, now, delay_s=0.0 if is_redirected else wait_s)
             self._ensure_connection(now)
             self._connector.close_if_drained(connection)
         else:
@@ -543,6 +551,7 @@ class ClientCore:
     # Endings
 
     def _expire(self, now: float) -> None:
+        """Fail the calls whose deadline has passed."""
         waiting: list[tuple[Request | None, AnyPending]] = [(None, one) for one in self._callers_without_request()]
         waiting += [(request, pending) for request in self._requests() for pending in _callers(request)]
         for request, pending in waiting:
@@ -567,6 +576,7 @@ class ClientCore:
         return self._connector.rounds.failure if self._connector.current is None else None
 
     def _drop_abandoned(self, now: float) -> None:
+        """Drop the rows and requests that no caller waits for any more, and cancel those that were sent."""
         self._has_cancelled = False
         self._coalescer.rows = [row for row in self._coalescer.rows if not row.done]
         self._backlog = deque(item for item in self._backlog if any(True for _ in _callers(item)))

@@ -1,4 +1,9 @@
-"""Build the administrative calls, and check the preconditions of an upgrade. calls.py builds the ledger's calls."""
+"""Build the administrative calls, and check the preconditions of an upgrade. calls.py builds the ledger's calls.
+
+Each builder returns a `ClientCall`: an encoded request with the decoder of its response. cluster_operations.py sends
+most of them. The *cluster version* selects the data formats that all nodes use. A node's *program* is the release of
+bankd that it runs, which supports cluster versions up to its `cluster_version_max`.
+"""
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
@@ -19,7 +24,7 @@ from bankd.status import (
     SnapshotTaken,
 )
 from bankd.types import LogIndex, NodeId
-from bankd.wire import operator_calls as asked
+from bankd.wire import operator_calls
 from bankd.wire.call_table import RPC_OF
 from bankd.wire.client_codec import decode_answer, encode_request
 from bankd.wire.hello import PROGRAM_TOO_OLD
@@ -38,39 +43,40 @@ def _decoder_for(answer_class: type[T]) -> Callable[[bytes], T]:
 
 
 def node_status() -> ClientCall[NodeStatus]:
-    return _call(asked.GetNodeStatus(), asked.decode_node_status)._replace(binds=False)
+    """Build the call. Asking a leaderless node for its status does not pin the client to that node's cluster id."""
+    return _call(operator_calls.GetNodeStatus(), operator_calls.decode_node_status)._replace(binds=False)
 
 
 def members() -> ClientCall[MeshStatus]:
-    return _call(asked.GetMembers(), _decoder_for(MeshStatus))
+    return _call(operator_calls.GetMembers(), _decoder_for(MeshStatus))
 
 
 def digest(index: int) -> ClientCall[DigestReport]:
-    return _call(asked.GetDigest(LogIndex(index)), _decoder_for(DigestReport))
+    return _call(operator_calls.GetDigest(LogIndex(index)), _decoder_for(DigestReport))
 
 
 def transfer_leader(target: str | None) -> ClientCall[LeadershipMoved]:
     """Build the call. It is not resent after a lost response, because that could move the leadership a second time."""
-    request = asked.TransferLeadership(NodeId(target) if target else None)
+    request = operator_calls.TransferLeadership(NodeId(target) if target else None)
     return _call(request, _decoder_for(LeadershipMoved))._replace(write=True, resend=False)
 
 
 def change_members(add: Iterable[Newcomer], remove: Iterable[NodeId], *, is_dry: bool) -> ClientCall[MembershipReport]:
     """Build the call. It does not count as a write, because a second call continues what the first one began."""
     return ClientCall(
-        Method.CHANGE_MEMBERS, asked.encode_change(add, remove, is_dry=is_dry), _decoder_for(MembershipReport)
+        Method.CHANGE_MEMBERS, operator_calls.encode_change(add, remove, is_dry=is_dry), _decoder_for(MembershipReport)
     )
 
 
 def upgrade() -> ClientCall[ClusterVersion]:
     """Build the call. It does not count as a write, because a second call waits for the same upgrade."""
-    return _call(asked.UpgradeCluster(), _decoder_for(ClusterVersion))
+    return _call(operator_calls.UpgradeCluster(), _decoder_for(ClusterVersion))
 
 
 def trigger_snapshot(at_least: int) -> ClientCall[SnapshotTaken]:
     """Build the call. It does not count as a write, because a second call gets the snapshot of the first."""
     index = LogIndex(at_least)
-    return _call(asked.TriggerSnapshot(index), partial(decode_snapshot_taken, at_least=index))
+    return _call(operator_calls.TriggerSnapshot(index), partial(decode_snapshot_taken, at_least=index))
 
 
 def read_snapshot(snapshot: SnapshotTaken, offset: int, extension: Extension | None = None) -> ClientCall[SnapshotPart]:
@@ -82,7 +88,9 @@ def read_snapshot(snapshot: SnapshotTaken, offset: int, extension: Extension | N
             raise to_error(snapshot_not_found(snapshot.index, snapshot.term))
         return part
 
-    return _call(asked.ReadSnapshot(snapshot.index, snapshot.term, offset), decode)._replace(extension=extension)
+    return _call(operator_calls.ReadSnapshot(snapshot.index, snapshot.term, offset), decode)._replace(
+        extension=extension
+    )
 
 
 def read_log(after: int, extension: Extension | None = None) -> ClientCall[LogPage]:
@@ -105,16 +113,16 @@ def check_programs(statuses: Sequence[NodeStatus]) -> int:
 
     Raises BankError: the members run different programs, or a member that does not answer may run a newer one.
     """
-    members = {member.node_id for member in _latest(statuses).members}
-    reads = {one.node_id: max(one.cluster_version_max, CLUSTER_VERSION_FIRST) for one in statuses}
-    present = _present_version(statuses)
-    newest = max([present, *(version for node, version in reads.items() if node in members)])
-    if present < newest:
-        if old := sorted(node for node in members if reads.get(node, newest) < newest):
+    members = {member.node_id for member in _most_current(statuses).members}
+    supported = {one.node_id: max(one.cluster_version_max, CLUSTER_VERSION_FIRST) for one in statuses}
+    current = _present_version(statuses)
+    newest = max([current, *(version for node, version in supported.items() if node in members)])
+    if current < newest:
+        if old := sorted(node for node in members if supported.get(node, newest) < newest):
             raise _refused(
                 PROGRAM_TOO_OLD, f"the program of {', '.join(old)} does not read cluster version {newest}", old
             )
-    elif present < CLUSTER_VERSION_NEWEST and (silent := members - reads.keys()):
+    elif current < CLUSTER_VERSION_NEWEST and (silent := members - supported.keys()):
         raise _not_connected(silent, CLUSTER_VERSION_NEWEST)
     return newest
 
@@ -123,14 +131,15 @@ def check_members(statuses: Sequence[NodeStatus], version: int) -> None:
     """Raise the BankError with which the leader would refuse to raise the cluster to this version now."""
     if version <= _present_version(statuses):
         return
-    leader = _latest(statuses)
+    leader = _most_current(statuses)
     if silent := [one.node_id for one in leader.members if not one.connected and one.node_id != leader.node_id]:
         raise _not_connected(silent, version)
     if changing := [one.node_id for one in leader.members if one.change]:
         raise _refused("CHANGE_IN_PROGRESS", "a membership change is in progress", changing)
 
 
-def _latest(statuses: Sequence[NodeStatus]) -> NodeStatus:
+def _most_current(statuses: Sequence[NodeStatus]) -> NodeStatus:
+    """Return the status with the highest term, and among those the leader's."""
     return max(statuses, key=lambda status: (status.term, status.role == "leader", status.applied_index))
 
 

@@ -13,7 +13,7 @@ the burst is queued, and while a request is in flight, the next one waits for mo
 Transactions do the same, in requests of their own. Here both are called rows (batches.py).
 
 Every caller gets the answer that it would get alone. A node refuses a request as a whole, perhaps because of one row.
-So after a refusal that the rows might not get alone, they are sent again separately (`rows_after`, `split`).
+So after a refusal that the rows might not get alone, they are sent again separately (`split_size_after`, `split`).
 """
 
 from collections import deque
@@ -30,11 +30,11 @@ from bankd.wire.frames import HEADER_BYTES, SMALL_FRAME_BYTES_MAX
 
 GATHERED_IN_PROGRESS_MAX: Final = 2  # one travels while the cluster works on another
 GATHERED_ROWS_MAX: Final = 1024
-BURST_CALLERS_MIN: Final = 32  # callers; for fewer, the log entries take longer than the rows
+BURST_CALLERS_MIN: Final = 32  # Smaller bursts are not halved, since a second log entry costs more than their rows.
 # How long one fast response marks the cluster as near. This is long, because a client cannot tell whether slower
 # responses are due to distance or to load.
 NEAR_FOR_S: Final = 60.0
-ROUND_TRIPS_KEPT: Final = 256
+ROUND_TRIPS_KEPT: Final = 256  # the number of latency samples for `Distance`
 
 assert GATHERED_ROWS_MAX <= BATCH_TRANSFERS_MAX
 
@@ -69,7 +69,8 @@ class Coalescer:
             rows, self.rows = self.rows, []
             return self._request(call, rows), []
         rows = self._take_rows()
-        batch, refused = _batch_of(rows), []
+        batch = _batch_of(rows)
+        refused = []
         if batch.validate() is not None:  # rare: find the invalid rows
             refused = [(row, refusal) for row in rows if (refusal := _validate_row(row)) is not None]
             invalid = {id(row) for row, _refusal in refused}
@@ -111,7 +112,7 @@ class Coalescer:
         if others:
             rows = [row for row in rows if row.since == since and type(row) is kind]
         count = kind.fitting(rows)
-        self.rows[:0] = others + rows[count:]
+        self.rows[:0] = others + rows[count:]  # The rest returns to the front of the queue.
         return rows[:count]
 
     def note_round_trip(self, address: str, round_trip_s: float, now: float) -> None:
@@ -125,12 +126,13 @@ class Coalescer:
         assert self._in_flight, "a request ended that was not in progress"
         # If two requests end together, the second misses the callers of the first. So the greater count is used.
         callers = sum(self._in_flight) + len(self.rows)
-        most, self._previous_callers = min(max(callers, self._previous_callers), 2 * GATHERED_ROWS_MAX), callers
-        self.burst_callers = most if most >= BURST_CALLERS_MIN else 0
+        recent_callers = min(max(callers, self._previous_callers), 2 * GATHERED_ROWS_MAX)
+        self._previous_callers = callers
+        self.burst_callers = recent_callers if recent_callers >= BURST_CALLERS_MIN else 0
         self._in_flight.popleft()
 
 
-def rows_after(refusal: Refusal, request: Request) -> int | None:
+def split_size_after(refusal: Refusal, request: Request) -> int | None:
     """Return the most rows per request for the retry of a refused request, or None if splitting cannot help."""
     rows = len(request.pendings)
     if rows == 1 or refusal.reason == "OUTCOME_UNKNOWN":

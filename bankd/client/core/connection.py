@@ -1,4 +1,7 @@
-"""Speak the framed protocol on one connection: the Hello, numbered calls, and signs of life.
+"""Speak the framed protocol on one connection: the handshake, numbered calls, and the detection of a dead node.
+
+A *Hello* is the handshake message that each side sends first. The *driver* owns the socket, and the *core* (client.py)
+owns this object.
 
 Rules
 - An answer belongs only to the call whose number it carries. A client never uses a number twice, so the answer to a
@@ -81,8 +84,9 @@ class Connection:
         self.software = ""  # of the node, such as "bankd 0.1.0"
         self.features = NO_FEATURES  # that the node announces
         self.has_no_accounts = False  # as the node's last Hello says
-        self.unbound_id = ClusterId(0)  # the node's cluster id until the client binds to it (known_cluster.py)
-        self.calls: dict[int, Request] = {}
+        # The node's cluster id if the client has yet to pin it, and otherwise 0 (known_cluster.py).
+        self.unpinned_cluster_id = ClusterId(0)
+        self.calls: dict[int, Request] = {}  # the unanswered requests, by call id
         self.is_resolving = False  # set by the driver while it looks up the host's name
         self.has_more_addresses = False  # set by the driver while it tries one of several addresses of the host
         self.resumes_lookup = False  # the driver must try the host's next address, and not look it up again
@@ -95,10 +99,10 @@ class Connection:
         self._decoder = FrameDecoder(FRAME_BYTES_MAX)
         self._output: list[bytes] = []
         self._unsent: dict[int, Request] = {}  # those of `calls` that `take_output` has not taken yet
-        self._quiet_since = opened_at
+        self._quiet_since = opened_at  # the start of the silence timer
         self._quiet_checks = 0  # how many steps have passed while it is opening
         self._quiet_s = 0.0  # the sum of these steps
-        self._pinged_at: float | None = None
+        self._pinged_at: float | None = None  # None unless a ping is outstanding
 
     @property
     def has_output(self) -> bool:
@@ -128,7 +132,7 @@ class Connection:
         return self.state is ConnectionState.CLOSED and self._tls is not None and self._tls.has_output
 
     @property
-    def agrees_on_tls(self) -> bool:
+    def is_in_tls_handshake(self) -> bool:
         """Whether the TLS handshake has been sent, and the other side has not completed it yet."""
         return self._tls is not None and not self._tls.established and not self._tls.has_output
 
@@ -138,7 +142,7 @@ class Connection:
         return self.state is ConnectionState.READY and len(self.calls) == len(self._unsent)
 
     @property
-    def may_be_greeted(self) -> bool:
+    def may_still_get_hello(self) -> bool:
         """Whether the node's Hello may still come: it has accepted the connection, and may just be busy.
 
         A Hello arrives in one piece, so an incomplete frame means that its length field is corrupt.

@@ -1,7 +1,10 @@
-"""Build the refusal that describes a failed connection. Its calls report that refusal if no retry succeeds.
+"""Build the error for a connection that has failed. Its calls report that error if no retry succeeds.
 
-The client of a shared folder dials no address. So its refusals name the process that hosts the bank, and the folder
-explains why that process is silent.
+The client's core (client.py) calls these functions. They return a `Refusal`, which is an error as plain data.
+
+`folder` is None for a client on the network. A *shared folder* is the data directory of an embedded bank that several
+processes have opened. One process hosts the node, and the others connect to it. Such a client has no network address to
+report. So its errors name the host process, and `explain_silence` says why that process does not respond.
 """
 
 import attrs
@@ -27,7 +30,7 @@ def rejected(connection: Connection, error: Rejection, folder: SharedFolder | No
 
 def broken(connection: Connection, why: str, folder: SharedFolder | None) -> Refusal:
     """Return the refusal for a connection that has ended, or could not be made."""
-    if connection.agrees_on_tls:
+    if connection.is_in_tls_handshake:
         why = f"{why}, and was sent TLS (does the node take only plain text?)"
     return _no_answer(connection, why, folder)
 

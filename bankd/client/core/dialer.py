@@ -1,7 +1,10 @@
 """Set up each new connection: its TLS, the token in its Hello, and its head start.
 
+connector.py chooses the address, and the driver opens the socket. A *Hello* is the handshake message that each side
+sends first. The *token* is the client's access token.
+
 Rules
-- Each connection asks for the token again, because a function of the program may supply it.
+- Each connection asks for the token again, because the application may supply it through a callback.
 - Without TLS, a token is sent only to this machine, whatever addresses the nodes report.
 - A connection has a *head start*: the time to get its node's Hello before the next node is tried, too. With a short
   timeout, the head start is shorter. Otherwise a new client would spend its whole call on a frozen first node.
@@ -37,7 +40,7 @@ class Dialer:
         return not self._token or self._credentials is not None or is_loopback(address)
 
     def fetch_token(self) -> Refusal | None:
-        """Get the token for the next connection. Return why the program's function has failed, or None."""
+        """Get the token for the next connection. Return why the token callback has failed, or None."""
         try:
             self._token()
         except NotAllowed as error:
@@ -45,17 +48,21 @@ class Dialer:
         return None
 
     def may_renew_token(self, refusal: Refusal) -> bool:
-        """Return whether a node has refused the token, and the program's function may have a newer one."""
+        """Return whether a node has refused the token, and the token callback may have a newer one."""
         return refusal.code is Code.UNAUTHENTICATED and self._token.is_renewable
 
     def dial(self, address: str, now: float, *, is_out_of_reach: bool, resumes_lookup: bool) -> Connection:
-        """Return a connection for the driver to open."""
+        """Return a connection for the driver to open.
+
+        With `resumes_lookup`, the driver tries the host's next IP address instead of resolving the name again.
+        """
         tls = None if self._credentials is None else self._credentials.dial(self._known.hello.cluster)
         head_start_s = min(max(self.timeout_s * HEAD_START_SHARE, HEAD_START_S_MIN), CONNECT_S_MAX)
         if is_out_of_reach:
             head_start_s = HEAD_START_S_MIN
         connection = Connection(address, now, tls, traced=self._traced, head_start_s=head_start_s)
         connection.resumes_lookup = resumes_lookup
+        # If this count rises later, another connection has found the node unresponsive (outages.py).
         connection.silences_before = self._outages.silences.get(address, 0)
         return connection
 

@@ -1,8 +1,10 @@
-"""Split a dry run into requests, and pass the changes of each request on to the next one (K37).
+"""Split a dry run into requests, and pass the changes of each request on to the next one (rule K37).
 
 A node remembers nothing between two requests. So each request asks the node to return the accounts, holds and rows that
 later requests name, and the client sends these along with the later requests. Each request also names the log index of
 the previous answer, so that all requests begin with the same state, whichever node answers.
+
+A *key* identifies one of these accounts, holds or rows of the history. A *part* is the steps of one request.
 """
 
 from collections.abc import Iterator, Sequence
@@ -34,11 +36,11 @@ class DryRunRequests:
     def __init__(self, steps: Sequence[Step], mode: ReadMode, at_index: int = 0) -> None:
         self.results: list[Any] = []
         self.indexes: list[int] = []  # the log index of the state that each request began with
-        self.is_denied = False
+        self.is_denied = False  # The caller lacks the permission for one of the real writes.
         self._parts = list(_parts(steps))
         self._mode = mode
-        self._at_index = at_index
-        self._carried: dict[str, bytes] = {}
+        self._at_index = at_index  # 0 means the latest state
+        self._carried: dict[str, bytes] = {}  # by key, the encoded state that earlier requests have left
 
     def calls(self) -> Iterator[ClientCall[LogIndex]]:
         for steps, keep in zip(self._parts, _keys_to_keep(self._parts), strict=True):
@@ -72,12 +74,12 @@ def _parts(steps: Sequence[Step]) -> Iterator[list[Step]]:
     part: list[Step] = []
     legs = 0
     for step in steps:
-        own = step.command.leg_count if isinstance(step.command, SubmitTransactions) else weight(step.command)
-        if part and (legs + own > LEGS_MAX or len(part) == DRY_RUN_CALLS_MAX):
+        step_legs = step.command.leg_count if isinstance(step.command, SubmitTransactions) else weight(step.command)
+        if part and (legs + step_legs > LEGS_MAX or len(part) == DRY_RUN_CALLS_MAX):
             yield part
             part, legs = [], 0
         part.append(step)
-        legs += own
+        legs += step_legs
     yield part
 
 

@@ -1,4 +1,4 @@
-"""Choose the next node to connect to.
+"""Choose the next node to connect to. connector.py asks, and reports how each attempt has ended.
 
 Rules
 - A leader hint is followed immediately, but at most HOPS_MAX times in a row, so that nodes that disagree about the
@@ -11,8 +11,9 @@ Rules
 - A name with several addresses has failed only when its last address has.
 - Nodes report the members. The list of the newest configuration replaces earlier ones, so removed members are dropped.
 - The seeds, which are the addresses given at the start, are never dropped. A seed of a former member is tried last.
-- A reported address that has never sent a Hello is probably out of reach if it has failed, or if the client came in by
-  an address that is no member's, such as that of a load balancer. Hints to such an address are not followed.
+- A reported address that has never completed a handshake is probably out of reach if it has failed, or if the client
+  has reached the cluster only through an address of a non-member, such as a load balancer. Hints to such an address are
+  not followed.
 
 This module is pure: the time is an argument.
 """
@@ -35,12 +36,12 @@ class Endpoints:
         self._seeds = seeds
         self._former_seeds: list[str] = []  # the seeds that belong to former members
         self._members: tuple[str, ...] = ()
-        self._members_index = LogIndex(0)
+        self._members_index = LogIndex(0)  # the log index of the configuration that `_members` comes from
         self._failed: set[str] = set()  # in this round
         self._excused: set[str] = set()  # a subset of `_failed`
-        self._reached: set[str] = set()  # These have sent a Hello.
+        self._reached: set[str] = set()  # These have completed a handshake.
         self._ever_failed: set[str] = set()  # These have failed, in any round.
-        self._hint = ""
+        self._hint = ""  # the leader's address that `choose` returns next, or ""
         self._hops = 0
         self._hints_paused_until = 0.0
         self._cursor = 0  # the position in `_known` after the node that failed last
@@ -76,8 +77,8 @@ class Endpoints:
         """Return whether calls would probably wait in vain for a connection to this address."""
         if address in self._reached or address in self._seeds:
             return False
-        is_behind_one_address = bool(self._members and self._reached) and self._reached.isdisjoint(self._members)
-        return is_behind_one_address or address in self._ever_failed
+        is_behind_proxy = bool(self._members and self._reached) and self._reached.isdisjoint(self._members)
+        return is_behind_proxy or address in self._ever_failed
 
     def follow(self, address: str, now: float) -> bool:
         """Return whether to follow a hint that the leader is at `address`. If so, `choose` returns it next."""
@@ -97,9 +98,9 @@ class Endpoints:
         if hint and hint not in self._failed:
             return hint
         for step in range(len(self._known)):
-            place = (self._cursor + step) % len(self._known)
-            if self._known[place] not in self._failed:
-                return self._known[place]
+            position = (self._cursor + step) % len(self._known)
+            if self._known[position] not in self._failed:
+                return self._known[position]
         return None
 
     def has_other(self, address: str) -> bool:

@@ -5,6 +5,9 @@ the ids of one moment together. Within a millisecond a counter goes up (RFC 9562
 cheap. The counter starts at a random value in every millisecond, and in every forked child.
 
 A client's `id_prefix` is put in front of each id, for a caller whose token allows only such ids.
+
+In hex digits, an id is `tttttttt-tttt-7rrr-vrrr-cccccccccccc`: t is the time in milliseconds, 7 the version, r random,
+v the variant with two random bits, and c the counter.
 """
 
 from collections.abc import Callable
@@ -16,7 +19,7 @@ _MS_BYTES: Final = 6
 _START_BYTES: Final = 9  # random: 24 bits before the counter, 46 for its first value, and 2 beside the variant
 # The first random digit is split between the variant's digit (10xx in binary) and the counter's first digit. The top
 # two bits of the counter start at 0, so it cannot overflow within a millisecond.
-_SPLIT: Final = {f"{digit:x}": ("89ab"[digit >> 2], "0123"[digit & 3]) for digit in range(16)}
+_VARIANT_AND_COUNTER_DIGIT: Final = {f"{digit:x}": ("89ab"[digit >> 2], "0123"[digit & 3]) for digit in range(16)}
 _LAST_DIGITS: Final = bytes(range(256)).hex(" ").split()  # "00" to "ff"
 
 
@@ -30,16 +33,18 @@ class IdSource:
         self._id_prefix = id_prefix
         self._random_bytes = random_bytes
         self._clock_ns = clock_ns
-        self._process = 0  # So the first id begins a millisecond, even if the clock shows a time before 1970.
-        self._ms = -1
-        self._prefix = ""
+        # The pid that made the last id. No process has the pid 0, so the first id always calls `_start_millisecond`,
+        # even if the clock shows a time before 1970.
+        self._process = 0
+        self._ms = -1  # the timestamp in the last id
+        self._prefix = ""  # all that precedes the counter in the ids of this millisecond
         self._start = ""  # the counter of the first id, 12 digits
         self._made = 0  # how many ids have followed the first
 
     def make(self) -> str:
         ms = self._clock_ns() // NS_PER_MS
         if ms > self._ms or getpid() != self._process:
-            return self._begin(ms)
+            return self._start_millisecond(ms)
         self._made = made = self._made + 1
         return f"{self._prefix}{int(self._start, 16) + made:012x}"
 
@@ -47,21 +52,23 @@ class IdSource:
         """Return `count` ids of the present moment, in rising order."""
         ms = self._clock_ns() // NS_PER_MS
         if ms > self._ms or getpid() != self._process:
-            self._begin(ms)
+            self._start_millisecond(ms)
         made, self._made = self._made, self._made + count
         prefix, first = self._prefix, int(self._start, 16) + made + 1
         ids: list[str] = []
-        while len(ids) < count:  # formatting each number on its own would take five times as long
+        # Up to 256 consecutive ids differ only in their last two digits, so their common head is formatted once.
+        # Formatting each id on its own would take five times as long.
+        while len(ids) < count:
             high, low = divmod(first + len(ids), len(_LAST_DIGITS))
             head = f"{prefix}{high:010x}"
             ids += [head + last for last in _LAST_DIGITS[low : low + count - len(ids)]]
         return ids
 
-    def _begin(self, ms: int) -> str:
+    def _start_millisecond(self, ms: int) -> str:
         """Start a new millisecond, and return its first id."""
         process, ms = getpid(), max(ms, self._ms + 1)
         digits = (ms.to_bytes(_MS_BYTES, "big") + self._random_bytes(_START_BYTES)).hex()
-        variant, top = _SPLIT[digits[12]]
+        variant, top = _VARIANT_AND_COUNTER_DIGIT[digits[12]]
         prefix = f"{self._id_prefix}{digits[:8]}-{digits[8:12]}-7{digits[13:16]}-{variant}{digits[16:19]}-"
         start = f"{top}{digits[19:]}"
         # A signal handler may make ids, too. Python runs no handler between the assignments of one statement.

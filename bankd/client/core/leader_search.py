@@ -2,8 +2,8 @@
 
 A search begins when an answer was forwarded. It opens one connection at a time, the *probe*, which takes no calls:
 
-1. The first probe goes to the address that serves the client, because only a new Hello says who leads now.
-2. If that Hello names another node as leader, the next probe goes there.
+1. The first probe goes to the address that serves the client, because only a new handshake says who leads now.
+2. If that node names another node as leader, the next probe goes there.
 3. If a probe's node is the leader, the connector moves new calls to that connection. Any other outcome ends the search.
 
 A probe is opened when a call starts, because the blocking client does no I/O between calls.
@@ -24,10 +24,10 @@ class LeaderSearch:
     """The state of one connector's search."""
 
     def __init__(self) -> None:
-        self.next_address = ""  # where the next probe must go
-        self.resumes_lookup = False  # that probe tries the next address of the same name
+        self.next_address = ""  # where the next probe must go, or "" if none is due
+        self.resumes_lookup = False  # The next probe tries another IP address of the same host name.
         self.probe: Connection | None = None
-        self._hops = 0
+        self._hops = 0  # how many leader hints this search has followed
         self._begun_at = -inf
 
     @property
@@ -41,7 +41,7 @@ class LeaderSearch:
             self._hops, self._begun_at = 0, now
 
     def follow(self, leader_address: str) -> None:
-        """Continue where the probe's node sees the leader, unless the nodes keep naming each other."""
+        """Send the next probe to the leader that the last probe has reported, at most HOPS_MAX times in a search."""
         if self._hops < HOPS_MAX:
             self.next_address, self.resumes_lookup = leader_address, False
             self._hops += 1

@@ -1,7 +1,7 @@
-"""Make the calls that open many accounts.
+"""Build the requests with which `create_accounts` and `dry_run` open many accounts.
 
-Each account has a request of its own, the one of `create_account`, which every node knows and records in the same way.
-A node puts the requests that arrive together into one log entry.
+Each account gets its own request, the same as `create_account` sends, so nodes of every release accept it. The requests
+are pipelined, and a node puts those that arrive together into one log entry.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -11,7 +11,7 @@ import attrs
 
 from bankd.client.core import calls
 from bankd.client.core.batches import Pace
-from bankd.client.core.call_errors import in_row
+from bankd.client.core.call_errors import with_row_number
 from bankd.client.core.pending import ClientCall
 from bankd.client.results import Account
 from bankd.client.toolkit.argument_types import IntLike, TextLike, takes_id, takes_int, takes_text
@@ -53,7 +53,10 @@ class AccountRequest:
 
 @attrs.frozen
 class Opening:
-    """A valid request to open an account, as a batch of one row."""
+    """A validated request to open one account. It implements `Batch`, so that `send_batches` can pipeline it.
+
+    A refusal by the ledger is returned as the result, so it does not stop the requests that follow.
+    """
 
     command: CreateAccount
     _single: ClientCall[Account]
@@ -81,7 +84,7 @@ def openings(requests: Iterable[AccountRequest], make_id: Callable[[], str]) -> 
         try:
             call = calls.create_account(request.account, request.initial_balance, request_id)
         except InvalidArgument as error:
-            raise in_row(error, row) from None
+            raise with_row_number(error, row) from None
         except TypeError as error:
             raise TypeError(f"row {row}: {error}") from None
         yield Opening(CreateAccount(AccountId(request.account), request.initial_balance, TxId(request_id)), call)

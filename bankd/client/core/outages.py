@@ -45,6 +45,7 @@ class Outages:
 
     def begin(self, why: str) -> None:
         """Log a warning, unless an outage is ongoing."""
+        # `setdefault` is an atomic test-and-set: only the thread that stores its own object logs the warning.
         outage = object()
         if self._is_logged and self._outage.setdefault(_CURRENT, outage) is outage:
             _logger().warning("bank_unavailable why=%r", why)

@@ -1,4 +1,12 @@
-"""Turn the ledger's records into the results of a client."""
+"""Convert the records in a node's responses to the public results `Transfer`, `Transaction`, `Account` and `Hold`.
+
+A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
+several legs. `Transfer` represents all of these. A row's optional fields, also called columns or values, come as a
+dict.
+
+Results are frozen. For speed, `transfer_of` fills in a mutable subclass, and then changes the class of the instance
+(result_parts.py).
+"""
 
 from collections.abc import Sequence
 from datetime import date
@@ -7,7 +15,7 @@ from typing import Any, Final
 from bankd.client.core.arguments import NEVER
 from bankd.client.core.refusals import currency_cause, recorded_error
 from bankd.client.hold_results import Hold, new_hold
-from bankd.client.result_parts import NO_FIELDS, OF_WRITE, Fields, fast_maker, open_class
+from bankd.client.result_parts import NO_FIELDS, REFUSED_WRITE_MARKER, Fields, fast_constructor, unfrozen_subclass
 from bankd.client.results import Account, Transfer
 from bankd.client.transaction_results import Transaction, new_transaction
 from bankd.core.columns import Values
@@ -26,8 +34,8 @@ _COPIED_COLUMNS: Final = frozenset(
 _FLAGS: Final = frozenset({"up_to", "sweep", "force", "rest", "keep_open", "continues", "to_ceiling", "beyond_hold"})
 _BOUNDS: Final = frozenset({"floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max"})
 _OK: Final = Reason.OK
-_open_transfer: Final = open_class(Transfer)
-_new_account: Final = fast_maker(Account)
+_unfrozen_transfer: Final = unfrozen_subclass(Transfer)
+_new_account: Final = fast_constructor(Account)
 
 
 def labels_of(packed: str) -> Fields:
@@ -93,7 +101,7 @@ def past_account_of(record: AccountRecord, index: int, provisional: bool) -> Acc
 def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
     """Return the result for a row of any kind. `balance` is that of the account whose history it is in."""
     fields = fields_of(record.optional) if record.optional else {}
-    if "held" in fields:
+    if "held" in fields:  # The row placed or changed a hold.
         fields.setdefault("released", 0)
         if "hold" not in fields or "expires_in_ms" in record.optional:  # the hold itself, or an extension of its time
             fields["expires_ns"] = expiry_ns(record.time_ns, record.optional) or None
@@ -101,7 +109,7 @@ def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
         fields["currency"], fields["exponent"] = record.currency.code, record.currency.exponent
     if record.reversed or record.reversals or record.missing:
         fields |= {"reversed": record.reversed, "reversals": record.reversals, "missing": record.missing}
-    row = _open_transfer(
+    row = _unfrozen_transfer(
         record.tx_id, record.source, record.target, record.amount, record.status, record.index, record.time_ns,
         record.available,
     )  # fmt: skip
@@ -115,7 +123,10 @@ def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
 
 
 def with_refusal(recorded: Transfer, reason: Reason, legs: Sequence[Transfer] = (), cause: str = "") -> Transfer:
-    """Give a recorded row, which no caller has seen yet, the `error` that `reason` stands for."""
+    """Set the `error` of a refused row in place, and return the row. The application must not have seen it yet.
+
+    `legs` are those of the row's transaction, and `cause` replaces the default explanation in the message.
+    """
     if not recorded.ok:
         object.__setattr__(recorded, "error", recorded_error(recorded, reason, legs, cause))
     return recorded
@@ -129,15 +140,17 @@ def refused_write(sent: Transfer, reason: Reason, legs: Sequence[Transfer] = ())
 
 
 def mark_as_write(error: BankError | None) -> None:
-    setattr(error, OF_WRITE, True)
+    setattr(error, REFUSED_WRITE_MARKER, True)
 
 
 def transaction_of(rows: Sequence[Transfer]) -> Transaction:
     """Return the result for all rows of a transaction: its header, if it has several legs, and then each leg."""
     first, legs = rows[0], tuple(rows[1:] or rows)
+    # All legs of a refused transaction are refused, but only one has the real reason.
     causes = [leg for leg in legs if not leg.ok and leg.reason is not Reason.OTHER_LEG_REFUSED]
     decisive, number = (causes[0], causes[0].leg or 1) if causes else (first, 0)
     if causes and decisive.reason is Reason.INSUFFICIENT_FUNDS:
+        # Build the error again, because its message depends on the other legs if several sources share a payment.
         with_refusal(decisive, decisive.reason, legs)
     return new_transaction(
         first.tx_id, decisive.status, first.index, first.time_ns, legs, decisive.error, number, first.memo,

@@ -2,6 +2,15 @@
 
 The messages are in the past tense, since a retry gets the recorded refusal whatever the accounts hold by then. Each
 amount in them comes with its unit.
+
+A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
+several legs. `Transfer` represents all of these. A *tenant* is a caller that may read only the accounts with certain
+prefixes.
+
+A *chain* is a run of legs that share one amount: each leg with `continues` covers what the legs before it have left. A
+chain either takes from several sources, or is a *waterfall*, which fills several targets up to their ceilings
+(`to_ceiling`). `at_most` caps one leg of a chain. In a capture, `beyond` is the part of the amount that the hold did
+not cover.
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,6 +38,7 @@ from bankd.types import (
 )
 from bankd.wire.refusal_codec import to_error
 
+# The errors with these reasons have the refused amount in `metadata["needed"]`.
 _WITH_NEEDED: Final = {
     Reason.INSUFFICIENT_FUNDS,
     Reason.INVALID_REVERSAL,
@@ -45,39 +55,40 @@ def recorded_error(row: Transfer, reason: Reason, legs: Sequence[Transfer] = (),
     `cause` replaces the default explanation, if the caller knows more than the row records.
     """
     chain = chain_of(row, legs) if reason is Reason.INSUFFICIENT_FUNDS else [row]
-    if chain[0].to_ceiling and not chain[-1].to_ceiling:  # The whole amount was needed, whatever this target took.
+    # A waterfall whose last leg lacks `to_ceiling` needs its whole amount, whatever this leg's target could take.
+    if chain[0].to_ceiling and not chain[-1].to_ceiling:
         row = attrs.evolve(row, to_ceiling=False, at_most=None)
-    ids = _ids(row)
+    metadata = _ids(row)
     if row.reverses:
-        ids["reverses"] = row.reverses
+        metadata["reverses"] = row.reverses
     if row.hold or row.named_hold:
-        ids["hold"] = row.hold or row.named_hold
+        metadata["hold"] = row.hold or row.named_hold
     if row.exceeded is not None:
-        ids |= limit_metadata(row, row.exceeded)
+        metadata |= limit_metadata(row, row.exceeded)
     if row.currency and row.kind is not LegKind.UPDATE:
-        ids["currency"] = row.currency
+        metadata["currency"] = row.currency
     if row.available is not None or reason is Reason.INVALID_REVERSAL:
-        ids["available"] = str(row.available or 0)
+        metadata["available"] = str(row.available or 0)
     if reason in _WITH_NEEDED:
-        ids["needed"] = str(_needed(row))
+        metadata["needed"] = str(_needed(row))
     if _may_need_less(row, reason):
-        ids["needed_is_max"] = "true"
+        metadata["needed_is_max"] = "true"
     if _has_shortfall(row, reason, legs):
-        ids["shortfall"] = str(_needed(row) - (row.available or 0))
+        metadata["shortfall"] = str(_needed(row) - (row.available or 0))
     if row.left_over:
-        ids["left_over"] = str(row.left_over)
+        metadata["left_over"] = str(row.left_over)
     if row.missing:
-        ids["missing"] = ",".join(row.missing)
-    message = place_of(row) + (cause or refusal_cause(row, reason, chain))
+        metadata["missing"] = ",".join(row.missing)
+    message = leg_prefix(row) + (cause or refusal_cause(row, reason, chain))
     if row.leg:
-        ids |= {"client_tx_id": row.tx_id.rpartition("#")[0], "leg": str(row.leg)}
+        metadata |= {"client_tx_id": row.tx_id.rpartition("#")[0], "leg": str(row.leg)}
     if row.repeated:
         message += repeat_note(rfc3339(row.time_ns))
-    return to_error(Refusal(Code.FAILED_PRECONDITION, reason.name, message, metadata=ids))
+    return to_error(Refusal(Code.FAILED_PRECONDITION, reason.name, message, metadata=metadata))
 
 
 def chain_of(row: Transfer, legs: Sequence[Transfer]) -> list[Transfer]:
-    """Return the legs of the chain that a row is in (K52), as far as `legs` has them. A plain row is a chain of one."""
+    """Return the legs of the chain that a row is in (rule K52), as far as `legs` has them, or only the row."""
     by_number = {leg.leg: leg for leg in (*legs, row)}
     first = last = row.leg
     while by_number[first].continues and first - 1 in by_number:
@@ -92,7 +103,7 @@ def as_plain_payment(row: Transfer, needed: int) -> Transfer:
     return attrs.evolve(row, amount=needed, up_to=False, continues=False, to_ceiling=False, at_most=None)
 
 
-def place_of(row: Transfer) -> str:
+def leg_prefix(row: Transfer) -> str:
     """Return the beginning of the message about a row, which names its leg if there are several."""
     return f"leg {row.leg} of {row.legs}: " if row.leg else ""
 
@@ -109,12 +120,12 @@ def repeat_note(when: str) -> str:
 
 def id_conflict(tx_id: str, differs: Sequence[str], row: Transfer | None) -> BankError:
     """Return the error for an id that is recorded with other fields. `row` is the leg that differs, if one does."""
-    ids = {**({} if row is None else _ids(row)), "client_tx_id": tx_id, "differs": ",".join(differs)}
+    metadata = {**({} if row is None else _ids(row)), "client_tx_id": tx_id, "differs": ",".join(differs)}
     message = f"id {tx_id if row is None else row.tx_id} is recorded with other fields: {', '.join(differs)}"
     if row is not None and row.leg:
-        ids["leg"] = str(row.leg)
-        message = place_of(row) + message
-    return to_error(Refusal(Code.ALREADY_EXISTS, "ID_CONFLICT", message, metadata=ids))
+        metadata["leg"] = str(row.leg)
+        message = leg_prefix(row) + message
+    return to_error(Refusal(Code.ALREADY_EXISTS, "ID_CONFLICT", message, metadata=metadata))
 
 
 def malformed(row: Transfer) -> BankError:
@@ -125,9 +136,9 @@ def malformed(row: Transfer) -> BankError:
 
 def not_reversed(original: str, why: str, needed: int | None, *, is_nothing_left: bool = False) -> BankError:
     """Return the error of a reversal that is not even sent. Other arguments may still find something to reverse."""
-    ids = {"reverses": original, "available": "0", "needed": str(needed or 0)}
+    metadata = {"reverses": original, "available": "0", "needed": str(needed or 0)}
     message = f"{why}: {'nothing is left to reverse, and ' if is_nothing_left else ''}nothing was sent"
-    return to_error(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=ids))
+    return to_error(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=metadata))
 
 
 def _ids(row: Transfer) -> dict[str, str]:
@@ -150,6 +161,7 @@ def _may_need_less(row: Transfer, reason: Reason) -> bool:
 
 
 def _has_shortfall(row: Transfer, reason: Reason, legs: Sequence[Transfer]) -> bool:
+    """Whether the row tells exactly how much money was missing."""
     if reason is not Reason.INSUFFICIENT_FUNDS or row.available is None:
         return reason is Reason.ACCOUNT_EXPIRED
     # A row that is read without its later legs counts as one of `legs.waterfall`, which needs its whole amount.
@@ -162,7 +174,7 @@ def _needed_words(row: Transfer, reason: Reason) -> str:
 
 def limit_metadata(row: Transfer, use: LimitUse) -> dict[str, str]:
     limit = use.limit
-    told = {
+    metadata = {
         "account": row.source if limit.direction == "out" else row.target,
         "direction": limit.direction,
         "period": limit.period,
@@ -174,10 +186,11 @@ def limit_metadata(row: Transfer, use: LimitUse) -> dict[str, str]:
         "needed": _needed(row),
         "resets_ns": use.resets_ns,
     }
-    return {name: str(value) for name, value in told.items() if value is not None}
+    return {name: str(value) for name, value in metadata.items() if value is not None}
 
 
 def limit_cause(row: Transfer, use: LimitUse) -> str:
+    """Explain VELOCITY_EXCEEDED: how much of the limit was used, and when the limit resets."""
     limit = use.limit
     account, way = (row.source, "outgoing") if limit.direction == "out" else (row.target, "incoming")
     payments = f"{use.count} of its limit of {limit.count} {way} payments a {limit.period}"
@@ -287,6 +300,7 @@ def _limit_or_hold_cause(row: Transfer, reason: Reason, either: str, unit: str) 
 
 
 def _other_cause(row: Transfer, reason: Reason, either: str, unit: str) -> str:
+    """Explain the remaining reasons. `either` names the row's accounts, as in "ann or bob"."""
     source, target = row.source, row.target
     match reason:
         case Reason.INVALID_ACCOUNT:

@@ -1,7 +1,8 @@
 """Track the tries of one call: whether it is tried again, when, and whether it may have taken effect.
 
-This decides whether a caller who gets no result is told "not done" or "unknown" (K11); `call_errors.py` puts that into
-words. The client uses it for its requests, and a node uses it for the calls of its gRPC clients.
+This decides whether a caller who gets no result is told "not done" or "unknown". "Not done" is allowed only if no try
+can have taken effect (rule K11). call_errors.py builds the error. The client uses `RetryState` for its requests, and a
+node uses it for the calls of its gRPC clients.
 
 Invariant: once a write is in doubt, it stays in doubt. A later refusal says nothing about earlier tries.
 """
@@ -20,7 +21,7 @@ class RetryState:
     not_before: float = 0.0  # the earliest time for the next try
     is_sent: bool = False  # a node may have the present try, and has not answered it
     in_doubt: bool = False  # an earlier try may have taken effect
-    refusal: Refusal | None = None  # the last one that a try got
+    refusal: Refusal | None = None  # the last error that a try got
 
     @property
     def is_write(self) -> bool:
@@ -33,7 +34,7 @@ class RetryState:
         return self.is_write and (self.in_doubt or self.is_sent)
 
     def begin_try(self) -> None:
-        """Call this before a node can have any part of the try."""
+        """Record a new try. Call this before its first byte is sent."""
         self.is_sent = True
         self.tries += 1
 

@@ -3,16 +3,23 @@
 A *round* tries each known node once (endpoints.py). A node *refuses* the client if its error is permanent, such as a
 wrong token or a wrong cluster. When all nodes have failed, the first rule that applies decides:
 
-- If some failures were excused, those nodes are tried again in the same round. After a refusal this happens only once,
-  and only if the refusal came from another bank that does not look like a restored copy.
-- If a node's Hello is late, and a new round cannot help, the calls wait for that Hello.
+- If some failures were *excused*, because they say nothing about the node (an idle connection ended, or DNS is slow),
+  those nodes are tried again in the same round. After a refusal this happens only once, and only if the refusal came
+  from another bank that does not look like a restored copy.
+- If a node is *late*, which means that a connection still waits for its Hello (the handshake message), and a new
+  round cannot help, the calls wait for that Hello.
 - If a node refused the client, or the retry policy is exhausted, the calls fail with `failure`.
 - Otherwise the calls wait for a new round at `retry_at`, which skips the late nodes.
 
 Reaching another bank is not always a permanent error: that bank may just have taken over a member's old address. Its
-node is treated as unreachable if the address is stray (known_cluster.py), or if the responding nodes of the client's
-own bank outnumber those of other banks. On a tie, the client keeps retrying, unless the other side may be a restored
-copy of this bank. So calls survive an election even if the client has not yet learned a member's new address.
+node is treated as unreachable if the address is *stray*, which means unrelated to the client's cluster
+(known_cluster.py), or if the responding nodes of the client's own bank outnumber those of other banks. On a tie, the
+client keeps retrying, unless the other side may be a restored copy of this bank. So calls survive an election even if
+the client has not yet learned a member's new address.
+
+The *bank number* identifies a ledger, and survives a restore, which changes the cluster id. A *shared folder* is the
+data directory of an embedded bank that several processes have opened. One process hosts the node, and the others
+connect to it.
 """
 
 from collections.abc import Set
@@ -94,6 +101,7 @@ class Rounds:
             self.failure = failure
 
     def _is_stray(self, address: str, failure: Refusal) -> bool:
+        """Return whether the other bank at this address is unrelated to the client's bank, and so can be ignored."""
         kind = mismatch_of(failure)
         if kind is Mismatch.CLUSTER_ID:  # It may be this bank, restored at the address of a standby.
             return False

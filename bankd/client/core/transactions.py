@@ -2,6 +2,13 @@
 
 A transaction is validated and encoded in the task of its caller, so an invalid one never joins a batch. A request is
 the concatenation of its encoded transactions, which is how protobuf encodes a repeated field.
+
+A response has only the outcome of each transaction (`TransactionDone`). So the client builds the results from the legs
+that it has sent, as the ledger records them: each leg becomes a *row* of the history, represented by `Transfer`. A
+single leg has the id of its transaction, and several have ids such as "order-7#2" (rule K23). For speed, a row is
+filled in as an `unfrozen_transfer`, and then frozen by a change of its class.
+
+A `TransactionRow` is something else: one caller's transaction as an item of a batch (batches.py).
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -14,11 +21,11 @@ import attrs
 from bankd.client import legs as make_leg
 from bankd.client.core.arguments import notes, packed_labels
 from bankd.client.core.batches import BatchRow
-from bankd.client.core.call_errors import own_error
+from bankd.client.core.call_errors import error_for_write
 from bankd.client.core.pending import ClientCall, write_call
 from bankd.client.core.records import fields_of, refused_write
 from bankd.client.core.refusals import id_conflict
-from bankd.client.core.transfers import open_transfer
+from bankd.client.core.transfers import unfrozen_transfer
 from bankd.client.result_parts import EXPONENT
 from bankd.client.results import Transfer, TransferRequest
 from bankd.client.toolkit.argument_types import IntLike, TextLike
@@ -58,7 +65,7 @@ class TransactionRow(BatchRow[Transaction]):
     method: ClassVar[Method] = Method.SUBMIT_TRANSACTIONS
     transaction: commands.Transaction
     body: bytes
-    is_fast: bool = False  # see `fits_fast_path`
+    is_fast: bool = False  # It is simple enough for the fast validator and encoder (`fits_fast_path`).
 
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> "TransactionBatch":
@@ -74,7 +81,10 @@ class TransactionRow(BatchRow[Transaction]):
         return ClientCall(self.method, self.body, self._decode_single, write=True, features=features, direct_write=self)
 
     def command(self) -> commands.SubmitTransactions | None:
-        """See `DirectWrite`. The command shares no object that the caller could change."""
+        """Return the command for a node in this process, or None if the node must decode `body` (see `DirectWrite`).
+
+        The command shares no object that the caller could change.
+        """
         sent, legs = self.transaction, self.transaction.legs
         if not (self.is_fast and all(map(_has_exact_types, legs))):
             return None
@@ -108,7 +118,7 @@ class FastTransaction(NamedTuple):
     reference: str
 
     def call(self) -> ClientCall[list[Transaction]] | None:
-        """Return the call if this is certainly a valid transaction of several transfers. Otherwise use its row."""
+        """Return the call if this is certainly a valid transaction of several transfers. Otherwise return None."""
         if len(self.legs) == 1:  # Its row has the id of the transaction, and no number (K23).
             return None
         if (body := encode_fast_transaction(*self)) is None:
@@ -125,7 +135,9 @@ class FastTransaction(NamedTuple):
         tx_id, legs, memo, reference = self
         rows, count = [], len(legs)
         for number, leg in enumerate(legs, 1):
-            row = open_transfer(f"{tx_id}#{number}", leg.source, leg.target, leg.amount, _COMMITTED_OK, index, time_ns)
+            row = unfrozen_transfer(
+                f"{tx_id}#{number}", leg.source, leg.target, leg.amount, _COMMITTED_OK, index, time_ns
+            )
             row.leg, row.legs, row.memo, row.reference = number, count, memo, reference
             if leg.values:
                 row.currency = currency = leg.values["currency"]
@@ -163,7 +175,7 @@ class TransactionBatch:
         return [_result(one, outcome, exponents) for one, outcome in zip(self.transactions, done.outcomes, strict=True)]
 
     def failed(self, error: BankError) -> list[Transaction]:
-        return [_unrecorded(one, _NO_OUTCOME, {}, own_error(error, one.tx_id)) for one in self.transactions]
+        return [_unrecorded(one, _NO_OUTCOME, {}, error_for_write(error, one.tx_id)) for one in self.transactions]
 
 
 @attrs.frozen
@@ -195,10 +207,12 @@ def leg_batches(valid: commands.SubmitTransfers, requests: Sequence[object], fir
     rows = []
     for row, request in enumerate(requests):
         tx_id, source, target, amount, values = valid.row(row)
-        alone = TransactionRequest([make_leg.transfer(source, target, amount, **values)], tx_id)
+        transaction = TransactionRequest([make_leg.transfer(source, target, amount, **values)], tx_id)
         if isinstance(request, TransferRequest):
-            alone = attrs.evolve(alone, value_date=request.value_date, labels=request.labels)
-        rows.append(_numbered_row(first_row + row, alone, make_id=str))  # The id is set, so `make_id` is never called.
+            transaction = attrs.evolve(transaction, value_date=request.value_date, labels=request.labels)
+        rows.append(
+            _numbered_row(first_row + row, transaction, make_id=str)
+        )  # The id is set, so `make_id` is never called.
     return [LegBatch(sent) for sent in gather(rows, LEGS_MAX)]
 
 
@@ -288,6 +302,11 @@ def _numbered_row(number: int, request: TransactionRequest, make_id: Callable[[]
 
 
 def _result(sent: commands.Transaction, done: TransactionDone, exponents: Mapping[str, int]) -> Transaction:
+    """Build a transaction's result from its request and its outcome. Raises ProtocolError if the two do not fit.
+
+    `done.reason` is None for an id conflict. `done.leg` is the refused or differing leg, counted from 1, or else 0.
+    `exponents` has the decimal places of each currency.
+    """
     reason, count = done.reason, len(sent.legs)
     if done.beyond and len(done.beyond) != count:
         raise ProtocolError(f"{len(done.beyond)} amounts beyond holds for a transaction of {count} legs")
@@ -300,18 +319,21 @@ def _result(sent: commands.Transaction, done: TransactionDone, exponents: Mappin
         differing = rows[done.leg - 1] if done.leg or count == 1 else None
         return _unrecorded(sent, done, exponents, id_conflict(sent.tx_id, done.differs, differing))
     rows = _rows(sent, done, exponents, Reason.OTHER_LEG_REFUSED.status)
-    found: dict[str, Any] = {"available": done.available, "missing": done.missing, "exceeded": done.exceeded}
+    details: dict[str, Any] = {"available": done.available, "missing": done.missing, "exceeded": done.exceeded}
+    # A waterfall fills several targets in order, each up to its ceiling. The refused leg is part of one if it continues
+    # a leg with `to_ceiling`. `left_over` is then the amount that no target could take.
     is_in_waterfall = rows[done.leg - 1].continues and rows[done.leg - 2].to_ceiling
     if is_in_waterfall and reason is Reason.CEILING_EXCEEDED and done.available is not None:
-        found["left_over"] = rows[done.leg - 1].asked - done.available
-    rows[done.leg - 1] = cause = attrs.evolve(rows[done.leg - 1], status=reason.status, **found)
-    rows = [refused_write(row, reason if row is cause else Reason.OTHER_LEG_REFUSED, rows) for row in rows]
-    return _transaction(sent, done, reason.status, rows, cause.error)
+        details["left_over"] = rows[done.leg - 1].asked - done.available
+    rows[done.leg - 1] = refused_row = attrs.evolve(rows[done.leg - 1], status=reason.status, **details)
+    rows = [refused_write(row, reason if row is refused_row else Reason.OTHER_LEG_REFUSED, rows) for row in rows]
+    return _transaction(sent, done, reason.status, rows, refused_row.error)
 
 
 def _unrecorded(
     sent: commands.Transaction, done: TransactionDone, exponents: Mapping[str, int], error: BankError
 ) -> Transaction:
+    """Return the result of a transaction without a recorded outcome: an id conflict, or a failed request."""
     rows = _rows(sent, done, exponents, TransferStatus.UNKNOWN)
     return _transaction(sent, done, TransferStatus.UNKNOWN, [attrs.evolve(row, error=error) for row in rows], error)
 
@@ -342,7 +364,7 @@ def _rows(
     rows = []
     for number, leg in enumerate(sent.legs, 1):
         row_id = f"{tx_id}#{number}" if count > 1 else tx_id
-        row = open_transfer(row_id, leg.source, leg.target, leg.amount, status, index, time_ns)
+        row = unfrozen_transfer(row_id, leg.source, leg.target, leg.amount, status, index, time_ns)
         if count > 1:
             row.leg, row.legs = number, count
         if leg.values or sent.values or done.repeated or leg.kind is not _TRANSFER:
@@ -371,7 +393,11 @@ def _add_request(row: Any, leg: Leg, sent: commands.Transaction, exponents: Mapp
 
 
 def _add_effect(row: Any, leg: Leg, amount: int) -> None:
-    """Fill in the fields of a row that follow from the amount that its leg moved, reserved or released."""
+    """Fill in the fields of a row that follow from the amount that its leg moved, reserved or released.
+
+    `held` is what the hold has left, and `released` what went back to its source. Each is None if it depends on how
+    much the hold had before, which the response does not say.
+    """
     kind = leg.kind
     if kind is _HOLD:
         row.held, row.released, row.expires_ns = amount, 0, expiry_ns(row.time_ns, leg.values) or None
@@ -388,7 +414,11 @@ def _add_effect(row: Any, leg: Leg, amount: int) -> None:
 
 
 def _add_beyond(row: Any, beyond: int) -> None:
-    """Fill in the fields of a capture with `beyond_hold` that follow from the part that no hold covered (K62, K63)."""
+    """Complete the row of a capture with `beyond_hold`. `beyond` is the part of its amount that no hold covered.
+
+    A capture that took nothing from the hold is not one of the hold's rows, so it has the id only in `named_hold` (rule
+    K63). Any other capture that exceeded the hold has emptied it (rule K62).
+    """
     row.beyond = beyond
     if row.status is not _COMMITTED_OK or beyond == row.amount:
         row.hold, row.named_hold, row.held, row.released = "", row.hold, None, None

@@ -1,4 +1,12 @@
-"""Batch transfers, and give each transfer its outcome."""
+"""Encode plain transfers as requests, and build a `Transfer` result for each from the response.
+
+- `TransferRow` is one caller's transfer, which may share a request with those of other callers.
+- `TransferBatch` is one request. It stores its transfers as columns, with one list for each field.
+- `FastTransfer` is a shortcut that saves CPU time for a request with a single transfer.
+
+A response (`TransfersDone`) does not repeat the transfers. It has one outcome byte for each, and `details` only for
+some, such as retries. The *texts* of a transfer are its optional strings: memo, reference, reverses and currency.
+"""
 
 from collections.abc import Callable, Sequence
 from functools import cache, partial
@@ -9,11 +17,11 @@ from typing import ClassVar, Final, NamedTuple, Self
 import attrs
 
 from bankd.client.core.batches import BatchRow
-from bankd.client.core.call_errors import own_error
+from bankd.client.core.call_errors import error_for_write
 from bankd.client.core.pending import ClientCall, DirectWrite, T, write_call
 from bankd.client.core.records import refused_write
 from bankd.client.core.refusals import id_conflict, malformed
-from bankd.client.result_parts import EXPONENT, open_class
+from bankd.client.result_parts import EXPONENT, unfrozen_subclass
 from bankd.client.results import Transfer, new_transfer
 from bankd.client.toolkit.argument_types import IntLike
 from bankd.client.toolkit.arguments import whole
@@ -40,7 +48,7 @@ _ROW_BYTES_MAX: Final = sum(
     _FIELD_BYTES_MAX + (0 if column.kind.is_number else column.limit) for column in REQUIRED + OPTIONAL
 )
 _set: Final = object.__setattr__  # changes a result, which is frozen, before any caller has seen it
-open_transfer: Final = open_class(Transfer)
+unfrozen_transfer: Final = unfrozen_subclass(Transfer)
 
 
 @attrs.define(eq=False)
@@ -67,7 +75,7 @@ class TransferRow(BatchRow[Transfer]):
         return FastTransfer(self.idempotency_key, self.source, self.target, self.amount, **self.optional).call(self)
 
     def command(self) -> SubmitTransfers:
-        """See `DirectWrite`."""
+        """Return the command for a node in this process, which then need not decode the request (see `DirectWrite`)."""
         texts = self.optional
         optional = {name: [texts[name]] for name in TRANSFER_TEXTS if texts.get(name)} if texts else {}
         return SubmitTransfers([self.idempotency_key], [self.source], [self.target], [self.amount], optional)  # type: ignore[list-item]
@@ -115,10 +123,10 @@ class FastTransfer(NamedTuple):
             return _decode(self.batch().read, 1, body)
         index, time_ns, exponents = committed
         tx_id, source, target, amount, memo, reference, reverses, currency = self
-        result = open_transfer(tx_id, source, target, amount, _OK, index, time_ns)
+        result = unfrozen_transfer(tx_id, source, target, amount, _OK, index, time_ns)
         result.memo, result.reference, result.reverses = memo, reference, reverses
         result.currency, result.exponent = currency, exponents.get(currency, EXPONENT)
-        result.__class__ = Transfer
+        result.__class__ = Transfer  # This freezes the result.
         return [result]
 
 
@@ -136,8 +144,10 @@ class TransferBatch:
 
     def call_with(self, read: Callable[[TransfersDone], T]) -> ClientCall[T]:
         """Return the call for this batch, with `read` to convert the decoded response into the result."""
-        rows, features = len(self.command), needed_features(self.command)
-        body, decode = encode_submit_transfers(*self.command.columns), partial(_decode, read, rows)
+        rows = len(self.command)
+        features = needed_features(self.command)
+        body = encode_submit_transfers(*self.command.columns)
+        decode = partial(_decode, read, rows)
         return ClientCall(Method.SUBMIT_TRANSFERS, body, decode, write=True, features=features)
 
     def read(self, done: TransfersDone) -> list[Transfer]:
@@ -161,7 +171,7 @@ class TransferBatch:
         return result
 
     def failed(self, error: BankError) -> list[Transfer]:
-        return [attrs.evolve(row, error=own_error(error, row.tx_id)) for row in self._results(_UNKNOWN, 0, 0)]
+        return [attrs.evolve(row, error=error_for_write(error, row.tx_id)) for row in self._results(_UNKNOWN, 0, 0)]
 
     def _results(self, status: TransferStatus, index: int, time_ns: int) -> list[Transfer]:
         *required, optional = self.command.columns
@@ -197,7 +207,7 @@ def check_batch_size(batch_size: IntLike) -> int:
     return batch_size
 
 
-def judge_batch(columns: SubmitTransfers, first_row: int, *, has_made_ids: bool) -> Refusal | None:
+def validate_batch(columns: SubmitTransfers, first_row: int, *, has_made_ids: bool) -> Refusal | None:
     """Return why these rows cannot be sent as one request, or None. The caller has checked their count and types.
 
     With `has_made_ids` the client has made all ids, so they need no check.
@@ -226,6 +236,7 @@ def _features_of_texts(*has_texts: bool) -> Feature:
 
 
 def _set_exponents(results: Sequence[Transfer], done: TransfersDone) -> None:
+    """Set the number of decimal places of each result's currency."""
     exponents = {currency.code: currency.exponent for currency in done.currencies}
     for result in results:
         _set(result, "exponent", exponents.get(result.currency, result.exponent))

@@ -1,5 +1,8 @@
 """Make the calls of an async client with the tasks, streams and timers of an event loop.
 
+The *core* (core/client.py) is the client's state machine, which does no I/O. It decides what to send, and when to
+retry. This driver does the I/O for the core, on trio or asyncio.
+
 Each connection has one task that owns it and one that writes. One more task handles all timers of the client, and is
 the parent of the others. They sleep while all goes well, because an answer wakes only its caller (loop_adapters.py). A
 call needs no task, timeout scope or channel of its own: its caller waits for one event.
@@ -39,13 +42,13 @@ from bankd.client.toolkit.options import ONE_TRY, ClientOptions, split_address
 from bankd.errors import Unavailable
 
 T = TypeVar("T")
-Together = Callable[[Callable[[], None]], None]
+Together = Callable[[Callable[[], None]], None]  # see `AioDriver.__init__`
 
 # The size of one write. A connection that takes fewer than two of them in connection.SILENCE_S_MAX counts as dead.
 SEND_BYTES_MAX: Final = 16 * 1024
 
 # Once this many reads are queued, they are sent before the other callers have run. Otherwise client and node
-# would alternate and never work at the same time. For writes the coalescer says when it is time.
+# would alternate and never work at the same time. For writes, core/coalescer.py decides when to send.
 EARLY_READS: Final = 16
 
 FROZEN_TICK_S: Final = 0.01  # the polling interval for timers while a test has frozen the loop's clock
@@ -67,7 +70,7 @@ class _Channel:
         self.scope = anyio.CancelScope()
         self.transport: Transport | None = None  # once connected
         self.idle_writer: Event | None = None  # set while the writer has nothing to do
-        self.left_over = b""  # the unsent rest of a direct write; the writer task sends it next
+        self.unsent_bytes = b""  # the unsent rest of a direct write; the writer task sends it next
         self.is_sending = False  # other bytes must wait, or they would end up inside a frame
 
 
@@ -79,8 +82,9 @@ class AioDriver:
     ) -> None:
         """Make a driver that is not open yet.
 
-        `together` is for a server that makes the calls of many callers, and then flushes. It is given the function that
-        wakes the callers, so that the server can pass on their answers together.
+        `together` is for a proxy such as the gateway, which submits many calls and then calls `flush`. The driver calls
+        `together(wake)` in place of `wake()`, the function that wakes the finished callers. So the proxy can forward
+        all their responses in one batch.
         """
         self._together = together
         self._options = options
@@ -96,9 +100,9 @@ class AioDriver:
         self._task_group: TaskGroup | None = None
         self._main_task: object = None  # the task of `_run_tasks`; asyncio forgets a task without a reference
         self._ended: anyio.Event | None = None
-        self._fault: Exception | None = None
+        self._fault: Exception | None = None  # an unexpected exception that has ended the tasks
         self._timer_changed: Event | None = None
-        self._timer_at = inf
+        self._timer_at = inf  # when the timer task wakes next
 
     async def __aenter__(self) -> Self:
         await self.open()
@@ -134,11 +138,11 @@ class AioDriver:
         loop = self._loop = running_loop().in_real_time() if self._environment is SYSTEM else running_loop()
         self._process = getpid()
         scope = self._scope = anyio.CancelScope()
-        begun, self._ended = anyio.Event(), anyio.Event()
-        self._main_task = loop.spawn(partial(self._run_tasks, loop, scope, begun, self._ended))
+        started, self._ended = anyio.Event(), anyio.Event()
+        self._main_task = loop.spawn(partial(self._run_tasks, loop, scope, started, self._ended))
         try:
             with anyio.CancelScope(shield=True):
-                await begun.wait()
+                await started.wait()
         except BaseException:  # the caller never gets to close what it could not open
             await self.close()
             raise
@@ -308,7 +312,7 @@ class AioDriver:
         self._task_group.start_soon(self._loop.ki_protected(self._connect), channel, self._loop)
 
     def _end(self, channel: _Channel) -> None:
-        """Close a connection. If it has an alert to send, the writer first completes what it is sending."""
+        """Close a connection. If it has a TLS alert to send, the writer first completes what it is sending."""
         if channel.is_sending and channel.connection.has_alert:
             channel.scope.deadline = anyio.current_time() + ALERT_S_MAX
         else:
@@ -321,7 +325,7 @@ class AioDriver:
             return  # most likely the connection has ended: the reader goes first, and flushes again
         if self._core.has_single_caller or self._together is not None:
             self._write_now(channel)
-            if channel.left_over:
+            if channel.unsent_bytes:
                 self._wake_writer(channel)
             if self._core.finished:  # invalid transfers, which are not sent
                 self._wake_finished()  # This comes last, because a server's callback may send on this connection.
@@ -331,14 +335,14 @@ class AioDriver:
     def _send_early(self, calls_min: int) -> None:
         """Write now if at least `calls_min` calls are queued, and the writer task was woken but has not run yet."""
         for channel in self._channels.values():
-            is_woken = channel.idle_writer is None and not (channel.is_sending or channel.left_over)
+            is_woken = channel.idle_writer is None and not (channel.is_sending or channel.unsent_bytes)
             if is_woken and channel.transport is not None and channel.connection.unsent_calls >= calls_min:
                 self._write_now(channel)
 
     def _write_now(self, channel: _Channel) -> None:
         assert self._loop is not None and channel.transport is not None, "the connection stands"  # noqa: PT018
         data = self._core.bytes_to_send(channel.connection, self._loop.now())
-        channel.left_over = data[channel.transport.send_now(data) :]
+        channel.unsent_bytes = data[channel.transport.send_now(data) :]
 
     def _wake_writer(self, channel: _Channel) -> None:
         writer, channel.idle_writer = channel.idle_writer, None
@@ -347,12 +351,12 @@ class AioDriver:
 
     # Tasks
 
-    async def _run_tasks(self, loop: Loop, scope: anyio.CancelScope, begun: anyio.Event, ended: anyio.Event) -> None:
+    async def _run_tasks(self, loop: Loop, scope: anyio.CancelScope, started: anyio.Event, ended: anyio.Event) -> None:
         """Run the timers, as the parent of all other tasks, until the client is closed or the event loop ends."""
         try:
             with scope:
                 async with anyio.create_task_group() as self._task_group:
-                    begun.set()
+                    started.set()
                     await self._run_timers(loop)
         except Exception as error:  # a bug: the next caller gets it
             self._options.token.clear_frames(error)
@@ -381,6 +385,7 @@ class AioDriver:
                 self.flush()
 
     async def _connect(self, channel: _Channel, loop: Loop) -> None:
+        """Open a connection, and serve it until it ends."""
         connection = channel.connection
         with channel.scope:
             try:
@@ -402,7 +407,7 @@ class AioDriver:
     async def _send_alert(self, channel: _Channel, transport: Transport | None) -> None:
         """Send the TLS alert that tells the other side why the connection ends, if there is one."""
         if transport is not None and channel.connection.has_alert and not channel.is_sending:
-            data = channel.left_over + channel.connection.take_output(anyio.current_time())
+            data = channel.unsent_bytes + channel.connection.take_output(anyio.current_time())
             with anyio.move_on_after(ALERT_S_MAX, shield=True), suppress(*_BROKEN):
                 await transport.send(data)
 
@@ -438,7 +443,7 @@ class AioDriver:
 
     async def _write(self, channel: _Channel, transport: Transport, loop: Loop) -> None:
         while True:
-            data, channel.left_over = channel.left_over, b""
+            data, channel.unsent_bytes = channel.unsent_bytes, b""
             data = data or self._core.bytes_to_send(channel.connection, loop.now())
             channel.is_sending = True
             for start in range(0, len(data), SEND_BYTES_MAX):

@@ -1,4 +1,9 @@
-"""Define what a driver offers to the methods of a client."""
+"""Define `Driver`, the interface through which the methods of a client do their I/O.
+
+A driver owns the connections and the clock. It sends a call, retries it until its timeout, and returns the decoded
+result. The blocking driver has the same coroutines as the async one, but they never suspend. So each client method is
+written only once (client/operations.py).
+"""
 
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
@@ -27,7 +32,11 @@ class Driver(Protocol):
     def pinned_to(
         self, address: str, retry: RetryPolicy = ONE_TRY, *, any_bank: bool = False
     ) -> "AbstractAsyncContextManager[Driver]":
-        """Return a driver that speaks only to the node at `address`, which must belong to the same cluster."""
+        """Return a driver that speaks only to the node at `address`, which must belong to the same cluster.
+
+        With `any_bank`, the node need not have the client's ledger. So even a node with an empty disk can be asked for
+        its status.
+        """
 
     def another(self) -> "AbstractAsyncContextManager[Driver]":
         """Return a driver with its own connection to the same cluster, so that a long call holds up no others."""

@@ -41,10 +41,13 @@ async def connect_tcp(host: str, port: int) -> ByteStream:
 
 
 async def connect_to_first(lookup: NameLookup, connection: Connection) -> ByteStream:
-    """Connect to the first address that answers. The later ones stay in `lookup`. Raises OSError or ValueError."""
+    """Try the host's IP addresses in order, and return the first stream that connects.
+
+    The untried addresses stay in `lookup` for the next connection. Raises OSError or ValueError.
+    """
     while lookup.addresses:
         _family, (host, port, *rest) = lookup.take_address(connection)
-        if rest and rest[1]:
+        if rest and rest[1]:  # For IPv6, `rest` is the flow info and the scope id.
             host = f"{host}%{rest[1]}"  # an IPv6 address that is valid on one interface only
         with anyio.move_on_after(ADDRESS_S_MAX if lookup.addresses else inf):
             try:

@@ -29,7 +29,7 @@ from bankd.client.drivers.poller import Poller, new_poller
 RECEIVE_BYTES_MAX: Final = 256 * 1024
 
 F = TypeVar("F", bound=Callable[..., object])
-Take = Callable[[bytes], None]
+OnData = Callable[[bytes], None]
 WaitReadable = Callable[[socket], Awaitable[object]]
 
 
@@ -66,15 +66,15 @@ class Transport:
         except OSError:  # asyncio closes a socket that broke, and select(2) refuses a closed one.
             return True
 
-    async def receive(self, take: Take) -> Never:
-        """Call `take` with all bytes that arrive.
+    async def receive(self, on_data: OnData) -> Never:
+        """Call `on_data` with all bytes that arrive.
 
         Raises:
           anyio.EndOfStream: the other side has closed the connection.
           OSError: the connection broke. anyio may raise one of its own errors instead.
         """
         while True:
-            take(await self._stream.receive(RECEIVE_BYTES_MAX))
+            on_data(await self._stream.receive(RECEIVE_BYTES_MAX))
 
     async def send(self, data: bytes) -> None:
         """Write all of `data`. If this is cancelled, a part of it may have been sent."""
@@ -104,14 +104,14 @@ class SocketTransport(Transport):
         self._buffer = bytearray(RECEIVE_BYTES_MAX)
         self._view = memoryview(self._buffer)
 
-    async def receive(self, take: Take) -> Never:
+    async def receive(self, on_data: OnData) -> Never:
         errors: list[Exception] = []
         ended = self._new_event()
 
         def react() -> None:
             try:
                 if (data := self._read(source)) is not None:
-                    take(data)
+                    on_data(data)
             except Exception as error:  # the task that waits below raises it
                 self._sockets.forget(source)
                 errors.append(error)
@@ -160,10 +160,11 @@ class Loop:
     def in_real_time(self) -> "Loop":
         """Return this loop with a `now` that keeps running while a test freezes time."""
         loop_now = self.now
-        ahead_s = 0.0 if is_time_frozen() else loop_now() - real_monotonic()
+        # The loop's clock may have another origin. The offset keeps `now` from jumping when time is frozen.
+        offset_s = 0.0 if is_time_frozen() else loop_now() - real_monotonic()
 
         def now() -> float:
-            return real_monotonic() + ahead_s if is_time_frozen() else loop_now()
+            return real_monotonic() + offset_s if is_time_frozen() else loop_now()
 
         return attrs.evolve(self, now=now, is_frozen=is_time_frozen)
 

@@ -28,14 +28,14 @@ class NameLookup:
         self.addresses: list[SocketAddress] = []
         self.error: Exception = OSError("the name has no address")
         self.signal: socket | None = None
-        self.is_begun = False  # an address was tried
+        self.has_tried_address = False  # set by `take_address`
         host, port = split_address(address)
         try:
             self.addresses = _addresses(host, port, AI_NUMERICHOST)
-        except gaierror:
-            self.signal, theirs = map(close_in_children, socketpair())
+        except gaierror:  # The host is a name, and not an IP address.
+            self.signal, thread_end = map(close_in_children, socketpair())
             self.signal.setblocking(False)
-            Thread(target=self._look_up, args=(host, port, theirs), daemon=True).start()
+            Thread(target=self._look_up, args=(host, port, thread_end), daemon=True).start()
         except ValueError as error:
             raise_if_from_signal_handler(error)
             self.error = error
@@ -47,7 +47,7 @@ class NameLookup:
 
     def take_address(self, connection: Connection) -> SocketAddress:
         """Return the next address for this connection to try."""
-        self.is_begun = True
+        self.has_tried_address = True
         connection.has_more_addresses = len(self.addresses) > 1
         return self.addresses.pop(0)
 
@@ -66,12 +66,13 @@ class NameLookup:
 
 
 def look_up(lookups: dict[str, NameLookup], connection: Connection) -> NameLookup:
-    """Return the look-up for a new connection.
+    """Return the look-up for a new connection, from the driver's cache `lookups` or a new one.
 
-    The addresses of one look-up are tried until a node says Hello. Then the name is looked up again, since it may move.
+    While attempts fail, `connection.resumes_lookup` is set, and the remaining addresses are tried. After a successful
+    handshake the name is resolved again for the next connection, since its addresses may change.
     """
     lookup = lookups.get(connection.address)
-    if lookup is None or lookup.is_used_up or (lookup.is_begun and not connection.resumes_lookup):
+    if lookup is None or lookup.is_used_up or (lookup.has_tried_address and not connection.resumes_lookup):
         lookup = lookups[connection.address] = NameLookup(connection.address)
     return lookup
 

@@ -14,7 +14,7 @@ from typing import Final
 from bankd.base.system.signal_errors import SuppressOwn
 from bankd.client.drivers.clocks import real_monotonic
 
-React = Callable[[], object]
+Callback = Callable[[], object]
 
 SELECT_S_MAX: Final = 0.2  # On Windows, Ctrl-C takes effect only when `select` has returned.
 
@@ -22,20 +22,21 @@ SELECT_S_MAX: Final = 0.2  # On Windows, Ctrl-C takes effect only when `select` 
 class Poller:
     """A set of sockets, each with a function to call when it is ready or broken.
 
-    An interrupt can come between any two steps. Invariant: each registered socket has its function.
+    A KeyboardInterrupt can come between any two statements. So `watch` stores the callback first, and `forget` removes
+    it last: a registered socket always has its callback.
     """
 
     def __init__(self) -> None:
         self._poll = select.poll()
-        self._reactions: dict[int, React] = {}
+        self._callbacks: dict[int, Callback] = {}
 
     def __contains__(self, sock: socket) -> bool:
-        return sock.fileno() in self._reactions
+        return sock.fileno() in self._callbacks
 
-    def watch(self, sock: socket, react: React, *, read: bool = True, write: bool = False) -> None:
+    def watch(self, sock: socket, react: Callback, *, read: bool = True, write: bool = False) -> None:
         """Call `react` whenever the socket is ready. This replaces an earlier `watch` of the same socket."""
         events = (select.POLLIN if read else 0) | (select.POLLOUT if write else 0)
-        self._reactions[sock.fileno()] = react
+        self._callbacks[sock.fileno()] = react
         self._poll.register(sock, events)
 
     def forget(self, sock: socket) -> None:
@@ -43,7 +44,7 @@ class Poller:
         if sock in self:
             with SuppressOwn(KeyError):  # an interrupt came before it was registered
                 self._poll.unregister(sock)
-            del self._reactions[sock.fileno()]
+            del self._callbacks[sock.fileno()]
 
     def has_ready(self) -> bool:
         """Return whether a socket is ready now, without calling its function."""
@@ -52,9 +53,9 @@ class Poller:
     def wait(self, seconds: float) -> bool:
         """Wait up to `seconds`, and call the functions of the sockets that are ready. Return whether there were any."""
         ready = self._poll.poll(ceil(seconds * 1000))
-        for number, _events in ready:
-            if number in self._reactions:  # otherwise an earlier reaction has closed it
-                self._reactions[number]()
+        for fd, _events in ready:
+            if fd in self._callbacks:  # otherwise an earlier callback has closed it
+                self._callbacks[fd]()
         return bool(ready)
 
 
@@ -62,12 +63,12 @@ class SelectPoller(Poller):
     """A poller that uses select(2), because `select.poll` is missing on Windows and under eventlet."""
 
     def __init__(self) -> None:
-        self._watched: dict[int, tuple[bool, bool, React]] = {}
+        self._watched: dict[int, tuple[bool, bool, Callback]] = {}  # (read, write, callback) by file descriptor
 
     def __contains__(self, sock: socket) -> bool:
         return sock.fileno() in self._watched
 
-    def watch(self, sock: socket, react: React, *, read: bool = True, write: bool = False) -> None:
+    def watch(self, sock: socket, react: Callback, *, read: bool = True, write: bool = False) -> None:
         self._watched[sock.fileno()] = read, write, react
 
     def forget(self, sock: socket) -> None:
@@ -81,14 +82,14 @@ class SelectPoller(Poller):
         while not (ready := self._select(min(seconds, SELECT_S_MAX))):
             if (seconds := until - real_monotonic()) <= 0.0:
                 return False
-        for number in ready:
-            if number in self._watched:  # Otherwise an earlier reaction has closed it.
-                self._watched[number][2]()
+        for fd in ready:
+            if fd in self._watched:  # Otherwise an earlier callback has closed it.
+                self._watched[fd][2]()
         return True
 
     def _select(self, seconds: float) -> set[int]:
-        readers = [number for number, (read, _, _) in self._watched.items() if read]
-        writers = [number for number, (_, write, _) in self._watched.items() if write]
+        readers = [fd for fd, (read, _, _) in self._watched.items() if read]
+        writers = [fd for fd, (_, write, _) in self._watched.items() if write]
         if not readers and not writers:  # Windows refuses to wait for no socket.
             time.sleep(seconds)
             return set()

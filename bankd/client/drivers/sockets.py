@@ -1,8 +1,12 @@
-"""Own the sockets for one call of a blocking client at a time, and connect them to a core.
+"""Do the socket I/O of a blocking client, for one call at a time.
+
+The *core* (core/client.py) is the client's state machine, which does no I/O. On the *fast path*, this module sends a
+call and reads its response without the core. If anything else happens, it *hands the call over* to the core. An *inbox*
+is a direct channel to a node in the same process, which the fast path prefers to the socket.
 
 Only the wait for the poller blocks, and it ends when the core's next timer is due. So the timeout of a call also covers
-looking up a name and trying several addresses. If no Hello comes from an address, the next connection goes to the
-following one.
+looking up a name and trying several addresses. If an address does not complete the handshake, the next connection goes
+to the following one.
 
 The caller holds `lock`, so only one thread is here at a time. Other threads have other `Sockets` (`Pool`), and so has
 a signal handler that interrupts a call. Only `close_soon` may be called in the middle of another method.
@@ -66,7 +70,7 @@ class Sockets:
         # True while the lock's holder runs the iterator given to `transfer_many`, whose own calls may borrow these
         # sockets.
         self.is_lent = False
-        self.is_closing = False
+        self.is_closing = False  # set by `close_soon`
         self._options = options
         self._sockets: dict[Connection, socket] = {}
         self._unsent: dict[Connection, memoryview] = {}  # has an entry for each connected socket
@@ -75,7 +79,7 @@ class Sockets:
         self._poller = new_poller()
         self._fast: _RunningCall[Any] | None = None  # the call on the fast path, until its response or `_hand_over`
         self._inbox: LocalInbox | None = None  # of the local node, if the newest connection leads there
-        self._socket_due_at = 0.0
+        self._socket_due_at = 0.0  # when a call must next use the socket instead of the inbox
         self._cached_idle: Connection | None = None  # the fast path's last connection, until the core acts again
 
     def close(self) -> None:
@@ -98,7 +102,7 @@ class Sockets:
                 sock.shutdown(SHUT_RD)  # This wakes the poller.
 
     def forget_inherited(self) -> None:
-        """Let go of the parent's sockets without closing their numbers, which the child may have reused.
+        """After a fork, detach the parent's sockets. The child may have reused their file descriptors.
 
         They are closed already, unless a server written in C has forked without telling Python.
         """
@@ -159,7 +163,7 @@ class Sockets:
         left_s = running.deadline - now
         if self._inbox is None or not self._ask_inbox(self._inbox, running):
             self._send(connection, connection.encrypt(encode_call(running.call, running.call_id, left_s)))
-        while self._fast is running:
+        while self._fast is running:  # `_read` clears it at the response, and `_hand_over` in all other cases.
             if not self._poller.wait(min(left_s, PING_AFTER_S)):
                 self._hand_over()
         return None if running.body is None else self._decode(running)

@@ -3,7 +3,11 @@
 Nothing happens between calls. An idle client costs nothing, and notices a broken connection at its next call.
 
 The waiting methods are coroutines like those of the async driver, so that both clients can share their methods
-(bank_operations.py). They never suspend, because they block on the sockets themselves.
+(client/operations.py). They never suspend, because they block on the sockets themselves.
+
+`SyncDriver` has one `Pool` for each process. The pool gives each calling thread a `Sockets` object (sockets.py), which
+has its own connection and lock. While a bulk call runs the application's iterator, it *lends* its `Sockets` to any call
+that the iterator makes.
 """
 
 import threading  # Its names are looked up late, because gevent may replace them after this import.
@@ -62,8 +66,8 @@ class Pool:
         # signal handler that makes a transfer may interrupt its holder.
         self.ids_lock = threading.RLock()
         self._options = options
-        self._numbers = range(min(options.max_in_flight, CONNECTIONS_MAX))
-        self._members = {0: Sockets(options)}
+        self._slots = range(min(options.max_in_flight, CONNECTIONS_MAX))
+        self._members = {0: Sockets(options)}  # by slot; the others are created on demand
         self._waiting: deque[threading.Lock] = deque()  # Each thread waits until its lock is released.
 
     @property
@@ -76,9 +80,10 @@ class Pool:
         Raises:
           DeadlineExceeded: other threads were using all connections until `give_up_at`.
         """
-        if not self._waiting and self._try_acquire(reservation, self._numbers):
+        if not self._waiting and self._try_acquire(reservation, self._slots):
             return
         if any(map(_is_held_by_this_thread, list(self._members.values()))):
+            # This is a nested call, as from a signal handler. Waiting could deadlock, so try slots without a limit.
             self._try_acquire(reservation, count())
         else:
             self._wait(reservation, give_up_at)
@@ -109,9 +114,9 @@ class Pool:
         for sockets in self._members.values():
             sockets.forget_inherited()
 
-    def _try_acquire(self, reservation: Reservation, numbers: Iterable[int]) -> bool:
-        for number in numbers:
-            sockets = self._members.get(number) or self._add(number)
+    def _try_acquire(self, reservation: Reservation, slots: Iterable[int]) -> bool:
+        for slot in slots:
+            sockets = self._members.get(slot) or self._add(slot)
             if not _is_held_by_this_thread(sockets):
                 reservation.sockets, reservation.lock = sockets, sockets.lock
                 if sockets.lock.acquire(blocking=False):
@@ -121,25 +126,25 @@ class Pool:
                 return True
         return False
 
-    def _add(self, number: int) -> Sockets:
-        sockets = self._members.setdefault(number, Sockets(self._options))  # Another thread may be first.
+    def _add(self, slot: int) -> Sockets:
+        sockets = self._members.setdefault(slot, Sockets(self._options))  # Another thread may be first.
         if self.is_closed:  # `close` may not have seen them.
             _close(sockets)
         return sockets
 
     def _wait(self, reservation: Reservation, give_up_at: float) -> None:
-        signal = threading.Lock()
-        signal.acquire()
+        wakeup = threading.Lock()
+        wakeup.acquire()
         try:
-            self._waiting.append(signal)
-            may_try = self._waiting[0] is signal
-            while not (may_try and self._try_acquire(reservation, self._numbers)):
+            self._waiting.append(wakeup)
+            may_try = self._waiting[0] is wakeup
+            while not (may_try and self._try_acquire(reservation, self._slots)):
                 if (left_s := give_up_at - real_monotonic()) <= 0.0:
-                    raise lock_timeout(len(self._numbers))
-                signal.acquire(timeout=min(left_s, RETRY_S))
+                    raise lock_timeout(len(self._slots))
+                wakeup.acquire(timeout=min(left_s, RETRY_S))
                 may_try = True
         finally:
-            self._waiting.remove(signal)
+            self._waiting.remove(wakeup)
             self._wake_next()  # More connections may be free.
 
 
@@ -277,14 +282,14 @@ class SyncDriver:
         atomic operations of the dictionary decide which thread wins.
         """
         process = getpid()
-        for parent, theirs in list(self._pools.items()):
+        for parent, parent_pool in list(self._pools.items()):
             if parent != process:
                 reopened = Pool(self._options)
-                if theirs.is_closed:
+                if parent_pool.is_closed:
                     reopened.close()
                 self._pools.setdefault(process, reopened)
                 if self._pools.pop(parent, None) is not None:
-                    theirs.forget_inherited()
+                    parent_pool.forget_inherited()
         return self._pools[process]
 
 

@@ -19,37 +19,37 @@ class WatchedSockets:
 
     def __init__(self) -> None:
         self._selector = DefaultSelector()
-        self._reactions: dict[int, Callable[[], None]] = {}
+        self._callbacks: dict[int, Callable[[], None]] = {}
 
     def watch(self, sock: socket, react: Callable[[], None]) -> None:
         """Call `react` whenever the socket is readable. `react` must not raise."""
         self._selector.register(sock, EVENT_READ)
-        self._reactions[sock.fileno()] = react
+        self._callbacks[sock.fileno()] = react
 
     def forget(self, sock: socket) -> None:
         """Stop watching the socket. Call this before you close it."""
         self._selector.unregister(sock)
-        del self._reactions[sock.fileno()]
+        del self._callbacks[sock.fileno()]
 
     async def run(self) -> None:
         """Call the functions of readable sockets until the event loop ends."""
         while True:
             await lowlevel.wait_readable(self._selector)
             for key, _events in self._selector.select(0):
-                if key.fd in self._reactions:  # otherwise an earlier reaction has ended it
-                    self._reactions[key.fd]()
+                if key.fd in self._callbacks:  # otherwise an earlier callback has removed the socket
+                    self._callbacks[key.fd]()
 
 
-_of_loop: Final = lowlevel.RunVar[WatchedSockets]("bankd.client.trio_sockets")
+_sockets_of_loop: Final = lowlevel.RunVar[WatchedSockets]("bankd.client.trio_sockets")
 
 
 def watched_sockets() -> WatchedSockets:
     """Return the watched sockets of this event loop. The first call starts the task that waits for them."""
     try:
-        return _of_loop.get()
+        return _sockets_of_loop.get()
     except LookupError:
         ours = WatchedSockets()
-        _of_loop.set(ours)
+        _sockets_of_loop.set(ours)
         lowlevel.spawn_system_task(ours.run, name="bank clients")
         return ours
 

@@ -1,4 +1,4 @@
-"""Follow the changes of the bank page by page, without gaps or repeats.
+"""Read the bank's change feed by long polling, without gaps or repeats, for the methods `watch` and `watch_pages`.
 
 The only state of a watch is its position, and the client keeps it. No node knows of the watch. So any node can answer
 the next call after a lost connection, a failover or a restart.
@@ -26,8 +26,9 @@ OnError = Callable[[BankError], object]
 class Watch:
     """One watch in progress.
 
-    The next page begins at `after`, where None means the present end. A node may take `timeout_s` to answer. The watch
-    ends at the time `ends_at` of the driver's clock.
+    The next page begins after `after`, which is a position in the feed or a log index. None means the current end of
+    the feed. An `_account` of None means all accounts. A node may take `timeout_s` to answer. The watch ends at the
+    time `ends_at` of the driver's clock.
     """
 
     _driver: Driver
@@ -38,7 +39,7 @@ class Watch:
     _ends_at: float
     _on_error: OnError | None
     _kinds: tuple[LegKind, ...] = ()
-    _has_begun: bool = False
+    _has_first_page: bool = False
 
     async def next_page(self) -> ChangesPage | None:
         """Wait for changes, and return the next page, which may be empty. Return None once the watch has ended.
@@ -49,8 +50,9 @@ class Watch:
           BankError: the first call failed, or trying again cannot help.
         """
         while True:
+            # The first call does not wait for changes, so the caller gets a position or an error at once.
             wait_s, timeout_s = 0.0, self._timeout_s
-            if self._has_begun:
+            if self._has_first_page:
                 left_s = self._ends_at - self._driver.now()
                 if left_s <= 0.0:
                     return None
@@ -60,7 +62,7 @@ class Watch:
             try:
                 page = await self._driver.run(call, timeout_s)
             except BankError as error:
-                if not (self._has_begun and error.retryable):
+                if not (self._has_first_page and error.retryable):
                     raise
                 left_s = self._ends_at - self._driver.now()
                 if left_s > 0.0:  # otherwise this call ended with the watch
@@ -68,5 +70,5 @@ class Watch:
                         self._on_error(error)
                     await self._driver.sleep(min(RETRY_S, left_s))
             else:
-                self.after, self._has_begun = page.position, True
+                self.after, self._has_first_page = page.position, True
                 return page

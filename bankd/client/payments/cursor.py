@@ -1,5 +1,9 @@
 """Say where a list of payments continues, and convert that from and to a page token.
 
+`list_payments` builds its payments from the *rows* of the history, which a node lists in pages of its own. One row may
+lead to several payments, called its *lines*. So a position has three levels: the node's page token, a row in that page,
+and a line of that row.
+
 Page tokens end up in bookmarked URLs, so they must stay valid across releases. Never renumber a `Stage`, or change the
 conditions with which it lists rows.
 """
@@ -14,6 +18,7 @@ import attrs
 from bankd.client.payments.selection import Selection
 from bankd.errors import Code, InvalidArgument, Refusal
 
+# The format that `Cursor.encode` writes. `numbers` has the first six fields of the cursor, and `last_id` is in hex.
 _TOKEN: Final = re.compile(
     r"""(?P<body>
         p_(?P<numbers>[0-9](?:_[0-9]{1,19}){5})
@@ -27,18 +32,19 @@ _TOKEN: Final = re.compile(
 
 
 class Stage(IntEnum):
-    """Which rows a list is reading. row_source.py explains the stages."""
+    """Which rows a list is reading. A *match* is a row with the searched text. row_source.py has the details."""
 
-    SCAN = 0
-    BY_TEXT = 1
-    EARLIER_HOLDS = 2
-    BY_LABELS_IN_PREFIX = 3
-    EARLIER_MATCHES = 4
-    LINKS_IN_PERIOD = 5
+    SCAN = 0  # the rows of the account, the prefix or the bank
+    BY_TEXT = 1  # the matches in the requested period
+    EARLIER_HOLDS = 2  # the matching holds before the period
+    BY_LABELS_IN_PREFIX = 3  # the rows of the prefix that have the searched labels
+    EARLIER_MATCHES = 4  # all matches before the period
+    LINKS_IN_PERIOD = 5  # the captures and refunds in the period, which may refer to an earlier match
+    # These two alternate, to find out which list is shorter: the earlier matches, or the rows in the period.
     MEASURE_EARLIER = 6
     MEASURE_PERIOD = 7
-    OPEN_HOLDS = 8
-    SCAN_WITH_TRANSFERS = 9
+    OPEN_HOLDS = 8  # the rows at the times when the open holds were placed
+    SCAN_WITH_TRANSFERS = 9  # a scan for captures that also lists transfers
 
 
 @attrs.define
@@ -53,7 +59,7 @@ class Cursor:
     payments_done: int = 0  # only in tokens of release 0.5.0; search.py converts it to `lines_done`
     token: str = ""  # the node's page token
     last_id: str = ""  # of the last transaction that is done. The node's next page may have more of its legs.
-    rival_token: str = ""  # while two lists are measured alternately, the node's token for the other list
+    rival_token: str = ""  # in a MEASURE stage, the node's page token for the other of the two lists
     lines_done: int = 0  # how many of the next row's lines to skip
 
     def encode(self, selection: Selection) -> str:

@@ -1,7 +1,10 @@
 """Find the captures with `beyond_hold` that named a hold after it had ended.
 
-The ledger does not add such a *late capture* to the rows of its hold (K63), and has no index for it. But it has the
-same source and target as the hold. So any one of three listings finds them all: the later captures of the holds'
+`beyond_hold` lets a capture take money that its hold does not cover, even after the hold has ended. A search for
+payments and an undo need these captures, because they belong to the same purchase as the hold.
+
+The ledger does not add such a *late capture* to the rows of its hold (rule K63), and has no index for it. But it has
+the same source and target as the hold. So any one of three listings finds them all: the later captures of the holds'
 sources, of their targets, or of the whole bank. We cannot know in advance which listing is short. So the one that looks
 cheapest always reads the next page, and the first to finish is used.
 
@@ -30,9 +33,9 @@ class _Listing:
 
     since_by_account: dict[str | None, int]  # the start time for each unfinished account; None is the whole bank
     _kinds: Sequence[LegKind]
-    _hold_of: Callable[[Transfer], str]
-    late: list[Transfer] = attrs.field(factory=list)
-    _token: str = ""
+    _hold_of: Callable[[Transfer], str]  # returns the id of the hold that a row names, or ""
+    late: list[Transfer] = attrs.field(factory=list)  # the rows that were found so far
+    _token: str = ""  # the page token within the history of the last account in `since_by_account`
     _cost_so_far: int = 0
 
     @property
@@ -82,7 +85,12 @@ async def _list_later(
     kinds: Sequence[LegKind],
     hold_of: Callable[[Transfer], str],
 ) -> list[Transfer]:
-    """Return rows of these kinds that name a hold. They include all later ones between the accounts of `holds`."""
+    """Run the alternative listings, and return the rows of the first one that finishes.
+
+    The result has all rows of these `kinds` that name one of the `holds`, from `since_ns` on. It may also have rows
+    that name other holds. `readable` has the account prefixes that the caller may read, and is empty if it may read
+    all.
+    """
 
     def listing(accounts: Sequence[str | None]) -> _Listing:
         since_by_account: dict[str | None, int] = {}
@@ -94,13 +102,13 @@ async def _list_later(
     def first_readable(account: str, other: str) -> str:
         return account if not readable or account.startswith(readable) else other
 
-    rivals = [listing([first_readable(hold.source, hold.target) for hold in holds])]
+    alternatives = [listing([first_readable(hold.source, hold.target) for hold in holds])]
     if LegKind.CHECK not in kinds:  # A check has no target.
-        rivals.append(listing([first_readable(hold.target, hold.source) for hold in holds]))
+        alternatives.append(listing([first_readable(hold.target, hold.source) for hold in holds]))
     if not readable:
-        rivals.append(listing([None] * len(holds)))
+        alternatives.append(listing([None] * len(holds)))
     while True:
-        cheapest = min(rivals, key=lambda rival: rival.least_cost)
+        cheapest = min(alternatives, key=lambda alternative: alternative.least_cost)
         await cheapest.read_page(node)
         if not cheapest.since_by_account:
             break

@@ -4,6 +4,11 @@ The texts are the memo, the reference and the labels. A capture often has none, 
 hold. A refund often has none, because the order's number is on the original payment. So both inherit texts.
 
 One transaction may pay a thousand people, and none of them may see another's memo. So texts are inherited leg by leg.
+
+A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
+several legs. `Transfer` represents all of these. A *line* is a `Payment`: a transaction as `list_payments` shows it,
+with one amount and one state. A `Party` is the accounts for which a line is made. The *original* of a refund is the
+payment that it pays back.
 """
 
 from collections import defaultdict
@@ -59,11 +64,15 @@ class LinkedTransaction:
         return leg.reference or (holds[0].reference if holds else "")
 
     def _shown(self, field: TextField, legs: Sequence[Transfer], party: Party) -> Any:
-        """Return the header's text if it applies to these legs, or if they have none. Otherwise return their best."""
-        of_header = _text_of(self.transaction, field)
-        if of_header and (any(_text_of(leg, field) == of_header for leg in legs) or self._are_whole_payment(legs)):
-            return of_header
-        return next(filter(None, self._texts_by_rank(field, legs, party)), of_header)
+        """Return the memo, the reference or the labels to display for these legs.
+
+        The header's text wins if one of the legs has it too, or if the legs are the whole payment. Otherwise the first
+        non-empty text of `_texts_by_rank` wins, with the header's text as the fallback.
+        """
+        header_text = _text_of(self.transaction, field)
+        if header_text and (any(_text_of(leg, field) == header_text for leg in legs) or self._are_whole_payment(legs)):
+            return header_text
+        return next(filter(None, self._texts_by_rank(field, legs, party)), header_text)
 
     def _are_whole_payment(self, legs: Sequence[Transfer]) -> bool:
         """Whether the transaction pays and reserves nothing besides these legs."""
@@ -169,6 +178,7 @@ class LinkedTransaction:
         if any(leg.reference and (leg.target, leg.reference) in orders for leg in legs):
             return purchase
         numbers = {leg.leg for leg in legs}
+        # Trace the money through the transfers in order, starting from the accounts of the captures.
         involved = {account for capture in captures for account in (capture.source, capture.target)}
         for leg in self.transaction.legs:
             # The two sides of an exchange have no account in common.

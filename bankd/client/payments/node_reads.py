@@ -1,4 +1,8 @@
-"""Make the reads of one list or one undo monotonic: no read sees an older state than the rows already listed."""
+"""Give monotonic reads to an operation that needs many calls, such as `list_payments` or `plan_undo`.
+
+After a failover, a call may reach a node that lags. That node could lack the other legs of a transfer that an earlier
+page has listed. So after each page, the read mode becomes `AtLeast` the log index of that page.
+"""
 
 from collections.abc import Callable
 from typing import TypeVar
@@ -24,7 +28,7 @@ class NodeReads:
     client: Client
     mode: ReadMode
     _left_s: Callable[[], float | None]  # returns the timeout of the next call
-    _prefixes: tuple[str, ...] | None = attrs.field(init=False, default=None)
+    _prefixes: tuple[str, ...] | None = attrs.field(init=False, default=None)  # the cached result of `read_prefixes`
 
     async def run(self, call: ClientCall[T]) -> T:
         """Make one call. Raises BankError."""
@@ -35,12 +39,13 @@ class NodeReads:
         self.mode = AtLeast(LogIndex(index))
 
     async def read_prefixes(self) -> tuple[str, ...] | None:
-        """Return the caller's read prefixes, which are empty unless it is a tenant, or None if the node is too old.
+        """Return the account prefixes that the caller may read: () if it may read all, or None if the node is too old.
 
         Check these before a read of the whole bank instead of catching the denial, because a node logs each denied
         call.
         """
         if self._prefixes is None:
+            # A request for no rows is enough, because its response has the prefixes.
             response, _ = await self.run(calls.get_rows(GetRows(), self.mode))
             self._prefixes = None if response is None else response.read_prefixes
         return self._prefixes

@@ -1,8 +1,11 @@
-"""Learn when the open holds of a selection were placed, so that a list of held payments can skip all other rows.
+"""Find out when the open holds were placed, so that `list_payments(state="held")` can skip the rest of the history.
 
 A node lists open holds quickly from memory, but by id and not by time. So no row can be skipped until all open holds
 are known. With a million of them, a plain scan of the history would fill its page sooner. The holds are therefore read
 in steps that alternate with that scan.
+
+row_source.py calls `read_some` until `are_known` is true, and then jumps to `period_left`. A node lists the holds of
+one account or of the whole bank. So for a prefix, the accounts that have holds are listed first.
 """
 
 from bisect import bisect_left, bisect_right
@@ -24,13 +27,14 @@ class OpenHolds:
     """The open holds of a selection's account, prefix or bank, as far as they have been read."""
 
     _node: NodeReads
-    _selection: Selection
+    _selection: Selection  # the conditions of the list
     ids: set[str] = attrs.field(init=False, factory=set)
     index: int = attrs.field(init=False, default=0)  # A hold that was placed after this log index may be missing.
     _times_ns: list[int] = attrs.field(init=False, factory=list)  # ascending once all are read
     _accounts_left: list[str | None] = attrs.field(init=False, factory=list)  # None stands for the whole bank.
-    _after_hold: str = attrs.field(init=False, default="")  # in the list of the last of these accounts
-    _after_account: str | None = attrs.field(init=False, default="")  # None: no further accounts are to be listed
+    _after_hold: str = attrs.field(init=False, default="")  # the page position in the holds of `_accounts_left[-1]`
+    # The page position in the accounts of the prefix: "" at the start, and None if no more accounts are to be listed.
+    _after_account: str | None = attrs.field(init=False, default="")
 
     def __attrs_post_init__(self) -> None:
         if self._selection.account or not self._selection.prefix:
@@ -65,10 +69,12 @@ class OpenHolds:
 
     async def _read_accounts(self) -> int:
         """Find those accounts of the prefix that have open holds. Return how many accounts were read."""
-        after, prefix = self._after_account or "", self._selection.prefix
+        after = self._after_account or ""
+        prefix = self._selection.prefix
         page = await self._node.run(calls.list_accounts(after, PAGE_RECORDS_MAX, False, self._node.mode, prefix=prefix))
         self._note_index(page.index)
-        # With many accounts, list the holds of the whole bank instead. A tenant is not allowed to do that.
+        # With many accounts, list the holds of the whole bank instead. That needs a caller who is not limited to
+        # certain prefixes.
         if page.more and await self._node.read_prefixes() == ():
             self._accounts_left, self._after_account = [None], None
             return 0
@@ -78,7 +84,8 @@ class OpenHolds:
 
     async def _read_holds(self) -> int:
         """Read the next page of holds, and return its length."""
-        account, party = self._accounts_left[-1], Party(prefix=self._selection.prefix)
+        account = self._accounts_left[-1]
+        party = Party(prefix=self._selection.prefix)
         page = await self._node.run(calls.list_holds(account, self._after_hold, PAGE_RECORDS_MAX, self._node.mode))
         self._note_index(page.index)
         for hold in page.holds:

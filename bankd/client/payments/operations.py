@@ -1,6 +1,11 @@
-"""Define the methods for payments, once for both clients (see client/operations.py).
+"""Define the client methods that list payments, and that undo a selection of them.
 
-They import the other modules of this folder when they are called, so that programs without them start faster.
+`BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
+either client. The methods import most modules of this package only when they are called, so that other applications
+start faster.
+
+A *line* is a `Payment`: a transaction as `list_payments` shows it, with one amount and one state. A *tenant* is a
+caller that may read only the accounts with certain prefixes.
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -113,7 +118,8 @@ class PaymentOperations(Client, Protocol):
         from bankd.client.payments.reader import PaymentReader
         from bankd.client.rules.party import Party
 
-        mode, left_s = read_mode(read, at_least, LINEARIZABLE), countdown(self, timeout_s)
+        mode = read_mode(read, at_least, LINEARIZABLE)
+        left_s = countdown(self, timeout_s)
         name = "" if account is None else text("account", account)
         try:
             rows, index = await run(self, calls.get_transaction_rows(tx_id, mode), left_s())
@@ -125,6 +131,7 @@ class PaymentOperations(Client, Protocol):
         reader.add_transaction(rows)
         await reader.read(rows[-1:])
         lines = reader.lines(rows[-1], Party(name))
+        # A transaction that both paid and placed holds has two lines, and the line of the holds is the last.
         return lines[-1] if text("tx_id", tx_id) in lines[-1].holds else lines[0]
 
     async def plan_undo(
@@ -174,7 +181,9 @@ class PaymentOperations(Client, Protocol):
                 raise ValueError(f"{name} is empty: give a value, or leave it out")
         if not (reference or labels or (caller and since is not None)):
             raise ValueError("plan_undo needs a selection: a reference, labels, or a caller together with since")
-        zone, left_s = time_zone(timezone), _time_for_undo(self, timeout_s)
+        zone = time_zone(timezone)
+        left_s = _time_for_undo(self, timeout_s)
+        # A leg that counts after this day is reversed with its own date. With `date.max`, no leg is.
         keeps_days_after = date.max
         if flag("keep_dates", keep_dates):
             closed = await run(self, calls.list_closed_periods(LINEARIZABLE), left_s())
@@ -221,6 +230,7 @@ class PaymentOperations(Client, Protocol):
 
 
 def _time_for_undo(client: Client, timeout_s: float | None) -> Callable[[], float]:
+    """Return a function that gives the timeout of the next request: the rest of `timeout_s`, or a fixed time."""
     return (lambda: UNDO_REQUEST_S) if timeout_s is None else countdown(client, timeout_s)
 
 

@@ -1,5 +1,10 @@
 """Fetch the related rows and holds that are needed to turn listed rows into `Payment` lines.
 
+A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
+several legs. `Transfer` represents all of these. A *line* is a `Payment`: a transaction as `list_payments` shows it,
+with one amount and one state. Its *texts* are the memo, the reference and the labels. A *tenant* is a caller that may
+read only the accounts with certain prefixes.
+
 A listed row has only part of what its line shows. `read` fetches the rest in seven steps. Each step needs ids from the
 results of earlier steps, so their order is fixed:
 
@@ -66,7 +71,7 @@ class PaymentReader(RowCache):
         self._with_originals = with_originals
         self._with_hold_headers = with_hold_headers
         self._late_captures: dict[str, list[Transfer]] = {}  # by the id of each hold for which they were searched
-        self._linked: dict[tuple[str, bool], LinkedTransaction] = {}
+        self._linked: dict[tuple[str, bool], LinkedTransaction] = {}  # by transaction id and `is_original`
 
     # Reading
 
@@ -108,17 +113,18 @@ class PaymentReader(RowCache):
         by_account = defaultdict[str | None, list[Transfer]](list)
         for leg in legs:  # A tenant cannot list the whole bank.
             by_account[next((name for name in (leg.source, leg.target) if name.startswith(readable)), None)].append(leg)
-        left = []
-        for account, own in by_account.items():
-            if len(own) < SEARCHED_LEGS_MIN:
-                left += own
+        uncovered = []
+        for account, account_legs in by_account.items():
+            if len(account_legs) < SEARCHED_LEGS_MIN:
+                uncovered += account_legs
                 continue
-            labelled = Conditions(labels={LABEL: TO_PAYER}, since=min(leg.time_ns for leg in own))
-            page, ids = await self._node.list_rows(account, labelled), {leg.tx_id for leg in own}
+            labelled = Conditions(labels={LABEL: TO_PAYER}, since=min(leg.time_ns for leg in account_legs))
+            page = await self._node.list_rows(account, labelled)
+            ids = {leg.tx_id for leg in account_legs}
             await self.read_rows([row.tx_id for row in page.transfers if row.reverses in ids])
             if page.next_page_token:
-                left += own
-        return left
+                uncovered += account_legs
+        return uncovered
 
     async def _read_late_captures(self, legs: Sequence[Transfer], since_ns: int) -> None:
         holds = [leg for leg in legs if self._may_have_late_captures(leg) and leg.tx_id not in self._late_captures]
@@ -144,9 +150,10 @@ class PaymentReader(RowCache):
         linked = self.linked(row)
         legs = party.counted_legs(linked.transaction.legs)
         if balance is not None:
+            # The line shows the balance after the whole transaction, so add the legs that follow this row.
             later = [leg for leg in legs if leg.leg > row.leg and has_moved(leg)]
             balance += sum([leg.amount if leg.target == party.account else -leg.amount for leg in later])
-        # The line of a prefix has the total of the other legs, too.
+        # Without an account, a line shows the total of all legs. So the fast path then needs a transaction of one leg.
         if len(legs) == 1 and is_unrefunded_charge(legs[0]) and (party.account or len(linked.transaction.legs) == 1):
             return [fast_line(linked.transaction, legs[0], party, balance, linked.shown_texts(legs, party))]
         holds = self.holds_placed_by(legs if party.account else linked.transaction.legs)
@@ -203,5 +210,6 @@ class PaymentReader(RowCache):
         return [*captures_of(self.holds_placed_by(legs)), *late]
 
     def _unread_links(self, legs: Sequence[Transfer]) -> list[Ids]:
+        """Return the ids of the captured holds and refunded legs that these legs name, unless they are cached."""
         ids = named_hold_ids(legs) + (refunded_ids(legs) if self._with_originals else [])
         return [(row_id,) for row_id in ids if row_id not in self.rows]

@@ -1,8 +1,15 @@
 """Fetch rows and holds by id in batches, and cache them.
 
+`PaymentReader` builds on this cache. A *row* is one record of the ledger's history: a transfer, a leg of any kind, or
+the header of a transaction with several legs. `Transfer` represents all of these. A *tenant* is a caller that may read
+only the accounts with certain prefixes.
+
 One call per payment would take many times as long as listing the rows. So a single `GetRows` call asks for many, and
 tells the node which rows the client already has. Nodes of version 0.4.0 or older lack `GetRows`, and get one call per
 transaction or hold.
+
+A row from a page of the history lacks `reversed`, the amount that was refunded. So such a row is requested, too, and
+the node sends it again only if it has changed.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -36,8 +43,8 @@ class RowCache:
         self.rows: dict[str, Transfer] = {}
         self._node = node
         self._holds: dict[str, Hold] = {}
-        self._refunds: dict[str, dict[str, Transfer]] = {}  # by the id of the original, and then by their own
-        self._asked: set[Ids] = set()
+        self._refunds: dict[str, dict[str, Transfer]] = {}  # by the id of the refunded leg, and then by refund id
+        self._asked: set[Ids] = set()  # the groups of rows that were requested already
         self._ids_by_transaction: dict[str, Ids] = {}
         self._keep(listed)
 
@@ -81,6 +88,7 @@ class RowCache:
         }
 
     def _with_refunds(self, hold: Hold) -> Hold:
+        """Return the hold with the cached rows of its captures, which say how much of each was refunded."""
         if not any(map(has_moved, hold.rows)):
             return hold
         return attrs.evolve(hold, rows=tuple([self.rows[row.tx_id] if has_moved(row) else row for row in hold.rows]))
@@ -114,6 +122,7 @@ class RowCache:
         holds = [hold_id for hold_id in hold_ids if hold_id not in self._holds]
         while batches or holds:
             answered = await self._ask(batches.pop() if batches else (), holds[:GET_HOLDS_MAX])
+            # The node may answer for only the first holds. Drop at least one, so that the loop ends.
             del holds[: max(answered, 1)]
 
     async def _ask(self, groups: Sequence[Ids], hold_ids: Sequence[str]) -> int:

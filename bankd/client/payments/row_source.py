@@ -1,12 +1,17 @@
 """List the candidate rows for a selection of payments, by a scan, by jumps between open holds, or by a text search.
 
+search.py turns these rows into the payments of `list_payments`. A *row* is one record of the ledger's history: a
+transfer, a leg of any kind, or the header of a transaction with several legs. `Transfer` represents all of these. The
+*texts* are the memo, the reference and the labels. The names in capitals below are members of `Stage`.
+
 A *scan* lists the rows of the account, the prefix or the bank, and the client compares the texts. The node cannot do
 that, because the text may be on a header, on the leg of another account, on a hold, or on a refunded payment.
 
 A scan for held payments jumps from one open hold to the next (OPEN_HOLDS). A scan for captures with a leg's amount
 also lists the transfers beside them (SCAN_WITH_TRANSFERS).
 
-A scan for an amount or for refunded payments gives the node a hint, so that it can leave out most other rows.
+A scan for an amount or for refunded payments gives the node a hint, so that it can leave out most other rows. The code
+calls this prefiltering *sifting*.
 
 A *search by text* (BY_TEXT) asks the node for the rows of the whole bank that have the text, whatever their kind. The
 client then follows each match to its captures and refunds. This is much faster than a scan, but gives no balances.
@@ -17,9 +22,10 @@ in it (LINKS_IN_PERIOD). Each can have millions of rows while the other has none
 reads a page of each in turn (MEASURE_EARLIER, MEASURE_PERIOD), and uses the list that ends first. The cost is then
 bounded by the size of the period, however old the bank is.
 
-A tenant may not search the whole bank (K49). A search of its prefix misses the headers of transactions, which name no
-account. It still works for labels, which each leg inherits from its header (BY_LABELS_IN_PREFIX). But the prefix must
-cover all of the tenant's accounts, or a matching hold could be outside it.
+A *tenant*, a caller that may read only the accounts with certain prefixes, may not search the whole bank (rule K49). A
+search of its prefix misses the headers of transactions, which name no account. It still works for labels, which each
+leg inherits from its header (BY_LABELS_IN_PREFIX). But the prefix must cover all of the tenant's accounts, or a
+matching hold could be outside it.
 """
 
 from collections.abc import Sequence
@@ -101,6 +107,7 @@ class RowSource:
             if matches is not None and selection.account:
                 await self._narrow_period(matches)
             if matches is not None:
+                # With so few matches, reading all open holds is not worthwhile.
                 self._open_holds = None
         if self._open_holds is not None:
             await self._open_holds.read_some()
@@ -117,7 +124,7 @@ class RowSource:
         """Choose how to find texts in the bank or in a prefix."""
         selection = self.selection
         readable = await self.node.read_prefixes() if selection.prefix else ()
-        if readable == ():
+        if readable == ():  # The whole bank can be searched.
             return Stage.BY_TEXT
         covers_tenant = readable is not None and all(prefix.startswith(selection.prefix) for prefix in readable)
         # With `since`, the node would have to scan all of the earlier history for holds, however short the period.
@@ -137,6 +144,7 @@ class RowSource:
         """Scan the account only from the first to the last of these matches, their captures and their refunds."""
         reader = PaymentReader(self.node, matches, with_originals=self.with_refunds)
         await reader.read_with_followers(matches, self.selection.since_ns)
+        # If nothing matches, [0] gives a period that has no rows.
         times_ns = [row.time_ns for row in reader.rows.values() if self.selection.is_in_period(row.time_ns)] or [0]
         self._pin_index(self.index)
         self.cursor.since_ns, self.cursor.until_ns = min(times_ns), max(times_ns) + 1
@@ -168,9 +176,10 @@ class RowSource:
         elif not self.cursor.token:
             self._pin_index(self.index)
 
-    def pass_page(self, page: TransfersPage) -> None:
+    def advance_past_page(self, page: TransfersPage) -> None:
         """Advance the cursor past a page whose rows are all processed."""
-        cursor, texts = self.cursor, self.selection.texts
+        cursor = self.cursor
+        texts = self.selection.texts
         relevant = [*filter(self.is_relevant, page.transfers[cursor.rows_done :])]
         if relevant:
             cursor.last_id = transaction_id(relevant[-1])
@@ -208,15 +217,19 @@ class RowSource:
         """
         cursor = self.cursor
         if cursor.stage is Stage.MEASURE_PERIOD:
-            stage, rival, count = Stage.LINKS_IN_PERIOD, Stage.MEASURE_EARLIER, STEP_PERIOD_ROWS
+            stage, other_stage, count = Stage.LINKS_IN_PERIOD, Stage.MEASURE_EARLIER, STEP_PERIOD_ROWS
         else:
-            stage, rival = Stage.EARLIER_MATCHES if self.with_refunds else Stage.EARLIER_HOLDS, Stage.MEASURE_PERIOD
+            stage = Stage.EARLIER_MATCHES if self.with_refunds else Stage.EARLIER_HOLDS
+            other_stage = Stage.MEASURE_PERIOD
             count = STEP_EARLIER_ROWS if cursor.rival_token else FIRST_STEP_EARLIER_ROWS
         page = await self._list(None, count, self._conditions(stage))
         if page.next_page_token:
-            self.cursor = Cursor(rival, cursor.until_index, token=cursor.rival_token, rival_token=page.next_page_token)
+            self.cursor = Cursor(
+                other_stage, cursor.until_index, token=cursor.rival_token, rival_token=page.next_page_token
+            )
             return None
         self.cursor = Cursor(stage, cursor.until_index)
+        # `cursor` is still the old cursor. If it has no token, this page was both the first and the last.
         return None if cursor.token else page
 
     def _conditions(self, stage: Stage) -> Conditions:
@@ -259,7 +272,8 @@ class RowSource:
     async def _list(
         self, account: str | None, count: int, conditions: Conditions, *, sifted: bool = False
     ) -> TransfersPage:
-        cursor, count = self.cursor, min(count, PAGE_RECORDS_MAX)
+        cursor = self.cursor
+        count = min(count, PAGE_RECORDS_MAX)
         conditions |= Conditions(until_index=cursor.until_index, read=self.node.mode)
         totals, only_refunded = (self.selection.totals, self.selection.only_refunded) if sifted else ((), False)
         self.has_sent_hints = bool(totals) or only_refunded

@@ -1,4 +1,8 @@
-"""Fill the pages of a list of payments.
+"""Fill the pages of `list_payments`, and find the payments for `plan_undo`.
+
+A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
+several legs. `Transfer` represents all of these. A *line* is a `Payment`: a transaction as `list_payments` shows it,
+with one amount and one state. *Hints* are conditions with which a node may prefilter its rows.
 
 The listed rows (row_source.py) only name candidates. Each candidate is read whole, and compared with the selection.
 
@@ -57,7 +61,7 @@ class Search:
     _source: RowSource
     _for_undo: bool
     _may_have_listed: bool  # whether this page or an earlier one may have returned a payment
-    _reached_ns: int = 0
+    _reached_ns: int = 0  # the time of the last row that was searched, or 0
 
     @classmethod
     async def begin(
@@ -94,24 +98,27 @@ class Search:
     async def next_page(self, limit: int, search_s: float = inf) -> PaymentsPage:
         """Read on until there are `limit` payments, the list ends, or `search_s` seconds have passed."""
         payments: list[Payment] = []
-        source, now = self._source, self.node.client._driver.now
+        source = self._source
+        now = self.node.client._driver.now
         deadline_s = now() + search_s
         # Ask for two rows per payment, since a card purchase has a hold and a capture. Ask for fewer when resuming
         # inside a node's page, whose first `rows_done` rows are fetched again.
-        rows_wanted, rows_read = max(2 * limit - source.cursor.rows_done, limit), 0
-        is_late = False
+        rows_wanted = max(2 * limit - source.cursor.rows_done, limit)
+        rows_read = 0
+        timed_out = False
         while not source.is_done and len(payments) < limit:
-            if (page := await source.list_rows(1 if is_late else rows_wanted, with_hints=not is_late)) is not None:
+            if (page := await source.list_rows(1 if timed_out else rows_wanted, with_hints=not timed_out)) is not None:
                 rows_read += max(len(page.transfers) - source.cursor.rows_done, 0)
                 # Even if the call has used up the deadline, allow some time to process its rows.
                 if await self._consume_page(page, payments, limit, max(deadline_s, now() + search_s / 3)):
-                    source.pass_page(page)
+                    source.advance_past_page(page)
                 else:
                     source.stay_on_page(page)
             # A page that was filtered by hints does not show how far the node has scanned. So after the deadline, fetch
             # one more row without hints, whose time becomes `reached_ns`.
-            if (is_late := now() >= deadline_s) and not source.has_sent_hints:
+            if (timed_out := now() >= deadline_s) and not source.has_sent_hints:
                 break
+            # Size the next request by how many rows each payment has needed so far.
             rows_per_payment = rows_read // max(len(payments), 1) + 1
             rows_wanted = (limit - len(payments) + 1) * rows_per_payment
         self._may_have_listed |= bool(payments)
@@ -124,16 +131,18 @@ class Search:
 
     async def _consume_page(self, page: TransfersPage, payments: list[Payment], limit: int, deadline_s: float) -> bool:
         """Append the matches in a node's page to `payments`. Return False if stopped by `limit` or the deadline."""
-        cursor, balances = self._source.cursor, _pop_balances(page)
+        cursor = self._source.cursor
+        balances = _pop_balances(page)
         reader = PaymentReader(
             self.node, page.transfers, with_originals=not self._for_undo, with_hold_headers=bool(self.selection.texts)
         )
-        candidates, candidates_read = [*self._candidates(page)], 0
+        candidates = [*self._candidates(page)]
+        candidates_read = 0
         for number, (row, offset) in enumerate(candidates):
             cursor.rows_done = offset
             if len(payments) == limit:
                 return False
-            if number == candidates_read:
+            if number == candidates_read:  # The related rows of this candidate have not been fetched yet.
                 if number > 0 and self.node.client._driver.now() >= deadline_s:
                     return False
                 candidates_read += await self._read_some(reader, candidates[number:], limit - len(payments))
@@ -146,7 +155,8 @@ class Search:
                         return False
                     payments.append(payment)
                 cursor.lines_done += 1
-            cursor.lines_done, self._reached_ns = 0, row.time_ns
+            cursor.lines_done = 0
+            self._reached_ns = row.time_ns
         if page.transfers:
             self._reached_ns = page.transfers[-1].time_ns
         return True
@@ -156,7 +166,9 @@ class Search:
 
         That release listed one line per transaction, and did not match refunds through their originals.
         """
-        cursor, searched = self._source.cursor, self.selection.texts.rarest
+        cursor = self._source.cursor
+        searched = self.selection.texts.rarest
+        # For each transaction that the old release would have listed, the number of lines up to its last one.
         ends = {
             line.transaction.tx_id: end
             for end, line in enumerate(lines, 1)
@@ -166,12 +178,13 @@ class Search:
         cursor.payments_done = 0
 
     def _candidates(self, page: TransfersPage) -> Iterator[Candidate]:
-        """Yield the transactions of a page that are not done, and may fit."""
+        """Yield the transactions of a page that are not processed yet, and may meet the conditions."""
         source, rows = self._source, page.transfers
         # A scan can skip a stand-alone hold whose final capture is on this page: the list shows the captures instead.
         skips_captured = source.is_scan and not self._for_undo
         captured = {row.hold for row in rows if row.held == 0 and row.amount} if skips_captured else set()
-        previous_id, leads_to_others = source.cursor.last_id, source.lists_matches
+        previous_id = source.cursor.last_id
+        leads_to_others = source.lists_matches
         for offset in range(source.cursor.rows_done, len(rows)):
             row = rows[offset]
             if source.is_relevant(row) and (tx_id := transaction_id(row)) != previous_id:
@@ -223,7 +236,7 @@ class Search:
             return selection.fits(payment, payment.transaction.legs)
         if is_replaced_by_captures(payment, self._source.index):
             return False
-        has_own_legs = payment.transaction.ok and payment.legs  # The line of an opening has none.
+        has_own_legs = payment.transaction.ok and payment.legs  # Opening an account gives a line without legs.
         return selection.fits(payment, payment.legs if has_own_legs else payment.transaction.legs)
 
 

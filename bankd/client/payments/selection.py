@@ -1,4 +1,9 @@
-"""Decide whether a payment belongs in a list. This module does no I/O.
+"""Decide whether a payment meets the conditions of `list_payments`. This module does no I/O.
+
+A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
+several legs. `Transfer` represents all of these. A *line* is a `Payment`: a transaction as `list_payments` shows it,
+with one amount and one state. Its *texts* are the memo, the reference and the labels. A capture inherits the texts of
+its hold, and a refund those of its *original*, the refunded payment.
 
 Nodes select rows, and know neither the total nor the present state of a payment. So a selection has three steps, from
 the cheapest to the most expensive: conditions for the node, `may_fit` for the rows that it lists, and `fits`.
@@ -102,9 +107,9 @@ class Selection:
     prefix: str = ""
     since_ns: int = 0
     until_ns: int | None = None
-    state: str = ""  # or several, with commas between them
-    amounts: tuple[int, ...] | None = None
-    leg_amount: int | None = None
+    state: str = ""  # a `PaymentState`, several with commas between them, or "" for all
+    amounts: tuple[int, ...] | None = None  # A payment must have one of these amounts. None means any.
+    leg_amount: int | None = None  # A single leg must have moved exactly this amount.
     newest_first: bool = True
     where: Callable[[Payment], bool] | None = attrs.field(default=None, repr=False)
 
@@ -113,7 +118,9 @@ class Selection:
         """Return the selection with these conditions. Raises TypeError, ValueError or InvalidArgument."""
         if unknown := given.keys() - PaymentConditions.__annotations__.keys():
             raise TypeError(f"a list of payments has no condition {min(unknown)!r}")
-        since_ns, until, state = moment("since", given.get("since")), given.get("until"), given.get("state")
+        since_ns = moment("since", given.get("since"))
+        until = given.get("until")
+        state = given.get("state")
         amount, leg_amount = given.get("amount"), given.get("leg_amount")
         amounts = amount if isinstance(amount, Collection) and not isinstance(amount, str | bytes) else [amount]
         texts = Texts(
@@ -225,6 +232,7 @@ class Selection:
         return payment.state in self.states and payment.state is not PaymentState.CAPTURED
 
     def _selects(self, leg: Transfer, state: PaymentState) -> bool:
+        """Whether one leg meets the conditions on the prefix, the kind and `leg_amount`. `state` is its payment's."""
         has_prefix = leg.source.startswith(self.prefix) or leg.target.startswith(self.prefix)
         # Transactions that are not payments, such as openings, are listed only if their state is selected.
         is_listed = leg.kind in LISTED_KINDS or (state in self.states and leg.kind in KINDS_BY_STATE[state])

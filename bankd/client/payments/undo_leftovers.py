@@ -1,4 +1,15 @@
-"""Find what an undo leaves uncorrected, so that its plan and its result can report it."""
+"""Find what an undo leaves uncorrected, so that its plan and its result can report it.
+
+An *undo* (undo.py) reverses all payments that match some conditions, such as a reference and a period. It can leave
+behind:
+
+- months whose totals stay changed, because a payment and an earlier refund of it are booked in different months;
+- captures and settlements that belong to a matching hold, but do not match themselves;
+- captures that were made between the plan and its execution.
+
+A *charge* is a leg that moved money and is not a refund. A *late capture* came after its hold had ended, and has the
+hold's id in `named_hold`. `reader.lines(row)[0]` is the `Payment` that a row of the history belongs to.
+"""
 
 from collections.abc import Container, Iterable, Mapping, Sequence
 from datetime import date, tzinfo
@@ -52,6 +63,7 @@ async def unselected_captures(node: NodeReads, matches: Sequence[Payment], selec
     await reader.read_with_followers([payment.transaction.legs[0] for payment in with_holds])
     reported: dict[str, Payment] = {}
     for payment in with_holds:
+        # Without `with_originals`, the followers of a transaction are only the captures of its holds.
         for capture in reader.followers(payment.transaction.legs[0]):
             line = reader.lines(capture)[0]
             if capture.tx_id not in selected and has_unrefunded_charge(line):
@@ -74,7 +86,7 @@ def has_unrefunded_charge(payment: Payment) -> bool:
     return any(is_charge(leg) and leg.reversed < leg.amount for leg in payment.legs)
 
 
-async def as_carried_out(node: NodeReads, reversals: Sequence[Reversal]) -> tuple[list[Reversal], list[Payment]]:
+async def with_actual_releases(node: NodeReads, reversals: Sequence[Reversal]) -> tuple[list[Reversal], list[Payment]]:
     """Return the sent reversals with the amounts really released, and any unrefunded captures since the plan.
 
     A refund has a fixed amount, but a release frees whatever is left of the hold. That is less than planned if part of
@@ -89,7 +101,7 @@ async def as_carried_out(node: NodeReads, reversals: Sequence[Reversal]) -> tupl
     ]
     reader = PaymentReader(node, with_originals=False)
     await reader.read(holds)
-    now = reader.holds_placed_by(holds)
+    now = reader.holds_placed_by(holds)  # the current state of each hold, by id
     known = {capture.tx_id for reversal in reversals for capture in captures_of(reversal.payment.holds)}
     new_captures = {transaction_id(row): row for row in captures_of(now) if row.tx_id not in known}
     await reader.read([*new_captures.values()])

@@ -1,4 +1,10 @@
-"""Define the plan to undo a selection of payments, and its result."""
+"""Define the results of `plan_undo` and `undo`, which reverse all payments that match some conditions.
+
+`plan_undo` returns an `UndoPlan` and records nothing. `undo` sends that plan, and returns an `UndoResult`.
+
+A capture matches *through its hold* if only the hold has the searched reference, labels or caller. A leg *counts* in
+the month of its value date, or else in the month in which it was recorded.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -1,4 +1,12 @@
-"""Define the methods that send a refund, once for both clients (see client/operations.py)."""
+"""Define the client methods that send a refund: `reverse` and `reverse_transaction`.
+
+`BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
+either client. requests.py reads the original payment, and works out the legs of the refund.
+
+A *line* is a `Payment`: a transaction as `list_payments` shows it, with one amount and one state. In the list of an
+account or a prefix, a line may show only a *part* of its transaction. A *waterfall* is a payment that fills several
+targets in order. A *tenant* is a caller that may read only the accounts with certain prefixes.
+"""
 
 from collections.abc import Mapping
 from datetime import date
@@ -69,19 +77,19 @@ class RefundOperations(Client, Protocol):
         amount = None if amount is None else money("amount", amount)
         original = await id_to_refund(self, original, Refund(amount), tx_id, left_s)
         try:
-            first = await run(self, calls.get_transfer_status(original, LINEARIZABLE), left_s())
+            transfer = await run(self, calls.get_transfer_status(original, LINEARIZABLE), left_s())
         except NotATransfer as error:
             if amount is not None:
                 raise await _with_advice(self, error, amount, left_s()) from None
-            first = None
+            transfer = None
         fields = WriteFields(tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, labels=labels)
-        if first is None:
+        if transfer is None:  # `original` is not a single transfer, so refund it as a transaction.
             refund = partial(RefundOperations.reverse_transaction, force=force, **fields)
             return header_of(await refund(self, original, timeout_s=left_s()))
-        amount = await amount_to_reverse(self, first, amount, tx_id, left_s)
-        done = await _send_reversal(self, first, amount, force, fields, left_s())
+        amount = await amount_to_reverse(self, transfer, amount, tx_id, left_s)
+        done = await _send_reversal(self, transfer, amount, force, fields, left_s())
         if done.error is not None:
-            raise reversals.with_limit(first, done, done.error)
+            raise reversals.with_reversal_limit(transfer, done, done.error)
         return done
 
     async def reverse_transaction(
@@ -149,7 +157,8 @@ class RefundOperations(Client, Protocol):
             also raises this if `tx_id` belongs to a partial reversal and something is still left to pay back.
           OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
-        left_s, refund = countdown(self, timeout_s), Refund.of(amount, pro_rata, currency, account, prefix, payer)
+        left_s = countdown(self, timeout_s)
+        refund = Refund.of(amount, pro_rata, currency, account, prefix, payer)
         fields = WriteFields(tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, labels=labels)
         original = await id_to_refund(self, original, refund, tx_id, left_s)
 
@@ -169,7 +178,9 @@ class RefundOperations(Client, Protocol):
 async def _send_reversal(
     client: Client, original: Transfer, amount: int, force: bool, fields: WriteFields, timeout_s: float
 ) -> Transfer:
-    tx_id, source, target = id_or_new(client, fields["tx_id"]), original.target, original.source
+    tx_id = id_or_new(client, fields["tx_id"])
+    source = original.target
+    target = original.source
     memo, reference, value_date, labels = fields["memo"], fields["reference"], fields["value_date"], fields["labels"]
     if value_date is None and not labels and force is False:  # a plain transfer, which older clusters accept, too
         row = calls.transfer_row(
@@ -177,8 +188,8 @@ async def _send_reversal(
             currency=original.currency,
         )  # fmt: skip
         return await send_row(client, row, timeout_s)
-    alone = transaction_row([reversing_leg(original, amount, force)], tx_id, memo, reference, value_date, labels)
-    return (await send_row(client, alone, timeout_s)).legs[0]
+    transaction = transaction_row([reversing_leg(original, amount, force)], tx_id, memo, reference, value_date, labels)
+    return (await send_row(client, transaction, timeout_s)).legs[0]
 
 
 async def _with_advice(client: Client, error: NotATransfer, amount: int, timeout_s: float) -> NotATransfer:

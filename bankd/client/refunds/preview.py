@@ -1,4 +1,10 @@
-"""Preview a refund with a dry run, once for both clients (see client/operations.py)."""
+"""Define the client method `plan_refund`, which shows what a refund would pay without recording it.
+
+The method builds the same request as the real refund (requests.py), sends it as a dry run, and adds up the legs for
+each account. Both the async and the blocking client use this coroutine (client/operations.py).
+
+A *tenant* is a caller that may read only the accounts with certain prefixes.
+"""
 
 from collections.abc import Mapping
 from datetime import date
@@ -47,15 +53,16 @@ class RefundPlanOperations(Client, Protocol):
         It needs the permissions of `dry_run`. A tenant's plan has only the legs that it can see, and ignores the
         limits of other accounts.
         """
-        left_s, refund = countdown(self, timeout_s), Refund.of(amount, pro_rata, currency, account, prefix, payer)
+        left_s = countdown(self, timeout_s)
+        refund = Refund.of(amount, pro_rata, currency, account, prefix, payer)
         fields = WriteFields(tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, labels=labels)
         original = await id_to_refund(self, original, refund, tx_id, left_s)
-        tried, is_denied = await _dry_run(
+        outcome, is_denied = await _dry_run(
             self, await refund_request(self, original, refund, force, fields, left_s), left_s()
         )
-        if tried.error is not None:
-            raise tried.error
-        return _plan_of(tried, is_denied)
+        if outcome.error is not None:
+            raise outcome.error
+        return _plan_of(outcome, is_denied)
 
 
 async def plan_reverse(
@@ -71,23 +78,25 @@ async def plan_reverse(
 ) -> RefundPlan:
     """Preview `reverse` for one transfer or leg. The CLI and the HTTP API accept a leg's id, unlike `plan_refund`."""
     left_s = countdown(client, timeout_s)
-    first = await run(client, calls.get_transfer_status(original, LINEARIZABLE), left_s())
-    amount = await amount_to_reverse(client, first, amount, tx_id, left_s)
-    request = TransactionRequest([reversing_leg(first, amount, force)], tx_id, **notes)
-    tried, is_denied = await _dry_run(client, request, left_s())
-    if tried.error is not None:
-        raise reversals.with_limit(first, tried.legs[0], tried.error)
-    return _plan_of(tried, is_denied)
+    transfer = await run(client, calls.get_transfer_status(original, LINEARIZABLE), left_s())
+    amount = await amount_to_reverse(client, transfer, amount, tx_id, left_s)
+    request = TransactionRequest([reversing_leg(transfer, amount, force)], tx_id, **notes)
+    outcome, is_denied = await _dry_run(client, request, left_s())
+    if outcome.error is not None:
+        raise reversals.with_reversal_limit(transfer, outcome.legs[0], outcome.error)
+    return _plan_of(outcome, is_denied)
 
 
 async def _dry_run(client: Client, request: TransactionRequest, timeout_s: float) -> tuple[Transaction, bool]:
-    tried = await DryRunOperations.dry_run(client, [request], read=LINEARIZABLE, timeout_s=timeout_s)
-    return cast("Transaction", tried.results[0]), tried.denied
+    """Return the result that the request would have, and whether the caller lacks the permission to send it."""
+    outcome = await DryRunOperations.dry_run(client, [request], read=LINEARIZABLE, timeout_s=timeout_s)
+    return cast("Transaction", outcome.results[0]), outcome.denied
 
 
-def _plan_of(tried: Transaction, is_denied: bool) -> RefundPlan:
+def _plan_of(outcome: Transaction, is_denied: bool) -> RefundPlan:
     changes = []
-    for sums in () if tried.repeated else add_up(tried.legs):
+    for sums in () if outcome.repeated else add_up(outcome.legs):
+        # The account that gains the most comes first. The inner sort breaks ties by id.
         accounts = sorted(sorted({*sums.got, *sums.paid}), key=sums.change, reverse=True)
         changes += [BalanceChange(name, sums.change(name), sums.currency, sums.exponent) for name in accounts]
-    return RefundPlan(tuple(changes), tried.legs, tried.repeated, is_denied)
+    return RefundPlan(tuple(changes), outcome.legs, outcome.repeated, is_denied)

@@ -1,4 +1,14 @@
-"""Read what a refund needs, and make its request. The refund, its preview and the outbox all use this code."""
+"""Read the payment that is to be refunded, and build the request of the refund.
+
+The refund methods, their previews and the transactional outbox of `bankd.sql` all use this code. The amounts come from
+the pure rules in rules/refunds/. There, a `Refund` has the caller's arguments, and a `Part` the legs that they select.
+
+A retry must send the same amounts as the first try, although less is left to refund by then. So the functions also read
+`sent`, the transaction that is already recorded under the refund's id, and copy its amounts.
+
+`left_s` returns the seconds until the call's timeout. A *tenant* is a caller that may read only the accounts with
+certain prefixes.
+"""
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -47,7 +57,8 @@ async def id_to_refund(
     share. Its id would refund the whole transaction, so this raises InvalidArgument unless the refund names an
     `account` or a `prefix`. It raises ValueError if `payer` or `pro_rata` is given without an amount.
     """
-    original_id, lookups = id_of("original", original), ClientLookups(client, left_s)
+    original_id = id_of("original", original)
+    lookups = ClientLookups(client, left_s)
     is_part = isinstance(original, Payment) and original.is_part and refund.party == WHOLE_BANK
     if refund.lacks_amount:
         raise refund.missing_amount() if is_part else await _missing_amount(lookups, original_id, refund)
@@ -67,7 +78,8 @@ async def id_to_refund(
 async def _missing_amount(lookups: Lookups, original: str, refund: Refund) -> ValueError:
     """Return the error for a missing amount, with advice on the largest possible one if the payment can be read."""
     with suppress(BankError):  # The advice is optional, so a failed read must not hide the ValueError.
-        whole, refund = await lookups.transaction(original), await _resolve_currency(lookups, refund)
+        whole = await lookups.transaction(original)
+        refund = await _resolve_currency(lookups, refund)
         if whole.tx_id == original:
             return refund.missing_amount(advice.Adviser(whole, refund).on_missing_amount(refund))
     return refund.missing_amount()
@@ -77,10 +89,11 @@ async def refund_request(
     client: Client, original: str, refund: Refund, force: bool, fields: WriteFields, left_s: Callable[[], float]
 ) -> TransactionRequest:
     """Return what `reverse_transaction` sends. This only reads."""
-    lookups, tx_id = ClientLookups(client, left_s), fields["tx_id"]
-    steps, labels = await reversing_legs(lookups, original, refund, force, tx_id, fields["labels"])
+    lookups = ClientLookups(client, left_s)
+    tx_id = fields["tx_id"]
+    legs, labels = await reversing_legs(lookups, original, refund, force, tx_id, fields["labels"])
     return TransactionRequest(
-        steps, tx_id, text("memo", fields["memo"]), fields["reference"], fields["value_date"], labels
+        legs, tx_id, text("memo", fields["memo"]), fields["reference"], fields["value_date"], labels
     )
 
 
@@ -94,7 +107,8 @@ async def reversing_legs(
 ) -> tuple[list[Leg], Mapping[str, TextLike] | None]:
     """Return the legs of a refund, and its labels. This only reads."""
     hint = "reverse {} as a whole, or use reverse for a leg that moved money, and release for a hold"
-    whole, refund = await whole_transaction(lookups, original, hint), await _resolve_currency(lookups, refund)
+    whole = await whole_transaction(lookups, original, hint)
+    refund = await _resolve_currency(lookups, refund)
     part = advice.select_or_advise(advice.Adviser(whole, refund))
     sent = None if tx_id is None else await _find_transaction(lookups, text("tx_id", tx_id))
     plan = await _plan_amounts(lookups, part, refund, sent)
@@ -157,6 +171,7 @@ async def _remaining_amount(
     if sent is None:
         return original.amount - original.reversed
     if reversals.is_partial_reversal([sent], [original]):
+        # As in `_plan_amounts`, the first try may have committed since `original` was read.
         original = await run(client, calls.get_transfer_status(original.tx_id, LINEARIZABLE), left_s())
         if reversals.is_partial_reversal([sent], [original]):
             raise reversals.conflict_with_partial(sent.tx_id, original.tx_id)

@@ -1,5 +1,9 @@
 """Build the legs that settle a reservation with `beyond_hold`. This module does no I/O.
 
+A *reservation* is a transaction with one hold for each of several source accounts. `settle` charges it, and with
+`beyond_hold` may charge more than is held. `force` lets the last source go into debt. A *row* is a leg as the ledger
+has recorded it. A *tenant* is a caller that may read only the accounts with certain prefixes.
+
 The holds pay first. The part of the amount that they do not cover is the *excess*. It is collected in one of two ways:
 
 - With `force`, or with a single source, the client can compute each source's share. Each source then pays with one
@@ -50,18 +54,19 @@ class Source(NamedTuple):
 
     row: Transfer  # its hold leg in the reservation
     hold: Hold | None  # None: it has expired, or had nothing to reserve
-    part: int  # what its hold pays
-    cap: int | None  # the most that it may give beyond that
+    part: int  # the amount that its hold pays
+    cap: int | None  # the most that it may pay of the excess, or None for no limit
 
 
-def needs_plain_legs(error: BankError | None, steps: Sequence[Leg]) -> bool:
+def needs_plain_legs(error: BankError | None, new_legs: Sequence[Leg]) -> bool:
     """Return whether to send the charge again with `must_transfer`.
 
     That is needed if the cluster is too old for one of the legs, or if the caller lacks the permission for the link. In
     both cases the ledger has recorded nothing.
     """
     if isinstance(error, NotAllowed):
-        return "to_ceiling" in steps[-1].values
+        # Only the link has this flag (see `Charge._link`).
+        return "to_ceiling" in new_legs[-1].values
     return error is not None and error.reason in ("CLUSTER_VERSION_TOO_LOW", "PROGRAM_TOO_OLD")
 
 
@@ -82,7 +87,8 @@ class Charge:
 
     def sources(self, holds: Mapping[str, Hold], expired: Container[str]) -> list[Source]:
         """Return the sources in their order, each with the part of the amount that its hold pays."""
-        sources, missing = [], self.amount
+        sources = []
+        missing = self.amount
         for row in self.rows:
             hold = holds.get(row.tx_id)
             captured_before = hold.captured if hold else 0
@@ -120,7 +126,9 @@ class Charge:
         Return None if the rest is above its cap, which `force` does not lift. A chain then records what is missing.
         """
         *earlier, last = sources
-        shares, rest, taken = [], self.excess(sources), Counter[str]()
+        shares = []
+        rest = self.excess(sources)
+        taken = Counter[str]()
         for row, hold, _, cap in earlier:
             is_new_payment = hold is None or self.must_transfer
             funds = _spendable(accounts[row.source], is_new_payment) - taken[row.source]
@@ -134,20 +142,20 @@ class Charge:
 
     def _captures(self, sources: Sequence[Source], shares: Sequence[int], accounts: Mapping[str, Account]) -> list[Leg]:
         """Return a capture for each source that pays. They are in the order of the sources, which a refund reverses."""
-        steps = []
+        new_legs = []
         for source, share in zip(sources, shares, strict=True):
             row, hold, amount = source.row, source.hold, source.part + share
             if not share:  # An ordinary capture is its own guard.
-                steps += [ending_leg(row, amount, self.force)] if hold else []
+                new_legs += [ending_leg(row, amount, self.force)] if hold else []
                 continue
             if hold:
-                steps.append(guard := self._guard(row, hold))
-                amount -= guard.amount
+                new_legs.append(guard := self._guard(row, hold))
+                amount -= guard.amount  # The guard may itself be a capture.
             if source is not sources[-1]:
-                steps.append(_funds_check(accounts[row.source], share, amount))
+                new_legs.append(_funds_check(accounts[row.source], share, amount))
             # Without an open hold, `final` has no effect, except that it requires permissions for the target.
-            steps.append(self._capture(row, amount, beyond_hold=True, final=hold is not None))
-        return steps
+            new_legs.append(self._capture(row, amount, beyond_hold=True, final=hold is not None))
+        return new_legs
 
     def _guard(self, row: Transfer, hold: Hold) -> Leg:
         """Return a leg that the ledger refuses if the hold has ended. If it can, it leaves the hold open."""
@@ -155,8 +163,8 @@ class Charge:
             return _extension(row)
         # The hold has reached its limit of extensions, so capture one minor unit as the guard. If it has also reached
         # its limit of partial captures and releases, the guard must be a final capture of all that is held.
-        takes_a_part = len(hold.rows) <= HOLD_EXTENSIONS_MAX + HOLD_PARTS_MAX
-        return self._capture(row, 1 if takes_a_part else hold.held or 1, beyond_hold=False, final=not takes_a_part)
+        can_stay_open = len(hold.rows) <= HOLD_EXTENSIONS_MAX + HOLD_PARTS_MAX
+        return self._capture(row, 1 if can_stay_open else hold.held or 1, beyond_hold=False, final=not can_stay_open)
 
     def _capture(self, row: Transfer, amount: int, *, beyond_hold: bool, final: bool) -> Leg:
         return legs.capture(
@@ -175,13 +183,13 @@ class Charge:
         return legs.spend(capped, rows[0].target, excess, currency=rows[0].currency, reference=self._reference)
 
     def _forced_transfers(self, sources: Sequence[Source], shares: Sequence[int]) -> list[Leg]:
-        steps = []
+        new_legs = []
         for source, share in zip(sources, shares, strict=True):
             if share and source is not sources[-1]:  # A payment since the read must not put this source into debt.
-                steps.append(legs.check(source.row.source, available_min=share))
+                new_legs.append(legs.check(source.row.source, available_min=share))
             if share:
-                steps.append(self._forced_transfer(source.row.source, share))
-        return steps
+                new_legs.append(self._forced_transfer(source.row.source, share))
+        return new_legs
 
     def _forced_transfer(self, source: str, amount: int) -> Leg:
         hold = self.rows[0]
@@ -206,7 +214,7 @@ class Charge:
     # Texts
 
     def memo_and_labels(
-        self, steps: Sequence[Leg], memo: TextLike, labels: Mapping[str, TextLike] | None
+        self, new_legs: Sequence[Leg], memo: TextLike, labels: Mapping[str, TextLike] | None
     ) -> tuple[TextLike, Mapping[str, TextLike] | None]:
         """Return the memo and the labels of a settlement with these legs, given those that the caller passed.
 
@@ -214,7 +222,7 @@ class Charge:
         which lets a search find it. The caller's own values take precedence. If the merged labels exceed the limits,
         only the caller's are used.
         """
-        needs_open_hold = any("hold" in leg.values and "beyond_hold" not in leg.values for leg in steps)
+        needs_open_hold = any("hold" in leg.values and "beyond_hold" not in leg.values for leg in new_legs)
         if needs_open_hold or not self.amount:
             return memo, labels
         inherited = {key: value for key, value in self.reservation.labels.items() if key not in OUTBOX_LABELS}
@@ -237,26 +245,30 @@ class Charge:
         `sent` may have paid the excess with captures or with transfers. Releases up to 0.7.0 always sent transfers, and
         no link.
         """
-        rows, link = [*sent.legs], []
+        rows = [*sent.legs]
+        link = []
+        # A real link has a memo of its own, and not one that it has inherited from the transaction.
         if len(rows) > 1 and charged_hold(rows[-1]) and rows[-1].memo != sent.memo:
             link = [self._link(as_check=rows.pop().kind is LegKind.CHECK)]
         chain = [row for row in rows if _is_in_chain(row)]
         others = [row for row in rows if not _is_in_chain(row)]
         has_captures = any(row.beyond_hold for row in others)
-        steps = [step for row in others if (step := self._rebuild_leg(row, has_captures))]
+        new_legs = [step for row in others if (step := self._rebuild_leg(row, has_captures))]
         excess = self.amount - sum([row.amount for row in others])
-        if len(steps) < len(others) or excess < 0 or bool(excess) != bool(chain):
+        # Every leg must have been rebuilt, and there must be a chain exactly if the other legs leave an excess.
+        if len(new_legs) < len(others) or excess < 0 or bool(excess) != bool(chain):
             return []
         if not chain:
-            return steps + link
+            return new_legs + link
+        # A chain has one leg for each source. With `force`, `plan` uses a chain only if the last source has a cap.
         if len(chain) != len(self.rows) or (self.force and self.rows[-1].at_most is None):
             return []
-        return steps + self._chain(excess, [row.at_most for row in chain]) + link
+        return new_legs + self._chain(excess, [row.at_most for row in chain]) + link
 
     def _rebuild_leg(self, row: Transfer, has_captures: bool) -> Leg | None:
         """Return the leg of a recorded row that is in no chain, or None if this charge cannot have such a leg."""
-        if name := row.hold or row.named_hold:
-            if (placed := next((one for one in self.rows if one.tx_id == name), None)) is None:
+        if hold_id := row.hold or row.named_hold:
+            if (placed := next((one for one in self.rows if one.tx_id == hold_id), None)) is None:
                 return None
             if not has_captures:
                 return ending_leg(placed, row.amount, self.force)

@@ -1,6 +1,12 @@
 """Summarize a transaction as *lines*: the `Payment` objects that `list_payments` returns.
 
 A line has an amount, a state and a counterparty, as seen by one `Party`. This module does no I/O.
+
+- A *party* is one account, all accounts with a prefix, or the whole bank.
+- A *charge* is a leg that moved money and is not a refund.
+- The *texts* of a line are its memo, reference and labels.
+- `add_up` returns a `Sum` for each currency, with what each account paid and got. `figure` is the amount of one leg,
+  whether it moved or reserved that amount (totals.py).
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -11,7 +17,7 @@ import attrs
 from bankd.client.hold_results import Hold
 from bankd.client.payments.results import Payment, PaymentState
 from bankd.client.payments.results import PaymentConditions as PaymentConditions
-from bankd.client.result_parts import EXPONENT, NO_FIELDS, Fields, fast_maker
+from bankd.client.result_parts import EXPONENT, NO_FIELDS, Fields, fast_constructor
 from bankd.client.results import Transfer
 from bankd.client.rules.party import WHOLE_BANK, Party
 from bankd.client.rules.totals import Sum, add_up, figure, has_moved, is_charge, is_reserving, totals_of
@@ -42,7 +48,7 @@ KINDS_BY_STATE: Final[Mapping[str, Sequence[LegKind]]] = {
     ],
 }
 
-_new_payment: Final = fast_maker(Payment)
+_new_payment: Final = fast_constructor(Payment)
 
 
 class ShownTexts(NamedTuple):
@@ -67,6 +73,8 @@ def make_lines(
     """Return a party's line of a transaction, which placed `holds`. If it both paid and reserved, return two lines.
 
     For example, a purchase with a security deposit is both "paid" and "held", each with its own amount.
+
+    `balance` is the account's balance after the transaction, if it is known. `refunded_of` explains `buyers`.
     """
     legs = party.counted_legs(transaction.legs)
     own_holds = holds_of(legs, holds)
@@ -89,7 +97,8 @@ def _paying_and_reserving(legs: Sequence[Transfer]) -> tuple[list[Transfer], lis
 
 def _with_whole_total(line: Payment, holds: Mapping[str, Hold]) -> Payment:
     """Give a prefix's line the totals of the whole payment. Its state and texts still come from its own legs."""
-    legs, tx_id = WHOLE_BANK.counted_legs(line.transaction.legs), line.tx_id
+    legs = WHOLE_BANK.counted_legs(line.transaction.legs)
+    tx_id = line.tx_id
     paying, reserving = _paying_and_reserving(legs)
     if reserving and any(map(has_moved, legs)):  # The whole bank sees two lines, too.
         is_of_holds = any(leg.kind is LegKind.HOLD for leg in line.legs) and not line.moved
@@ -98,7 +107,8 @@ def _with_whole_total(line: Payment, holds: Mapping[str, Hold]) -> Payment:
     if line.state is not PaymentState.HELD and any(hold.state is HoldState.OPEN for hold in holds.values()):
         # This line holds nothing, so the open holds of other accounts must not determine its amount.
         return attrs.evolve(line, tx_id=tx_id)
-    totals, refunded = totals_of(sums_of(legs, holds)), line.refunded
+    totals = totals_of(sums_of(legs, holds))
+    refunded = line.refunded
     if refunded and (sums := _paid_and_returned(charges_of(legs, holds), line.currency)):
         paid, returned = sums
         # Cap the refund at the figures of the whole payment. The prefix's own legs count money twice if it leaves the
@@ -120,19 +130,23 @@ def _make_line(
     own_holds = holds_of(legs, holds)
     amount_of = _amount_function(own_holds)
     sums = add_up(legs, amount_of)
-    first = sums[0] if sums else Sum("", EXPONENT, False, {}, {})
-    totals, moved = totals_of(sums), any(map(has_moved, legs))
-    state = state_of(legs, own_holds, first.currency, buyers) if transaction.ok else PaymentState.REFUSED
+    # The first sum gives the line its currency and its amount.
+    main_sum = sums[0] if sums else Sum("", EXPONENT, False, {}, {})
+    totals = totals_of(sums)
+    moved = any(map(has_moved, legs))
+    state = state_of(legs, own_holds, main_sum.currency, buyers) if transaction.ok else PaymentState.REFUSED
     # The captures of an open hold have lines of their own, and a refund must count only there.
     charges = [] if state is PaymentState.HELD else charges_of(legs, own_holds)
+    # The texts, the value date and the counterparty come from the legs that contribute an amount. If there are none, as
+    # when a transaction only opens an account, fall back to the other legs.
     own_legs = legs or party.legs_of(transaction.legs) or transaction.legs
-    with_amounts = [leg for leg in own_legs if amount_of(leg) and is_reserving(leg) == first.is_reserved] or own_legs
+    with_amounts = [leg for leg in own_legs if amount_of(leg) and is_reserving(leg) == main_sum.is_reserved] or own_legs
     texts = texts_of(with_amounts, party)
     value_dates = {leg.value_date for leg in with_amounts}
     return _new_payment(
         tx_id=transaction.tx_id,
         state=state,
-        amount=first.change(party.account) if party.account else totals.get(first.currency, 0),
+        amount=main_sum.change(party.account) if party.account else totals.get(main_sum.currency, 0),
         moved=moved,
         index=transaction.index,
         time_ns=transaction.time_ns,
@@ -140,15 +154,15 @@ def _make_line(
         transaction=transaction,
         legs=tuple(legs),
         holds=Fields(holds),
-        currency=first.currency,
-        exponent=first.exponent,
+        currency=main_sum.currency,
+        exponent=main_sum.exponent,
         memo=texts.memo,
         reference=texts.reference,
         labels=texts.labels,
         value_date=value_dates.pop() if len(value_dates) == 1 else transaction.value_date,
-        refunded=refunded_of(charges, first.currency, buyers),
+        refunded=refunded_of(charges, main_sum.currency, buyers),
         account=party.account,
-        passed_on=first.passed_on(party.account) if moved else 0,
+        passed_on=main_sum.passed_on(party.account) if moved else 0,
         balance=balance,
         net_amounts=_net_amounts(sums, party),
         counterparty=_counterparty(with_amounts, amount_of, party) if legs else "",
@@ -281,7 +295,8 @@ def state_of(
     legs: Sequence[Transfer], holds: Mapping[str, Hold], currency: str, buyers: Mapping[str, int] = NO_FIELDS
 ) -> PaymentState:
     """Return the state of legs that took effect, and placed these holds. `currency` is that of their line."""
-    hold_states, charges = {hold.state for hold in holds.values()}, charges_of(legs, holds)
+    hold_states = {hold.state for hold in holds.values()}
+    charges = charges_of(legs, holds)
     if HoldState.OPEN in hold_states:
         return PaymentState.HELD
     if charges and all(row.reversed == row.amount for row in charges):

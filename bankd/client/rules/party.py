@@ -31,7 +31,11 @@ class Party(NamedTuple):
         return [leg for leg in legs if self.owns(leg.source) or self.owns(leg.target)]
 
     def counted_legs(self, legs: Iterable[Transfer]) -> list[Transfer]:
-        """Return the legs of the party's lines. Releases and extensions count only if there is nothing else."""
+        """Return the legs of the party's lines.
+
+        Legs without a target, such as checks and account updates, never count. Releases and extensions of holds count
+        only if the party has no other legs.
+        """
         own = [leg for leg in self.legs_of(legs) if leg.target]
         return [leg for leg in own if leg.kind not in (LegKind.RELEASE, LegKind.EXTEND)] or own
 

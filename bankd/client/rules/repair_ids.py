@@ -1,4 +1,9 @@
-"""Derive the ids of the extra writes of an outbox repair. Recorded rows have these ids, so they must never change."""
+"""Derive the ids of the extra writes that a repair of the transactional outbox (`bankd.sql`) makes.
+
+A restore from a backup can lose the latest writes. The *repair* sends them again from the application's database, and
+adds some writes of its own. Their ids are deterministic, so a repeated repair is idempotent. Existing ledgers contain
+these ids, so the formats must never change.
+"""
 
 import hashlib
 
@@ -6,7 +11,10 @@ from bankd.types import ID_PREFIX_BYTES_MAX
 
 
 def spare_id(tx_id: str, ending: str) -> str:
-    """Return an id that is derived from `tx_id`. It keeps a tenant's id prefix."""
+    """Return a new id that consists of the start of `tx_id` and `ending`.
+
+    The start is kept because a caller's permissions may allow only ids with a certain prefix.
+    """
     stem = tx_id.encode()[:ID_PREFIX_BYTES_MAX].decode(errors="ignore")
     return f"{stem}:{ending}"
 
@@ -17,9 +25,10 @@ def repeated_expiry_id(hold: str) -> str:
 
 
 def lost_end_id(hold: str) -> str:
-    """Return the id of the marker, a check leg, which records that a payment lost in a restore had ended this hold.
+    """Return the id of the marker which records that a payment had ended this hold before a restore lost the payment.
 
-    The restored bank shows the hold as expired. The marker keeps `settle` from charging it a second time.
+    The restored bank shows the hold as expired. The marker, a transaction that moves no money, keeps `settle` from
+    charging the hold a second time.
     """
     return spare_id(hold, f"ended:{_digest(hold)}")
 

@@ -1,4 +1,13 @@
-"""Relate the rows of the history to their transactions, and add up accounts."""
+"""Provide small pure helpers that interpret the rows of the history, and that add up the balances of accounts.
+
+A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
+several legs. `Transfer` represents all of these. In a transaction with several legs, `row.leg` is the leg's number from
+1 on, and `row.legs` is their count. Otherwise both are 0.
+
+A *waterfall* is a run of legs that fills several targets in order, each up to its ceiling. A *tenant* is a caller that
+may read only the accounts with certain prefixes. An *outbox repair* (`bankd.sql`) replays the writes that a restore
+from a backup has lost.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -23,7 +32,7 @@ def has_expired(hold: Hold) -> bool:
 
 
 def transaction_id(row: Transfer) -> str:
-    """Return the id of the transaction that this row belongs to (K23)."""
+    """Return the id of a row's transaction, such as "order-7" for the leg "order-7#2" (rule K23)."""
     return row.tx_id.rpartition("#")[0] if row.leg and row.legs > 1 else row.tx_id
 
 
@@ -43,9 +52,9 @@ def is_one_waterfall(legs: Sequence[Transfer]) -> bool:
     if not numbers:
         return False
     first, last = min(numbers), max(numbers)
-    links = [leg for leg in legs if first <= leg.leg <= last]
-    is_whole = len(links) == last - first + 1  # A tenant may not see every leg.
-    return is_whole and links[0].to_ceiling and all(leg.continues for leg in links[1:])
+    span = [leg for leg in legs if first <= leg.leg <= last]
+    has_no_gaps = len(span) == last - first + 1  # A tenant may not see every leg.
+    return has_no_gaps and span[0].to_ceiling and all(leg.continues for leg in span[1:])
 
 
 def hidden_waterfall_note(payments: Iterable[Transfer]) -> str:
@@ -56,7 +65,7 @@ def hidden_waterfall_note(payments: Iterable[Transfer]) -> str:
 
 
 class RunningSums:
-    """Adds up accounts page by page, for a list that is not kept."""
+    """Adds up balances by currency code, page by page, so that the caller need not keep all accounts in memory."""
 
     def __init__(self) -> None:
         self._balances, self._positives, self._counts = Counter[str](), Counter[str](), Counter[str]()
@@ -69,26 +78,29 @@ class RunningSums:
 
     @property
     def has_codes(self) -> bool:
-        """Whether `sums` needs the currencies of the bank."""
+        """Whether any account has a non-empty currency code. Only then does `sums` need the bank's currencies."""
         return any(self._counts)
 
     def sums(self, currencies: Iterable[Currency]) -> tuple[BalanceSum, ...]:
-        """Return the sums in the order of these currencies. The default one may have got its code between two pages."""
-        found = []
+        """Return the sums in the order of these currencies.
+
+        The default currency may have been given its code between two pages, so it includes the accounts without a code.
+        """
+        results = []
         for currency in currencies:
             codes = {currency.code, ""} if currency.is_default else {currency.code}
             balance, positive, count = [
                 sum(totals[code] for code in codes) for totals in (self._balances, self._positives, self._counts)
             ]
-            found += [BalanceSum(currency, balance, count, None, None, positive)] if count else []
-        return tuple(found)
+            results += [BalanceSum(currency, balance, count, None, None, positive)] if count else []
+        return tuple(results)
 
 
 def header_of(transaction: Transaction) -> Transfer:
     """Return the row that has the id of a transaction that took effect. With a single leg, that is the leg."""
     if len(transaction.legs) == 1:
         return transaction.legs[0]
-    same = ("memo", "reference", "value_date", "labels", "caller", "repeated")
+    copied_fields = ("memo", "reference", "value_date", "labels", "caller", "repeated")
     return new_transfer(
         transaction.tx_id,
         source="",
@@ -99,5 +111,5 @@ def header_of(transaction: Transaction) -> Transfer:
         time_ns=transaction.time_ns,
         kind=LegKind.TRANSACTION,
         legs=len(transaction.legs),
-        **{name: getattr(transaction, name) for name in same},
+        **{name: getattr(transaction, name) for name in copied_fields},
     )

@@ -1,4 +1,9 @@
-"""Make the legs that end the holds of a reservation, and recognize a settlement that is recorded already."""
+"""Make the legs that end the holds of a reservation, and recognize a settlement that is recorded already.
+
+A *reservation* is the transaction that `reserve` makes, with one hold for each source account. Its *settlement* is the
+transaction that `settle` makes, with one capture or release for each hold. Here a hold is given as the recorded leg
+that placed it: a `Transfer` whose `tx_id` is the hold's id, and whose `held` is the reserved amount.
+"""
 
 from bankd.client import legs
 from bankd.client.results import Transfer
@@ -10,18 +15,21 @@ from bankd.types import LegKind
 
 
 def recorded_legs(reservation: Transaction, amount: int, force: bool, sent: Transaction) -> list[Leg]:
-    """Rebuild the legs of `sent` for a retry. Return [] unless it settles this reservation with this amount."""
+    """Rebuild the legs of `sent`, the transaction that is recorded under the settlement's id, for a retry.
+
+    Return [] unless `sent` settles this reservation with this amount.
+    """
     holds = [hold for hold, _ in placed_holds(reservation)]
     has_these_holds = [row.hold for row in sent.legs] == [hold.tx_id for hold in holds]
     if not has_these_holds or sum([row.amount for row in sent.legs]) != amount:
         return []
-    steps = []
+    rebuilt = []
     for hold, row in zip(holds, sent.legs, strict=True):
         if row.amount:
-            steps.append(_capture(hold, row.amount, force))
-        else:  # Clients up to 0.4.0 released the amount that was placed, and not the rest.
-            steps.append(_release(hold, None if row.rest else hold.held))
-    return steps
+            rebuilt.append(_capture(hold, row.amount, force))
+        else:  # Clients up to 0.4.0 released the amount that was placed, instead of "all that is left" (`rest`).
+            rebuilt.append(_release(hold, None if row.rest else hold.held))
+    return rebuilt
 
 
 def ending_leg(hold: Transfer, part: int, force: bool) -> Leg:
@@ -38,8 +46,12 @@ def _release(hold: Transfer, amount: int | None) -> Leg:
 
 
 def placed_holds(reservation: Transaction) -> list[tuple[Transfer, int]]:
-    """Return the holds that reserved something, each with that amount."""
-    name, holds = reservation.tx_id, [leg for leg in reservation.legs if leg.kind is LegKind.HOLD]
+    """Return the holds that reserved something, each with that amount.
+
+    Raises InvalidArgument unless the transaction has holds with one target, and HoldNotOpen if nothing was reserved.
+    """
+    name = reservation.tx_id
+    holds = [leg for leg in reservation.legs if leg.kind is LegKind.HOLD]
     if not holds:
         raise InvalidArgument(
             refuse("NOT_A_RESERVATION", f"transaction {name} has no hold, so there is nothing to settle")

@@ -1,7 +1,10 @@
-"""Choose the sources of a payment among the accounts that have a prefix, and recognize such a payment again.
+"""Choose the source accounts for a `spend` or a `reserve` with a `Prefix`, and recognize the retry of such a payment.
 
 The ledger never searches for accounts: the client lists them, and names each source in a leg. The list may be out of
 date when the legs arrive. That is safe, because the ledger decides what each source gives.
+
+The functions that begin with `note_` add details to the error of a refused payment. The *outbox* is the transactional
+outbox of `bankd.sql`.
 """
 
 from collections.abc import Sequence
@@ -34,22 +37,24 @@ def choose(prefix: str, accounts: Sequence[AccountRecord], target: str, amount: 
     Raises:
       NoSources: there is no account but the target.
     """
-    faults = partial(_ineligibility, code)
-    others = [one for one in accounts if one.account != target]
+    ineligibility = partial(_ineligibility, code)
+    others = [record for record in accounts if record.account != target]
     if not others:
-        but, note = (" other than the target", "") if accounts else ("", wildcard_note(prefix))
-        message = f"no account{but} begins with {prefix!r}, so nothing was sent{note}"
+        exception, note = (" other than the target", "") if accounts else ("", wildcard_note(prefix))
+        message = f"no account{exception} begins with {prefix!r}, so nothing was sent{note}"
         raise to_error(refuse("NO_SOURCES", message, prefix=prefix, **_shortfall_metadata(amount)))
-    # The list is in byte order, which the sort keeps among equals.
-    usable = sorted([one for one in others if not any(faults(one))], key=lambda one: one.spend_until)
+    # Spend first what expires first. The sort is stable, so ties stay in the byte order of their ids.
+    usable = sorted(
+        [record for record in others if not any(ineligibility(record))], key=lambda record: record.spend_until
+    )
     if len(usable) > SOURCES_USUAL_MAX:
         usable = _trim_sources(usable, amount)
-    return [one.account for one in usable or [min(others, key=faults)]]
+    return [record.account for record in usable or [min(others, key=ineligibility)]]
 
 
-def _ineligibility(code: str, one: AccountRecord) -> tuple[bool, bool, bool]:
+def _ineligibility(code: str, record: AccountRecord) -> tuple[bool, bool, bool]:
     """Return a flag for each reason why an account cannot pay, worst first, so that it also serves as a sort key."""
-    return one.currency.code != code, one.state is AccountState.CLOSED, one.expired
+    return record.currency.code != code, record.state is AccountState.CLOSED, record.expired
 
 
 def _trim_sources(usable: Sequence[AccountRecord], amount: int) -> list[AccountRecord]:
@@ -59,18 +64,20 @@ def _trim_sources(usable: Sequence[AccountRecord], amount: int) -> list[AccountR
     before the payment arrives. Funded accounts beyond the limit stay only as far as PAYMENTS_COVERED needs them, up to
     LEGS_MAX.
     """
-    funded = [one for one in usable if one.available != 0]
+    funded = [record for record in usable if record.available != 0]
     if (room := SOURCES_USUAL_MAX - len(funded)) > 0:
-        dropped = set([one.account for one in usable if one.available == 0][room:])
-        return [one for one in usable if one.account not in dropped]
+        dropped = set([record.account for record in usable if record.available == 0][room:])
+        return [record for record in usable if record.account not in dropped]
     totals = accumulate(map(_spendable, funded))
+    # Count the accounts up to the first at which the running total covers that many payments.
     needed = 1 + sum([total < amount * PAYMENTS_COVERED for total in totals])
     return funded[: min(max(needed, SOURCES_USUAL_MAX), LEGS_MAX)]
 
 
-def _spendable(one: AccountRecord) -> int:
-    funds = BALANCE_MAX if one.available is None else one.available  # None: it has no floor
-    return min([funds, *map(allowance, one.velocity)])
+def _spendable(record: AccountRecord) -> int:
+    """Return the most that an account can pay now, given its funds and its velocity limits."""
+    funds = BALANCE_MAX if record.available is None else record.available  # None: it has no floor
+    return min([funds, *map(allowance, record.velocity)])
 
 
 def note_left_out(done: Transaction, accounts: Sequence[AccountRecord], code: str) -> None:
@@ -78,8 +85,8 @@ def note_left_out(done: Transaction, accounts: Sequence[AccountRecord], code: st
     if done.reason is not Reason.INSUFFICIENT_FUNDS or len(done.legs) < SOURCES_USUAL_MAX:
         return
     named = {done.legs[0].target, *[leg.source for leg in done.legs]}
-    others = [one for one in accounts if one.account not in named and not any(_ineligibility(code, one))]
-    if left_out := sum([_spendable(one) > 0 for one in others]):
+    others = [record for record in accounts if record.account not in named and not any(_ineligibility(code, record))]
+    if left_out := sum([_spendable(record) > 0 for record in others]):
         note = (
             f"the payment named {len(done.legs)} accounts, and left out {left_out} more that have money "
             f"(send it with a new id, or in parts: one payment can take from at most {LEGS_MAX} accounts)"
@@ -108,7 +115,7 @@ def check_open(sources: Sequence[str], accounts: Sequence[AccountRecord], target
 
 
 def _is_closed(source: str, accounts: Sequence[AccountRecord]) -> bool:
-    return any(one.account == source and one.state is AccountState.CLOSED for one in accounts)
+    return any(record.account == source and record.state is AccountState.CLOSED for record in accounts)
 
 
 def _shortfall_metadata(amount: int) -> dict[str, str]:
@@ -136,4 +143,4 @@ def may_be_retry(done: Transaction) -> bool:
 def recorded_sources(prefix: str, target: str, recorded: Transaction) -> list[str] | None:
     """Return the sources of a recorded transaction, or None if `choose` could never have returned them."""
     sources = [leg.source for leg in recorded.legs]
-    return sources if all(one.startswith(prefix) and one != target for one in sources) else None
+    return sources if all(source.startswith(prefix) and source != target for source in sources) else None

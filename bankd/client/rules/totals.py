@@ -1,6 +1,7 @@
-"""Add up the legs of a payment.
+"""Add up the legs of a payment by currency and account, for lists of payments and for refunds.
 
-Every figure comes from the legs that the node has shown to the caller. So a tenant's totals reveal no other legs.
+`Transfer` represents a recorded leg of any kind, also called a *row*. Every sum comes only from the legs that the node
+has shown to the caller. So a caller that may read only some accounts learns nothing about the other legs.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -16,10 +17,10 @@ class Sum(NamedTuple):
     """What the legs of one currency pay, or what they reserve."""
 
     currency: str
-    exponent: int
-    is_reserved: bool
-    paid: dict[str, int]  # by account
-    got: dict[str, int]
+    exponent: int  # the decimal places of the currency
+    is_reserved: bool  # The legs place, extend or release holds, and move no money.
+    paid: dict[str, int]  # what each account paid, in minor units
+    got: dict[str, int]  # what each account received
 
     @property
     def total(self) -> int:
@@ -30,9 +31,11 @@ class Sum(NamedTuple):
         return sum([max(-self.change(account), 0) for account in self.paid]) or max(self.paid.values())
 
     def change(self, account: str) -> int:
+        """Return the net change of an account, which is negative if it paid more than it received."""
         return self.got.get(account, 0) - self.paid.get(account, 0)
 
     def passed_on(self, account: str) -> int:
+        """Return how much an account both received and paid."""
         return min(self.got.get(account, 0), self.paid.get(account, 0))
 
 
@@ -51,7 +54,10 @@ def is_charge(leg: Transfer) -> bool:
 
 
 def figure(row: Transfer) -> int:
-    """Return what a row moved, reserved or gave back, or else what it asked for. It is 0 for "all that is left"."""
+    """Return the amount to show for a row: what it moved, reserved or released, or else what it asked for.
+
+    The result is 0 for a refused row that asked for "all that is left", such as a sweep.
+    """
     if row.amount:
         return row.amount
     if row.kind is LegKind.HOLD:
@@ -67,13 +73,14 @@ def add_up(legs: Sequence[Transfer], amount_of: Callable[[Transfer], int] = figu
     numbers = {leg.leg for leg in legs}
     for leg in legs:
         if leg.continues and not leg.ok and leg.leg - 1 in numbers:
-            continue  # Each leg of a refused chain has the whole amount, which counts only once.
+            continue  # Refused legs that share one amount (`continues`) each record all of it. Count it once.
         key = leg.currency, is_reserving(leg)
         if key not in sums:
             sums[key] = Sum(leg.currency, leg.exponent, key[1], {}, {})
         paid, got, amount = sums[key].paid, sums[key].got, amount_of(leg)
         paid[leg.source] = paid.get(leg.source, 0) + amount
         got[leg.target] = got.get(leg.target, 0) + amount
+    # Callers show the first sum, so sums of 0 go to the very end.
     return sorted(sums.values(), key=lambda of_currency: (not any(of_currency.paid.values()), of_currency.is_reserved))
 
 

@@ -3,6 +3,13 @@
 These details are which account or limit caused the refusal, which currency the accounts have, how much the targets of a
 waterfall would have taken, and how far a source was below its floor. The client reads the accounts to find them. This
 is best effort: if a read fails, the error stays as it is. Rule K65 in docs/reference/rules.md lists the figures.
+
+`explain` is the entry point, and `done` is always the result of the refused write. A *row* is a leg as the ledger has
+recorded it. The *shortfall* is how much more the source would have needed.
+
+A *chain* is a run of legs that share one amount: each leg with `continues` covers what the legs before it have left. A
+chain either takes from several sources, or is a *waterfall*, which fills several targets up to their ceilings
+(`to_ceiling`).
 """
 
 from collections import Counter
@@ -18,10 +25,10 @@ from bankd.client.core.refusals import (
     as_plain_payment,
     chain_of,
     currency_cause,
+    leg_prefix,
     limit_cause,
     limit_metadata,
     may_be_in_chain,
-    place_of,
     recorded_error,
     refusal_cause,
     repeat_note,
@@ -70,10 +77,11 @@ async def explain(
         elif done.reason is Reason.VELOCITY_EXCEEDED:
             if is_waterfall and not leg.up_to:
                 await _correct_use(reader, done, chain)
-        elif leg.continues and not is_waterfall:
+        elif leg.continues and not is_waterfall:  # INSUFFICIENT_FUNDS with several sources
             await _name_limit(reader, done, chain, limited)
             await _add_overdraft_of_last(reader, done, chain)
         else:
+            # This is INSUFFICIENT_FUNDS with a single source.
             if chain[-1].to_ceiling:
                 await _correct_needed(reader, done, chain)
             if leg.available == 0:
@@ -91,7 +99,7 @@ async def _name_account(reader: PastAccounts, done: Transfer | Transaction) -> N
     for name, states, words in suspects:
         account = await reader.unchanged(name)
         if account is not None and account.state in states:
-            _restate(done, f"{place_of(reader.leg)}{name} {words}", {"account": name})
+            _restate(done, f"{leg_prefix(reader.leg)}{name} {words}", {"account": name})
             return
 
 
@@ -100,7 +108,7 @@ async def _name_currency(reader: PastAccounts, done: Transfer | Transaction) -> 
     leg = reader.leg
     accounts = [await reader.current(name) for name in (leg.source, leg.target)]
     currencies = {account.account: account.currency for account in accounts if account is not None}
-    _restate(done, place_of(leg) + currency_cause(leg, currencies), {})
+    _restate(done, leg_prefix(leg) + currency_cause(leg, currencies), {})
 
 
 async def _name_limit(
@@ -111,7 +119,8 @@ async def _name_limit(
     The last source is checked, too: the ledger tests funds before limits, so INSUFFICIENT_FUNDS can mask a limit there.
     The balance and the limit's usage may have changed since the refusal, so the message does not claim it as the cause.
     """
-    leg, caps = reader.leg, _caps_by_source(chain)
+    leg = reader.leg
+    caps = _caps_by_source(chain)
     suspects = [name for name in caps if limited is None or name in limited]
     for name in suspects[:ACCOUNTS_READ_MAX]:
         account = await reader.unchanged(name)
@@ -123,7 +132,7 @@ async def _name_limit(
             payment = as_plain_payment(attrs.evolve(leg, source=name), leg.asked)
             note = f"when the client looked afterwards, a velocity limit held money back: {limit_cause(payment, use)}"
             cause = refusal_cause(leg, Reason.INSUFFICIENT_FUNDS, chain, is_limited=True)
-            _restate(done, f"{place_of(leg)}{cause}; {note}", limit_metadata(payment, use))
+            _restate(done, f"{leg_prefix(leg)}{cause}; {note}", limit_metadata(payment, use))
             return
 
 
@@ -138,6 +147,7 @@ async def _correct_use(reader: PastAccounts, done: Transfer | Transaction, water
     leg, use = reader.leg, reader.leg.exceeded
     if use is None or (parts := await _waterfall_amounts(reader, waterfall)) is None:
         return
+    # The amounts that count against the limit, by leg number. An incoming limit counts only its own account's legs.
     counted = {
         one.leg: part
         for one, part in zip(waterfall, parts, strict=True)
@@ -163,7 +173,8 @@ async def _add_overdraft_of_last(reader: PastAccounts, done: Transfer | Transact
     """Like `_add_overdraft`, for a chain: use the last source that could pay the shortfall if it were topped up."""
     if not (missing := _shortfall(done)):
         return
-    time_ns, caps = reader.leg.time_ns, _caps_by_source(chain)
+    time_ns = reader.leg.time_ns
+    caps = _caps_by_source(chain)
     for name in list(reversed(caps))[:ACCOUNTS_READ_MAX]:
         if (source := await reader.unchanged(name)) is None:
             return
@@ -190,7 +201,8 @@ async def _funds(reader: PastAccounts, source: Account, *, may_have_changed: boo
 
 def _note_overdraft(done: Transfer | Transaction, source: Account, funds: int) -> None:
     if funds < 0:
-        name, shortfall = source.account, _shortfall(done) - funds
+        name = source.account
+        shortfall = _shortfall(done) - funds
         facts = {"overdrawn": name, "below_floor": str(-funds), "shortfall": str(shortfall)}
         add_note(done, f"{name} was {-funds} below its floor, so it needed {shortfall} more", facts)
 
@@ -207,9 +219,9 @@ async def _waterfall_amounts(reader: PastAccounts, waterfall: Sequence[Transfer]
     """
     parts: list[int] = []
     rooms: dict[str, int] = {}
-    still_open = waterfall[0].asked
+    remaining = waterfall[0].asked
     for leg in waterfall:
-        part = min(still_open, _cap(leg))
+        part = min(remaining, _cap(leg))
         if part and leg.to_ceiling:
             if leg.target not in rooms:
                 if len(rooms) == ACCOUNTS_READ_MAX or (room := await _room(reader, leg.target)) is None:
@@ -218,7 +230,7 @@ async def _waterfall_amounts(reader: PastAccounts, waterfall: Sequence[Transfer]
             part = min(part, rooms[leg.target])
             rooms[leg.target] -= part
         parts.append(part)
-        still_open -= part
+        remaining -= part
     return parts
 
 
@@ -271,6 +283,7 @@ def _base_message(done: Transfer | Transaction) -> str:
 
 
 def _restate(done: Transfer | Transaction, message: str, facts: Mapping[str, str]) -> None:
+    """Replace the message of a refused write's error, and add `facts` to its metadata."""
     assert done.error is not None, "only a refused write has an error to restate"
     metadata = {**done.error.metadata, **facts}
     _replace_error(

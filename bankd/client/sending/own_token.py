@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 from bankd.client.core import calls
 from bankd.client.core.batches import Batch
-from bankd.client.core.call_errors import in_row
+from bankd.client.core.call_errors import with_row_number
 from bankd.client.core.transactions import single_batch
 from bankd.client.core.transfers import TransferBatch
 from bankd.client.operations import Client, run
@@ -67,13 +67,14 @@ async def refuse_new_writes(
     `first_row` is the batch's offset in the caller's input. If it is given, the error includes the row number. Raises
     another BankError if the lookup of a write fails.
     """
-    for row, write in enumerate(_each_alone(batch)):
+    for row, write in enumerate(_single_writes(batch)):
         if has_token(write, client._options.token) and not await _is_recorded(client, write, left_s):
             error = InvalidArgument(TOKEN_IN_WRITE)
-            raise error if first_row is None else in_row(error, first_row + row)
+            raise error if first_row is None else with_row_number(error, first_row + row)
 
 
-def _each_alone(batch: Writes[Any]) -> Iterator[Writes[Any]]:
+def _single_writes(batch: Writes[Any]) -> Iterator[Writes[Any]]:
+    """Split a batch into batches of one write each."""
     command = batch.command
     if isinstance(command, SubmitTransfers):
         yield from (TransferBatch(command.slice(row, row + 1)) for row in range(len(command)))

@@ -1,7 +1,11 @@
 """Reconstruct the state that accounts had when a leg was refused.
 
-The reads use the caller's own permissions, so a tenant learns nothing that it could not read itself. The bank keeps no
-past settings or holds. If those have changed since the refusal, the past state is unknown, and the methods return None.
+explanations.py uses this state to add details to the error. The *refused chain* is the refused leg, together with any
+neighbouring legs that share one amount with it, as in a payment from several sources.
+
+The reads use the caller's own permissions, so the caller learns nothing that it could not read itself. The bank keeps
+no past settings or holds. If those have changed since the refusal, the past state is unknown, and the methods return
+None.
 """
 
 from collections.abc import Callable, Sequence
@@ -31,12 +35,13 @@ class PastAccounts:
     # refusal rolled them back.
     _earlier: Sequence[Transfer]
     _applied: int
-    _left_s: Callable[[], float]
+    _left_s: Callable[[], float]  # returns the timeout of the next read
     _accounts: dict[str, Account] = attrs.field(factory=dict, init=False)
 
     async def unchanged(self, name: str) -> Account | None:
         """Return the current account, or None if access is denied or its settings may differ from the refusal's."""
-        if any(one.source == name and one.settings and not one.target for one in self._earlier):
+        # An earlier leg with settings and without a target, such as an update, may have changed this account.
+        if any(leg.source == name and leg.settings and not leg.target for leg in self._earlier):
             return None
         account = await self.current(name)
         return account if account is not None and account.updated_index < self.leg.index else None
@@ -58,7 +63,7 @@ class PastAccounts:
         if there are too many rows to undo.
         """
         name, balance = account.account, account.balance
-        if any(one.target and name in (one.source, one.target) for one in self._earlier):
+        if any(leg.target and name in (leg.source, leg.target) for leg in self._earlier):
             return None
         query = ListTransfers(
             AccountId(name), until_index=account.index, newest_first=True, limit=ROWS_UNDONE_MAX, kinds=tuple(LegKind)
@@ -69,7 +74,7 @@ class PastAccounts:
         for row in page.transfers:
             if row.index < self.leg.index or transaction_id(row) == transaction_id(self.leg):
                 return balance
-            if row.ok and row.held is not None:
+            if row.ok and row.held is not None:  # The row placed or changed a hold.
                 return None
             if row.ok:
                 balance += row.amount if row.source == name else -row.amount

@@ -1,4 +1,11 @@
-"""Hand writes to the driver. Every write to the ledger passes through here, except those of client/fast_path.py."""
+"""Hand writes to the driver. Every write to the ledger passes through here, except those of client/fast_path.py.
+
+The *driver* does the I/O and the retries. This module adds two steps around it:
+
+- Before sending, it refuses a new write that contains the client's own access token, because the history would keep
+  that secret forever (own_token.py). The retry of a write that is already recorded may pass.
+- After the refusal of a single transfer or transaction (a *row*), it adds details to the error (explanations.py).
+"""
 
 from collections.abc import Container, Iterable, Iterator, Sequence
 from itertools import chain
@@ -27,7 +34,8 @@ async def send_row(
     `limited` has the accounts with velocity limits, if the caller knows them. That saves reads after a refusal.
     """
     options = client._options
-    limit_s, began_s = options.limit_s(timeout_s), real_monotonic()
+    limit_s = options.limit_s(timeout_s)
+    began_s = real_monotonic()
     if options.token.is_secret() and row.contains(options.token):
         return await _send_if_recorded(client, row, limit_s)
     done = await client._driver.run_row(row, limit_s)
@@ -38,7 +46,8 @@ async def send_row(
 
 async def _send_if_recorded(client: Client, row: BatchRow[T], limit_s: float) -> T:
     """Send a write that contains the client's token, but only if it repeats a recorded write (own_token.py)."""
-    left_s, batch = countdown(client, limit_s), row.batch([row])
+    left_s = countdown(client, limit_s)
+    batch = row.batch([row])
     if (refusal := batch.validate()) is not None:
         raise InvalidArgument(refusal)
     if (failure := await _check_token(client, cast("Writes[T]", batch), limit_s)) is not None:
@@ -66,7 +75,8 @@ async def send_many(
     Raises:
       InvalidArgument: a new write contains the client's token. If `batches` is a sequence, nothing was sent.
     """
-    limit_s, token = client._options.limit_s(timeout_s), client._options.token
+    limit_s = client._options.limit_s(timeout_s)
+    token = client._options.token
     if not token.is_secret():
         return await client._driver.run_batches(batches, limit_s, pace)
     if not isinstance(batches, Sequence):
@@ -86,22 +96,23 @@ async def _send_stream(client: Client, batches: Iterator[Writes[T]], limit_s: fl
     batches up to the next suspect, and is started again after the check.
     """
     suspects: list[Writes[T]] = []
-    rows = 0
+    rows_seen = 0
 
     def until_suspect() -> Iterator[Writes[T]]:
-        nonlocal rows
+        nonlocal rows_seen
         for batch in batches:
             if has_token(batch, client._options.token):
                 suspects.append(batch)
                 return
-            rows += row_count(batch)
+            rows_seen += row_count(batch)
             yield batch
 
     results = await client._driver.run_batches(until_suspect(), limit_s, pace)
     while suspects:
-        suspect, following = suspects.pop(), until_suspect()
-        failure = await _check_token(client, suspect, limit_s, rows)
-        rows += row_count(suspect)
+        suspect = suspects.pop()
+        following = until_suspect()
+        failure = await _check_token(client, suspect, limit_s, rows_seen)
+        rows_seen += row_count(suspect)
         if failure is None:
             following = chain([suspect], following)
         else:

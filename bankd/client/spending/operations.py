@@ -1,4 +1,12 @@
-"""Define the methods that pay from or to several accounts, once for both clients (see client/operations.py)."""
+"""Define the client methods that pay from or to several accounts: `spend`, `waterfall`, `reserve` and `settle`.
+
+`BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
+either client.
+
+Each method sends one transaction. Its legs may depend on a read: of the accounts with a `Prefix`, or of the holds to
+settle. A retry can therefore compute other legs than the first try, and get an id conflict. The method then sends the
+recorded legs again, to get the first outcome.
+"""
 
 from collections.abc import Callable, Container, Iterable, Mapping
 from datetime import date, timedelta
@@ -195,8 +203,9 @@ class SpendingOperations(Client, Protocol):
         Raises:
           TooManyHolds: the bank, or this caller, has too many open holds. The id is used up.
         """
-        chain, notes = partial(legs.reserve, expires_in=expires_in), (memo, reference, value_date, labels)
-        return _ok_or_raise(await _pay(self, chain, sources, target, amount, currency, tx_id, notes, timeout_s))
+        make_legs = partial(legs.reserve, expires_in=expires_in)
+        notes = (memo, reference, value_date, labels)
+        return _ok_or_raise(await _pay(self, make_legs, sources, target, amount, currency, tx_id, notes, timeout_s))
 
     async def settle(
         self: Client,
@@ -242,12 +251,14 @@ class SpendingOperations(Client, Protocol):
           IdConflict: `tx_id` is recorded with other fields. That first outcome stands.
           OutcomeUnknown: no response came, and the money may have moved. Call again with the same `tx_id`.
         """
-        left_s, amount, force = countdown(self, timeout_s), money("amount", amount), flag("force", force)
+        left_s = countdown(self, timeout_s)
+        amount, force = money("amount", amount), flag("force", force)
         beyond_hold = flag("beyond_hold", beyond_hold)
         if amount < 0:
             raise InvalidArgument(refuse("AMOUNT_OUT_OF_RANGE", "amount must be 0 or more minor units"))
         lookups = ClientLookups(self, left_s)
-        placed, tx_id = await recorded_reservation(lookups, reservation), id_or_new(self, tx_id)
+        placed = await recorded_reservation(lookups, reservation)
+        tx_id = id_or_new(self, tx_id)
         charge = Charge(placed, amount, force, has_reference=reference != "")
 
         async def send(steps: list[Leg]) -> Transaction:
@@ -257,6 +268,7 @@ class SpendingOperations(Client, Protocol):
 
         if beyond_hold:
             done = await send(steps := await charging_legs(lookups, charge))
+            # The cluster is too old for these legs, or a permission is missing.
             if needs_plain_legs(done.error, steps):
                 done = await send(await charging_legs(lookups, attrs.evolve(charge, must_transfer=True)))
         else:
@@ -278,6 +290,8 @@ async def charging_legs(lookups: Lookups, charge: Charge) -> list[Leg]:
     sources = charge.sources(
         holds, {name for name, hold in holds.items() if await _expired_unused(lookups, name, hold)}
     )
+    # With `force`, the client itself divides what the holds do not cover. That needs the funds of all sources but the
+    # last, which pays the rest.
     earlier = sources[:-1] if charge.force and charge.excess(sources) else []
     accounts = {source.row.source: await lookups.account(source.row.source) for source in earlier}
     return charge.plan(sources, accounts)
@@ -286,8 +300,8 @@ async def charging_legs(lookups: Lookups, charge: Charge) -> list[Leg]:
 async def _expired_unused(lookups: Lookups, hold_id: str, hold: Hold) -> bool:
     """Whether a hold has expired without being settled.
 
-    If a restore loses a settlement, its hold expires in the restored bank, too. The outbox's repair marks such a hold
-    with a transaction under `lost_end_id`, so that it is not charged a second time.
+    If a restore loses a settlement, its hold expires in the restored bank, too. The repair of the transactional outbox
+    (`bankd.sql`) marks such a hold with a transaction under `lost_end_id`, so that it is not charged a second time.
     """
     if not has_expired(hold):
         return False
@@ -317,7 +331,7 @@ def _ok_or_raise(done: Transaction) -> Transaction:
 
 async def _pay(
     client: Client,
-    chain: Callable[..., list[Leg]],
+    make_legs: Callable[..., list[Leg]],
     sources: Iterable[TextLike | AtMost] | Prefix,
     target: TextLike,
     amount: IntLike,
@@ -326,12 +340,16 @@ async def _pay(
     notes: tuple[TextLike, TextLike, object, object],
     timeout_s: float | None,
 ) -> Transaction:
-    """Send the legs that `chain` makes for these sources. A failure is in the result, unless the call is invalid."""
-    left_s, tx_id = countdown(client, timeout_s), text("tx_id", id_or_new(client, tx_id))
+    """Send the legs that `make_legs` returns. A failure is in the result, unless the call is invalid.
+
+    `notes` has the memo, the reference, the value date and the labels of the transaction.
+    """
+    left_s = countdown(client, timeout_s)
+    tx_id = text("tx_id", id_or_new(client, tx_id))
     target, amount, currency = text("target", target), money("amount", amount), text("currency", currency)
 
     async def send(accounts: Iterable[TextLike | AtMost], limited: Container[str] | None = None) -> Transaction:
-        row = transaction_row(chain(accounts, target, amount, currency=currency), tx_id, *notes)
+        row = transaction_row(make_legs(accounts, target, amount, currency=currency), tx_id, *notes)
         return await send_row(client, row, left_s(), limited)
 
     async def earlier_sources(prefix: str) -> list[str] | None:

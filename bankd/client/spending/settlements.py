@@ -1,4 +1,4 @@
-"""Work out the legs that settle a reservation.
+"""Work out the legs with which `settle` charges a reservation, which is a transaction with a hold for each source.
 
 The legs depend on the amount, and on what is left of each hold. An extension or a capture changes that, so a retry may
 compute other legs than the first attempt, and get an id conflict. `settle` then resends the legs that are recorded
@@ -23,17 +23,19 @@ async def settling_legs(lookups: Lookups, reservation: Transaction, amount: int,
       InvalidArgument: the transaction is no reservation, or it reserved less than `amount`.
       HoldNotOpen: it reserved nothing.
     """
-    holds, parts = placed_holds(reservation), []
-    missing, reserved = amount, 0
-    for number, (row, placed) in enumerate(holds, 1):
-        needs_read = missing > placed or (missing > 0 and number < len(holds))
+    holds = placed_holds(reservation)
+    captures = []  # the amount to capture from each hold
+    uncovered = amount
+    reserved = 0
+    for number, (row, original_amount) in enumerate(holds, 1):
+        needs_read = uncovered > original_amount or (uncovered > 0 and number < len(holds))
         hold = await lookups.hold(row.tx_id) if needs_read else None
-        # A hold that has ended gets a part, too, so that the ledger refuses the settlement.
-        parts.append(min(missing, (hold.held or hold.amount) if hold else placed))
-        missing -= parts[-1]
-        reserved += hold.amount if hold else placed
+        # A hold that has ended has `held == 0`. It still gets a capture, so that the ledger refuses the settlement.
+        captures.append(min(uncovered, (hold.held or hold.amount) if hold else original_amount))
+        uncovered -= captures[-1]
+        reserved += hold.amount if hold else original_amount
     if amount > reserved:
         message = f"{reservation.tx_id} reserved {reserved}, and {amount} was to be settled (minor units)"
         raise InvalidArgument(refuse("MORE_THAN_RESERVED", message, reserved=str(reserved)))
-    parts[-1] += missing
-    return [ending_leg(row, part, force) for (row, _), part in zip(holds, parts, strict=True)]
+    captures[-1] += uncovered
+    return [ending_leg(row, capture, force) for (row, _), capture in zip(holds, captures, strict=True)]

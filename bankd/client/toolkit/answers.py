@@ -1,4 +1,8 @@
-"""Provide the messages, warnings and JSON helpers that the client shares with the programs built on it."""
+"""Provide the messages, warnings and JSON helpers that the client shares with bankctl and our other packages.
+
+The warnings cover three mistakes of applications: testing a failed result with `if`, ending an account prefix with `*`
+as in the patterns of a chart of accounts, and dating payments before an account's opening balance.
+"""
 
 import warnings
 from collections.abc import Sequence
@@ -54,6 +58,7 @@ def late_openings_warning(accounts: Sequence[str]) -> str:
 
 
 def some_of(accounts: Sequence[str]) -> str:
+    """Name the first three accounts, for a message."""
     return ", ".join(accounts[:3]) + (" and others" if accounts[3:] else "")
 
 
@@ -66,6 +71,7 @@ def wildcard_note(prefix: str) -> str:
 
 
 def use_json(use: LimitUse) -> Json:
+    """Return a velocity limit and its current usage as JSON."""
     fields: Json = dict(use)  # type: ignore[call-overload]  # `json_result` makes this work
     return fields | {"resets_at": rfc3339(use.resets_ns)}
 

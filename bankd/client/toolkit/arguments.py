@@ -1,4 +1,6 @@
-"""Convert the ids, amounts and times that programs pass, or raise an error that names the wrong argument.
+"""Convert the ids, amounts and times that applications pass to the client, or raise an error that names the argument.
+
+Most converters take the `name` of the argument, for the error message, and its `value`.
 
 Integers of other libraries, such as numpy, count as int. A UUID or a subclass of str, such as an enum, counts as str. A
 bool or a float is not an amount: the first is a mistake, and the second may have lost cents.
@@ -52,14 +54,14 @@ def money(name: str, value: object) -> int:
 
 
 def flag(name: str, value: object) -> bool:
-    """Return a switch. Raises TypeError for any other value, since a text such as "no" would be true."""
+    """Return a plain bool. Raises TypeError for any other type, since a string such as "no" would be true."""
     if type(value).__name__ not in _BOOLS:
         raise TypeError(f"{name} must be True or False, not {type(value).__name__}")
     return bool(value)
 
 
 def day(name: str, value: object) -> str:
-    """Return a date as in 2026-11-30, or "" for None. A text is left to validation. Raises TypeError."""
+    """Return a date as in "2026-11-30", or "" for None. A string is not validated here. Raises TypeError."""
     if value is None or isinstance(value, str):
         return text(name, value or "")
     if isinstance(value, datetime):
@@ -121,8 +123,10 @@ def moment(name: str, value: object) -> int:
     else:
         assert isinstance(value, datetime)
         ns = (value.replace(tzinfo=None) - datetime(1970, 1, 1) - offset) // timedelta(microseconds=1) * 1000
-        ns += value.nanosecond if isinstance(value, Moment) else 0
-        ns = min(max(ns, 0), _NS_MAX) if validate_time(name, ns) is None else 1  # a node would refuse it
+        ns += value.nanosecond if isinstance(value, Moment) else 0  # `Moment` is a datetime with nanoseconds.
+        # A node refuses most times in 1970, because they look like seconds or milliseconds passed by mistake. 1 is
+        # accepted, and selects the same records.
+        ns = min(max(ns, 0), _NS_MAX) if validate_time(name, ns) is None else 1
     if not 0 <= ns <= _NS_MAX:
         raise ValueError(f"{name} must be a time from 1970 on, not {value}")
     return ns

@@ -1,4 +1,8 @@
-"""Make a client for each caller of a server, from one set of options."""
+"""Copy a client, for a server that calls the bank with the access token of each of its own users.
+
+A client pins the identity of the first bank that it reaches, and then refuses other banks (core/known_cluster.py). A
+copy has its own connections, and either shares that pinned identity or starts without one.
+"""
 
 from collections.abc import Callable
 from copy import copy
@@ -23,7 +27,7 @@ def with_token(client: BankClient, token: str | Callable[[], str] = "") -> BankC
 
 
 def unbound(client: BankClient) -> BankClient:
-    """Return a client with the same options that is not bound to any bank (core/known_cluster.py), and not open."""
+    """Return a client with the same options, not open yet, that has not pinned any bank."""
     other = copy(client)
     other._set_up(attrs.evolve(client._options, known=new_known_cluster(client._options)))
     return other

@@ -1,7 +1,12 @@
-"""Say why the ledger refused a row, in the same words for bankctl and for the console.
+"""Explain to a person why the ledger refused a transfer or a leg, in the same words for bankctl and the web console.
 
-A refusal stays recorded, so its text names the cause at that time. This module reads nothing: its callers look up the
-`Background`.
+`Wording.cause` is the entry point. `done` is always the refused *row*: the transfer or leg as the history records it. A
+refusal stays recorded, so the text is in the past tense. This module does no I/O: callers read the accounts or the
+hold, and pass them as the `Background`.
+
+A *chain* is a run of legs that share one amount: each leg with `continues` covers what the legs before it have left. A
+chain either takes from several sources, or is a *waterfall*, which fills several targets up to their ceilings
+(`to_ceiling`). A *tenant* is a caller that may read only the accounts with certain prefixes.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -83,8 +88,12 @@ class Wording:
     time: Callable[[int], str]
 
     def cause(self, done: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN) -> str:
-        """Return what made the ledger refuse a row, or "" if there is no more to say than the reason."""
-        source, found = done.source, self.money(done, done.available or 0)
+        """Return what made the ledger refuse a row, or "" if there is no more to say than the reason.
+
+        `missing` has the accounts that did not exist, if the caller has looked them up.
+        """
+        source = done.source
+        available = self.money(done, done.available or 0)
         either = " or ".join(filter(None, (source, done.target)))
         if done.reason in (Reason.ACCOUNT_CLOSED, Reason.ACCOUNT_FROZEN, Reason.CURRENCY_MISMATCH):
             return _obstacles(done, known.accounts)
@@ -95,9 +104,9 @@ class Wording:
         if done.reason is Reason.ACCOUNT_EXPIRED:
             return self.expiry(source, known.account(source))
         if done.left_over:
-            return f"the targets could take {found} in all, so {self.money(done, done.left_over)} was left over"
-        may_have_several = (done.continues or done.at_most is not None) and not done.to_ceiling
-        if done.reason is Reason.INSUFFICIENT_FUNDS and may_have_several:
+            return f"the targets could take {available} in all, so {self.money(done, done.left_over)} was left over"
+        may_have_several_sources = (done.continues or done.at_most is not None) and not done.to_ceiling
+        if done.reason is Reason.INSUFFICIENT_FUNDS and may_have_several_sources:
             return self._too_little_in_all(done) + self.overdraft(done)
         if isinstance(done.error, VelocityExceeded) and (use := done.error.exceeded):
             return self.limit_reached(done, done.error.account, use)
@@ -105,23 +114,23 @@ class Wording:
             return WITHOUT_FIGURES[done.reason].format(source=source, target=done.target)
         if done.reason is Reason.INSUFFICIENT_FUNDS and done.beyond:
             beyond = self.money(done, done.beyond)
-            return f"{source} had {found} available for the {beyond} beyond the hold{self.overdraft(done)}"
+            return f"{source} had {available} available for the {beyond} beyond the hold{self.overdraft(done)}"
         if done.reason is Reason.INSUFFICIENT_FUNDS:
-            return f"{source} had {found}{beside_balance(known.account(done.source))}{self.overdraft(done)}"
+            return f"{source} had {available}{beside_balance(known.account(done.source))}{self.overdraft(done)}"
         if done.reason is Reason.INVALID_REVERSAL and done.available:
-            return f"{found} of {done.reverses} was left to reverse"
+            return f"{available} of {done.reverses} was left to reverse"
         causes: Mapping[Reason | None, str] = {
             Reason.INVALID_ACCOUNT: f"{' and '.join(missing or done.missing) or either} did not exist",
             Reason.INVALID_REVERSAL: f"nothing of {done.reverses} could be reversed",
-            Reason.CEILING_EXCEEDED: f"{done.target} had room for {found} below its ceiling",
-            Reason.CHECK_FAILED: f"the check found {found}",
+            Reason.CEILING_EXCEEDED: f"{done.target} had room for {available} below its ceiling",
+            Reason.CHECK_FAILED: f"the check found {available}",
             Reason.ACCOUNT_EXISTS: f"{source} existed already",
             Reason.TOO_MANY_LABELS: f"an account has at most {LABELS_MAX} labels, of {LABELS_BYTES_MAX} bytes in all",
             Reason.UNKNOWN_CURRENCY: f"the bank had no currency {done.currency}",
             Reason.CURRENCY_EXISTS: f"{done.currency} was defined differently, or the default currency had "
             "another code",
             Reason.TOO_MANY_CURRENCIES: f"a bank has at most {CURRENCIES_MAX:,} currencies",
-            Reason.HOLD_EXCEEDED: f"hold {done.hold} held only {found}",
+            Reason.HOLD_EXCEEDED: f"hold {done.hold} held only {available}",
             Reason.TOO_MANY_HOLDS: f"a bank has at most {HOLDS_MAX:,} open holds, and the last {HOLDS_RESERVED:,} "
             f"are for callers with fewer than {CALLER_HOLDS_FEW:,}",
             Reason.TOO_MANY_HOLD_PARTS: f"at most {HOLD_PARTS_MAX} captures and releases may leave a hold open",
@@ -134,12 +143,13 @@ class Wording:
 
     def limit_reached(self, done: Transfer, account: str, use: LimitUse) -> str:
         """Say how much of its velocity limit an account had used when this row was refused."""
-        limit, used = self.limit(done, use.limit), used_text(use, partial(self.money, done))
+        limit = self.limit(done, use.limit)
+        used = used_text(use, partial(self.money, done))
         assert done.error is not None, "only a refused row has reached a limit"
-        is_of_one_leg = "needed_is_max" in done.error.metadata
+        is_upper_bound = "needed_is_max" in done.error.metadata
         amount = self.money(done, int(done.error.metadata["needed"]))
-        needed = "" if use.limit.amount is None else f", {'up to ' if is_of_one_leg else ''}{amount} needed"
-        who = f"with the earlier legs, {account} would have" if is_of_one_leg and done.continues else f"{account} had"
+        needed = "" if use.limit.amount is None else f", {'up to ' if is_upper_bound else ''}{amount} needed"
+        who = f"with the earlier legs, {account} would have" if is_upper_bound and done.continues else f"{account} had"
         return f"{who} used {used} of its limit {limit}{needed}; it starts again on {self.time(use.resets_ns)}"
 
     def overdraft(self, done: Transfer) -> str:
@@ -185,9 +195,9 @@ class Wording:
         """
         for use in account.velocity if account.balance > 0 else ():
             limit = use.limit
-            passes_amount = limit.amount is not None and use.amount + account.balance > limit.amount
-            passes_count = limit.count is not None and use.count >= limit.count
-            if limit.direction == "out" and (passes_amount or passes_count):
+            exceeds_amount = limit.amount is not None and use.amount + account.balance > limit.amount
+            exceeds_count = limit.count is not None and use.count >= limit.count
+            if limit.direction == "out" and (exceeds_amount or exceeds_count):
                 return f", and a sweep cannot pass its limit {self.use(account, use)}"
         return ""
 
@@ -200,10 +210,10 @@ class Wording:
             return "had ended, was due, was never placed, or had other accounts"
         if (hold.source, hold.target) != (done.source, done.target):
             return f"is from {hold.source} to {hold.target}"
-        is_placed_beside = done.legs and transaction_id(hold.rows[0]) == transaction_id(done)
-        if not hold.held and hold.rows[-1].index <= done.index and not is_placed_beside:
+        in_same_transaction = done.legs and transaction_id(hold.rows[0]) == transaction_id(done)
+        if not hold.held and hold.rows[-1].index <= done.index and not in_same_transaction:
             return self.hold_fate(hold)
-        if not is_placed_beside and hold.expires_ns is not None and hold.expires_ns <= done.time_ns:
+        if not in_same_transaction and hold.expires_ns is not None and hold.expires_ns <= done.time_ns:
             return f"expired on {self.time(hold.expires_ns)}"
         return "was not open after the legs before this one" if done.leg > 1 else "was not placed yet"
 
@@ -253,10 +263,11 @@ def _obstacles(done: Transfer, accounts: Sequence[Account]) -> str:
         if may_be_in_chain(done):
             closed = [name for name in closed if name == done.target]
         return " and ".join(f"{name} was closed" for name in closed) or f"{done.source} or {done.target} was closed"
-    stops = {done.source: (AccountState.NO_DEBITS, "debits"), done.target: (AccountState.NO_CREDITS, "credits")}
+    # For each account: the state other than FROZEN that blocks this transfer, and the word for what it blocks.
+    blocking = {done.source: (AccountState.NO_DEBITS, "debits"), done.target: (AccountState.NO_CREDITS, "credits")}
     known = [
-        f"{one.account} allowed no {stops[one.account][1]}"
+        f"{one.account} allowed no {blocking[one.account][1]}"
         for one in accounts
-        if one.state in (AccountState.FROZEN, stops[one.account][0])
+        if one.state in (AccountState.FROZEN, blocking[one.account][0])
     ]
     return " and ".join(known) or f"{done.source} allowed no debits, or {done.target} no credits"

@@ -1,7 +1,8 @@
 """Make a dry run of transfers in this process, for nodes that are too old to make one.
 
-Their banks have neither currencies nor settings, so balances and recorded transfers are all that matters. The transfers
-are decided by the same partial ledger that a newer node uses for a dry run.
+The banks of such nodes have neither currencies nor settings, so balances and recorded transfers are all that matters.
+The caller reads these, and this module puts them into an `Excerpt`, a copy of a small part of the ledger's state. The
+real ledger code then runs on the excerpt, as it does for a dry run on a newer node.
 """
 
 from collections import defaultdict
@@ -24,21 +25,24 @@ def decide_locally(
 ) -> list[Transfer]:
     """Return what `transfer_many` would answer after this log index. Each request must have a `tx_id`.
 
-    `balances` has those accounts that the requests name and that existed then. `recorded` has the transfers that were
-    recorded under their ids, those that they reverse, and all reversals of these.
+    `balances` has those accounts that the requests name and that existed then. `recorded` has the transfers that
+    already have the id of a request, the originals that the requests reverse, and all earlier reversals of those
+    originals.
 
     Raises:
       InvalidArgument: a request is invalid.
     """
-    returned = defaultdict[str, list[int]](list)
+    refunds = defaultdict[str, list[int]](list)  # the amounts of the reversals, by the id of their original
     for transfer in recorded:
         if transfer.ok:
-            returned[transfer.reverses].append(transfer.amount)
+            refunds[transfer.reverses].append(transfer.amount)
     excerpt = Excerpt(
         (DEFAULT_CURRENCY,),
+        # The fields are the balance, currency, bounds, labels, held and incoming amounts, and velocity limits.
         {AccountId(account): (balance, "", DEFAULT_BOUNDS, "", 0, 0, ()) for account, balance in balances.items()},
-        {TxId(one.tx_id): _row(one, returned.get(one.tx_id, ())) for one in recorded},
+        {TxId(one.tx_id): _row(one, refunds.get(one.tx_id, ())) for one in recorded},
     )
+    # Every request has its id, so no ids need to be generated.
     batches = list(calls.batches(requests, BATCH_TRANSFERS_MAX, lambda _count: []))
     commands = [batch.command for batch in batches]
     outcomes, _ = finish(decide(Ledger, excerpt, LogIndex(index), commands, Names()))
@@ -50,7 +54,7 @@ def decide_locally(
     return results
 
 
-def _row(transfer: Transfer, returned: Sequence[int]) -> RecordedRow:
+def _row(transfer: Transfer, refunds: Sequence[int]) -> RecordedRow:
     record = TransferRecord(
         tx_id=TxId(transfer.tx_id),
         source=AccountId(transfer.source),
@@ -63,4 +67,4 @@ def _row(transfer: Transfer, returned: Sequence[int]) -> RecordedRow:
         optional=values_of(transfer),
         missing=tuple(map(AccountId, transfer.missing)),
     )
-    return RecordedRow(record, sum(returned), len(returned))
+    return RecordedRow(record, sum(refunds), len(refunds))

@@ -1,7 +1,7 @@
 """Define the reads that are needed to build the legs of a spend, a settlement or a refund.
 
-`ClientLookups` makes them within the timeout of a client's call. The outbox builds the same legs with its own
-implementation, which uses the public methods of the client that it was given (sql/core/bank.py).
+`ClientLookups` makes them within the timeout of a client's call. The transactional outbox of `bankd.sql` builds the
+same legs with its own implementation, which uses the public methods of the client that it was given (sql/core/bank.py).
 """
 
 from collections.abc import Callable, Sequence
@@ -74,7 +74,7 @@ class ClientLookups:
 
 
 def as_source(account: Account) -> AccountRecord:
-    """Return a record with the fields that the choice of sources looks at."""
+    """Convert an account to a record with the fields from which rules/sources.py chooses the sources of a payment."""
     return AccountRecord(
         AccountId(account.account),
         account.balance,

@@ -1,4 +1,8 @@
-"""Check the options of a client, and read them from a URL such as bank://host:port,host:port/cluster?timeout=2s."""
+"""Check the options of a client, and read them from a URL such as bank://host:port,host:port/cluster?timeout=2s.
+
+This module also has the protocols through which a client reaches an *embedded* bank, whose node runs inside the
+application (`bankd.embedded`).
+"""
 
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -85,7 +89,7 @@ class LocalNode(Protocol):
 
 @runtime_checkable
 class SharedFolder(LocalNode, Protocol):
-    """A local node that may run in any process that shares its folder. Its client dials no address."""
+    """An embedded bank whose data directory several processes have opened. Any one of them may host the node."""
 
     @property
     def host(self) -> str:
@@ -171,10 +175,11 @@ def split_address(text: str) -> tuple[str, int]:
 
 @attrs.frozen
 class ClientOptions:
-    """The checked arguments of both clients, and what a client adds when it makes another one.
+    """The validated arguments of a client, which `SyncBankClient` documents, and the state that its connections share.
 
     `follow_leader` is false for a client that must speak only to the node that it was given. All clients that are made
-    from these options share `known`, so the first bank that one of them meets binds them all.
+    from these options share `known`, the pinned identity of their bank. So once one client has reached a bank, all of
+    them refuse other banks. They also share `outages`, the record of unresponsive nodes.
 
     Raises:
       ValueError: an endpoint, a limit, a certificate or the id prefix is invalid.
@@ -211,7 +216,8 @@ class ClientOptions:
     def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY, *, any_bank: bool = False) -> "ClientOptions":
         """Return these options for a client that speaks only to the node at `address`. By default it tries once.
 
-        `any_bank` is for questions about the node itself, which a node without accounts must answer, too.
+        With `any_bank`, the node need not have the client's ledger. That is for requests such as a status, which a node
+        without accounts must answer, too.
         """
         if self.shared_folder is not None:  # The address that the host process reports may belong to another bank.
             address = self.shared_folder.address
@@ -266,6 +272,7 @@ def _count(text: str) -> int:
     return int(text)
 
 
+# For each query parameter of a URL: the client's keyword argument, and the parser of its value.
 _SETTINGS: Final[Mapping[str, tuple[str, Callable[[str], object]]]] = {
     "timeout": ("timeout_s", _duration_s),
     "max_in_flight": ("max_in_flight", _count),

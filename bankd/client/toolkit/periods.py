@@ -1,4 +1,7 @@
-"""Turn months, days and time zones into the periods of statements and reports."""
+"""Turn months, days and time zones into the periods of statements and reports.
+
+Times are nanoseconds since 1970 UTC. `moment` converts an argument to such a time, and `day` to an ISO date.
+"""
 
 import re
 from datetime import UTC, date, datetime, timedelta, tzinfo
@@ -18,11 +21,11 @@ def first_of_month(month: object) -> date:
     """Return the first day of a month such as "2026-11", or of the month of a date. Raises TypeError or ValueError."""
     if not isinstance(month, str | date):
         raise TypeError(f'month must be a text such as "2026-11", or a date, not {type(month).__name__}')
-    written = month if isinstance(month, str) else day("month", month)[:7]
-    found = _MONTH.fullmatch(written)
-    if found is None or not 1 <= int(found[2]) <= 12 or not 1970 <= int(found[1]) < 2500:
-        raise ValueError(f"{written[:64]!r} is not a month: write it as 2026-11")
-    return date(int(found[1]), int(found[2]), 1)
+    month_text = month if isinstance(month, str) else day("month", month)[:7]
+    match = _MONTH.fullmatch(month_text)
+    if match is None or not 1 <= int(match[2]) <= 12 or not 1970 <= int(match[1]) < 2500:
+        raise ValueError(f"{month_text[:64]!r} is not a month: write it as 2026-11")
+    return date(int(match[1]), int(match[2]), 1)
 
 
 def last_day(period: object) -> str:
@@ -58,7 +61,7 @@ class Period:
     """The time from `since_ns` to right before `until_ns`, and the time zone in which its days begin."""
 
     since_ns: int
-    until_ns: int | None
+    until_ns: int | None  # None if the period has no end
     zone: tzinfo
 
     @property
@@ -105,6 +108,7 @@ def period_of(month: object, since: object, until: object, zone: tzinfo, report:
     def to_ns(name: str, value: object) -> int:
         return moment(name, start_of_day(value, zone))
 
+    # Exactly one of `month` and `since` is required, and `until` goes only with `since`.
     if (month is None) is (since is None) or (month is not None and until is not None):
         raise ValueError(f'{report} needs one period: a month such as "2026-11", or since and perhaps until')
     if month is not None:

@@ -1,4 +1,9 @@
-"""Reads for reports, exports and backups that the methods of a client do not offer in the form that they need."""
+"""Offer internal reads to our reports, exports and backups, which need more than the client's public methods.
+
+These packages may not import the client's internals. So this module wraps the calls that they need, and re-exports some
+names. `run_blocking` runs a coroutine of the blocking client without an event loop. An `Extension` lets a call exceed
+its timeout while its response keeps arriving.
+"""
 
 from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
@@ -40,7 +45,10 @@ async def read_currencies(client: Client, read: ReadMode, timeout_s: float | Non
 def read_refunded(
     bank: SyncBankClient, row_ids: Sequence[str], read: ReadMode, timeout_s: float
 ) -> list[Transfer] | None:
-    """Return the refunded ones of at most GET_ROWS_MAX rows, or None if the node is too old. Raises BankError."""
+    """Return those of the transfers or legs with these ids that were refunded, in whole or in part.
+
+    Pass at most GET_ROWS_MAX ids. Return None if the node is too old for this read. Raises BankError.
+    """
     ids = tuple(map(TxId, row_ids))
     query = GetRows(ids, listed=ids)  # The node leaves out the listed rows that have not changed.
     try:

@@ -21,5 +21,8 @@ def are_transfers_valid(
     amounts: Sequence[int],
     optional: Sequence[Values],
 ) -> bool:
-    """Return whether a node would accept all of these rows. This is fast, and does not say which row is wrong."""
+    """Return whether all transfers in these columns are well-formed. This is fast, but does not say which one is not.
+
+    `optional` has a dict for each transfer with its optional fields, such as the memo.
+    """
     return rows_well_formed(columns_of(tx_ids, sources, targets, amounts, optional))

@@ -1,4 +1,15 @@
-"""Make the statement of an account out of its history, for both clients and for bankctl."""
+"""Build an account statement from the account's history, for `statement`, bankctl and the reports of `bankd.books`.
+
+There are two kinds of statements:
+
+- *By time*, a transfer counts when it was recorded. That is the order of the history, and the node supplies the running
+  balance. So the statement can be streamed, with `first_part` and `next_part`.
+- *By value date*, a transfer counts on its value date, which may be before or after the day on which it was recorded.
+  So `by_value_date` reads all relevant transfers, sorts them, and computes the balances itself.
+
+An admin can *close* an accounting period, after which no transfer can be dated into it. By default, the statement of a
+closed period has the log index of that closing, so it is the same whenever it is read.
+"""
 
 from collections.abc import Callable, Iterable
 from datetime import date
@@ -20,147 +31,176 @@ from bankd.core.ledger.queries import PAGE_RECORDS_MAX
 from bankd.errors import AccountNotFound, BankError, Code, InvalidArgument, Refusal
 from bankd.types import ReadMode, TransferStatus
 
-_PAID: Final = (TransferStatus.COMMITTED_OK,)
+_SUCCESSFUL: Final = (TransferStatus.COMMITTED_OK,)
 
 _Filter = Callable[[Transfer], bool]
 
 
 @attrs.define(eq=False)
 class StatementReader:
-    """Reads one statement. `page_s` returns the time limit of the next call.
+    """Reads one statement of one account.
 
-    A statement by time comes in parts, so that bankctl can print one of any length. Each part opens with the closing
-    balance of the one before.
+    A statement by time comes in *parts*, so that bankctl can print a statement of any length. A part is a `Statement`
+    for one page of the history. Its opening balance is the closing balance of the previous part.
     """
 
     _client: Client
-    _account: Account
+    _account: Account  # as the caller has read it; `index` is the log index of that read
     _period: Period
     _read: ReadMode
-    _page_s: Callable[[], float | None]
-    _lines_max: int | None = None
-    _on_page: Callable[[TransfersPage], None] = lambda _: None
-    _lines: int = 0
-    _token: str = ""
-    _balance: int = 0
-    _closed_index: int | None = None
+    _next_timeout_s: Callable[[], float | None]  # returns the timeout of the next call; None means the client's default
+    _lines_max: int | None = None  # Reading more transfers than this raises InvalidArgument. None means no limit.
+    _on_page: Callable[[TransfersPage], None] = lambda _: None  # called with each page of transfers
+    _transfers_read: int = 0
+    _page_token: str = ""  # of the next page; "" before the first page of a query, and after its last
+    _carried_balance: int = 0  # the opening balance of the next part
+    _closing_index: int | None = None  # the log index at which the period was closed, or None if it is not closed
 
     async def first_part(self) -> Statement:
         """Return the beginning of the statement by time. Raises AccountNotFound if the account was opened later."""
         if self._period.until_ns is not None and self._account.created_ns >= self._period.until_ns:
-            raise self._opened_later("this period")
-        self._closed_index = await self._find_closing()
+            raise self._opened_later_error("this period")
+        self._closing_index = await self._read_closing_index()
         page = await self._page_by_time()
-        self._balance = page.balance or 0
-        return self._part(page, [self._opening_line()] if page.balance is None else [])
+        # `page.balance` is the balance at the start of the period. It is None if the account was opened within the
+        # period. The statement then starts at 0, and its first line has the account's initial balance.
+        self._carried_balance = page.balance or 0
+        return self._part_from_page(page, [self._account_opened_line()] if page.balance is None else [])
 
     async def next_part(self) -> Statement | None:
         """Return the next part of the statement by time, or None after the last one."""
-        return self._part(await self._page_by_time(), []) if self._token else None
+        return self._part_from_page(await self._page_by_time(), []) if self._page_token else None
 
     async def by_value_date(self, at_index: int | None) -> Statement:
-        """Return the whole statement as of a log index, by default that of the period's closing, or the latest.
+        """Return the whole statement by value date, without what was recorded after the log index `at_index`.
+
+        The default index is that of the period's closing, but at most the index at which the account was read.
 
         A transfer without a value date counts when it was recorded. The statement begins with the balance that was
         recorded before the period. Transfers recorded outside the period are read only if their value date moves them
         across the period's start or end.
         """
         account, period = self._account, self._period
-        index = at_index or min(await self._find_closing() or account.index, account.index)
+        index = at_index or min(await self._read_closing_index() or account.index, account.index)
         if index > account.index:
             message = f"the log has not reached index {index} (it ends at {account.index})"
             raise BankError(Refusal(Code.OUT_OF_RANGE, "NOT_APPLIED", message, metadata={"index": str(account.index)}))
         if index < account.created_index:
-            raise self._opened_later(f"index {index}" if at_index else "this period")
-        before = await self._page(1, until=period.since_ns, until_index=index, newest_first=True, at_least=index)
-        balance, first, last = before.balance or 0, period.first_day, period.last_day
-        is_opened = period.day_of(account.created_ns) <= last
-        lines = [self._opening_line()] if is_opened and period.since_ns <= account.created_ns else []
-        for transfer in await self._dated_transfers(index):
+            raise self._opened_later_error(f"index {index}" if at_index else "this period")
+        # This page is read only for its `balance`: the recorded balance at the start of the period, or None if the
+        # account did not exist yet.
+        before = await self._read_page(1, until=period.since_ns, until_index=index, newest_first=True, at_least=index)
+        balance = before.balance or 0
+        first_day = period.first_day
+        last_day = period.last_day
+        existed_by_end = period.day_of(account.created_ns) <= last_day
+        lines = [self._account_opened_line()] if existed_by_end and period.since_ns <= account.created_ns else []
+        for transfer in await self._value_date_candidates(index):
             line = self._line(transfer, transfer.value_date)
+            # Correct the opening balance. It includes what was recorded before the period, but must include what is
+            # dated before the period. For November, a transfer recorded on 30 October with the value date 2 November is
+            # taken out. One recorded on 3 November with the value date 31 October is added.
             if transfer.time_ns < period.since_ns:
                 balance -= line.amount
-            if line.day < first:
+            if line.day < first_day:
                 balance += line.amount
-            elif line.day <= last:
+            elif line.day <= last_day:
                 lines.append(line)
-        if not (lines or balance or is_opened):
-            raise self._opened_later("this period")
+        # An account that was opened after the period has a statement only if transfers were backdated.
+        if not (lines or balance or existed_by_end):
+            raise self._opened_later_error("this period")
         lines.sort(key=lambda line: line.day)  # The sort is stable, so a day keeps the order of the log.
-        opening = balance
-        for place, line in enumerate(lines):
+        opening_balance = balance
+        for position, line in enumerate(lines):
             balance += line.amount
-            lines[place] = attrs.evolve(line, balance=balance)
-        late = (account.account,) if account.initial_balance and not is_opened else ()
-        return attrs.evolve(self._statement(opening, lines, index), by="value-date", late_openings=late)
+            lines[position] = attrs.evolve(line, balance=balance)
+        # Tell the caller if the figures lack the initial balance, because the account was opened after the period.
+        late_openings = (account.account,) if account.initial_balance and not existed_by_end else ()
+        return attrs.evolve(
+            self._statement(opening_balance, lines, index), by="value-date", late_openings=late_openings
+        )
 
     async def payments(self, index: int, is_wanted: _Filter, *, by_value_date: bool) -> list[tuple[Transfer, date]]:
-        """Return only the wanted transfers of the statement as of a log index, each with its day."""
-        period, day_of = self._period, lru_cache(maxsize=1)(self._period.day_of)
+        """Return the period's transfers that pass `is_wanted`, each with the day on which it counts.
+
+        They come in the order of the statement as of the log index `index`. No balances are computed.
+        """
+        period = self._period
+        day_of = lru_cache(maxsize=1)(self._period.day_of)  # All transfers of one log entry have the same time.
         if not by_value_date:
-            rows = await self._transfers([Conditions(since=period.since_ns, until=period.until_ns)], index, is_wanted)
+            rows = await self._read_transfers(
+                [Conditions(since=period.since_ns, until=period.until_ns)], index, is_wanted
+            )
             return [(row, day_of(row.time_ns)) for row in rows]
         first, last = period.first_day, period.last_day
-        dated = [(row, row.value_date or day_of(row.time_ns)) for row in await self._dated_transfers(index, is_wanted)]
+        dated = [
+            (row, row.value_date or day_of(row.time_ns)) for row in await self._value_date_candidates(index, is_wanted)
+        ]
         return sorted([pair for pair in dated if first <= pair[1] <= last], key=itemgetter(1))
 
-    async def _find_closing(self) -> int | None:
-        """Return the log index from which the period is closed, or None."""
+    async def _read_closing_index(self) -> int | None:
+        """Return the log index of the first closing that covers the whole period, or None if there is none."""
         until_ns = self._period.until_ns
         if not until_ns:
             return None
         call = calls.closed_periods_if_known(self._account.account, self._read)
-        closed, last_day = await run(self._client, call, self._page_s()), self._period.day_of(until_ns - 1)
-        return next((period.index for period in closed if period.last_day >= last_day), None)
+        closings = await run(self._client, call, self._next_timeout_s())
+        last_day = self._period.day_of(until_ns - 1)
+        return next((closing.index for closing in closings if closing.last_day >= last_day), None)
 
-    async def _dated_transfers(self, index: int, is_wanted: _Filter = lambda _: True) -> list[Transfer]:
+    async def _value_date_candidates(self, index: int, is_wanted: _Filter = lambda _: True) -> list[Transfer]:
         """Return the transfers recorded in the period, and those whose value date moves them into or across it."""
         since_ns, until_ns = self._period.since_ns, self._period.until_ns
         queries = [
-            Conditions(until=since_ns, value_date_min=self._period.first_day),
+            Conditions(until=since_ns, value_date_min=self._period.first_day),  # recorded earlier, but postdated
             Conditions(since=since_ns, until=until_ns),
         ]
-        if until_ns is not None:
+        if until_ns is not None:  # Add the transfers that were recorded later, but backdated.
             queries.append(Conditions(since=until_ns, value_date_max=self._period.last_day))
-        return await self._transfers(queries, index, is_wanted)
+        return await self._read_transfers(queries, index, is_wanted)
 
-    async def _transfers(self, queries: Iterable[Conditions], index: int, is_wanted: _Filter) -> list[Transfer]:
+    async def _read_transfers(self, queries: Iterable[Conditions], index: int, is_wanted: _Filter) -> list[Transfer]:
+        """Read all pages of each query as of a log index, and return the successful transfers that pass `is_wanted`."""
         transfers: list[Transfer] = []
         for query in queries:
-            query.update({"statuses": _PAID, "until_index": index, "at_least": index})
+            query.update({"statuses": _SUCCESSFUL, "until_index": index, "at_least": index})
             transfers += filter(is_wanted, (await self._next_page(**query)).transfers)
-            while self._token:
+            while self._page_token:
                 transfers += filter(is_wanted, (await self._next_page(**query)).transfers)
         return transfers
 
     async def _page_by_time(self) -> TransfersPage:
         period = self._period
-        return await self._next_page(since=period.since_ns, until=period.until_ns, statuses=_PAID, read=self._read)
+        return await self._next_page(
+            since=period.since_ns, until=period.until_ns, statuses=_SUCCESSFUL, read=self._read
+        )
 
     async def _next_page(self, **conditions: Unpack[Conditions]) -> TransfersPage:
-        page = await self._page(PAGE_RECORDS_MAX, **conditions)
-        self._token = page.next_page_token
+        page = await self._read_page(PAGE_RECORDS_MAX, **conditions)
+        self._page_token = page.next_page_token
         self._on_page(page)
-        self._lines += len(page.transfers)
-        if self._lines_max is not None and self._lines > self._lines_max:
+        self._transfers_read += len(page.transfers)
+        if self._lines_max is not None and self._transfers_read > self._lines_max:
             message = (
                 f"the statement has more than {self._lines_max:,} lines, which is the limit (take a shorter period)"
             )
             raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "STATEMENT_TOO_LONG", message))
         return page
 
-    async def _page(self, limit: int, **conditions: Unpack[Conditions]) -> TransfersPage:
-        call = history_call(self._account.account, limit, self._token, conditions)
-        return await run(self._client, call, self._page_s())
+    async def _read_page(self, limit: int, **conditions: Unpack[Conditions]) -> TransfersPage:
+        call = history_call(self._account.account, limit, self._page_token, conditions)
+        return await run(self._client, call, self._next_timeout_s())
 
-    def _part(self, page: TransfersPage, lines: list[StatementLine]) -> Statement:
-        index = min(self._closed_index or page.index, page.index)
-        part = self._statement(self._balance, [*lines, *map(self._line, page.transfers)], index)
-        self._balance = part.closing_balance
+    def _part_from_page(self, page: TransfersPage, lines: list[StatementLine]) -> Statement:
+        """Return the part with `lines` and then the page's transfers, and carry its closing balance forward."""
+        index = min(self._closing_index or page.index, page.index)
+        part = self._statement(self._carried_balance, [*lines, *map(self._line, page.transfers)], index)
+        self._carried_balance = part.closing_balance
         return part
 
     def _statement(self, opening: int, lines: list[StatementLine], index: int) -> Statement:
-        account, until_ns = self._account, self._period.until_ns
+        account = self._account
+        until_ns = self._period.until_ns
         return Statement(
             account.account,
             account.currency,
@@ -175,12 +215,13 @@ class StatementReader:
             timezone=self._period.zone,
         )
 
-    def _opening_line(self) -> StatementLine:
+    def _account_opened_line(self) -> StatementLine:
         time_ns, amount = self._account.created_ns, self._account.initial_balance
         day = self._period.day_of(time_ns)
         return StatementLine("account opened", day, time_ns, "", amount, amount, timezone=self._period.zone)
 
     def _line(self, transfer: Transfer, day: date | None = None) -> StatementLine:
+        """Return the line of a transfer. It counts on `day`, or by default on the day on which it was recorded."""
         is_debit = transfer.source == self._account.account
         return StatementLine(
             entry="reversal" if transfer.reverses else transfer.kind.value,
@@ -193,7 +234,8 @@ class StatementReader:
             timezone=self._period.zone,
         )
 
-    def _opened_later(self, when: str) -> AccountNotFound:
-        name, opened = self._account.account, f"{rfc3339(self._account.created_ns)[:-7]}Z"
+    def _opened_later_error(self, when: str) -> AccountNotFound:
+        name = self._account.account
+        opened = f"{rfc3339(self._account.created_ns)[:-7]}Z"  # cut from nanoseconds to milliseconds
         message = f"account {name} was opened on {opened}, after {when}"
         return AccountNotFound(Refusal(Code.NOT_FOUND, "ACCOUNT_NOT_FOUND", message))

@@ -1,4 +1,9 @@
-"""Split columns into validated requests. Responses stay in their compact form, one status byte per row."""
+"""Split the columns of `transfer_columns` into validated requests.
+
+Both classes here implement `Batch` (core/batches.py). For speed, they make no result object for each transfer. The
+result of a request is a list with one `Answer`: the response with its status byte for each row, or the error of the
+whole request.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from datetime import date
@@ -8,10 +13,10 @@ import attrs
 
 from bankd.client import legs
 from bankd.client.core.batches import Pace
-from bankd.client.core.call_errors import in_row
+from bankd.client.core.call_errors import with_row_number
 from bankd.client.core.pending import ClientCall
 from bankd.client.core.transactions import TransactionBatch, TransactionRow, gather, transaction_row
-from bankd.client.core.transfers import TransferBatch, check_batch_size, columns_of, judge_batch
+from bankd.client.core.transfers import TransferBatch, check_batch_size, columns_of, validate_batch
 from bankd.client.toolkit.argument_types import IntLike
 from bankd.core.columns import OPTIONAL
 from bankd.core.ledger import validation
@@ -31,8 +36,8 @@ class DatedBatch:
     """Valid transfers with value dates that travel as one request.
 
     A batch of transfers has no such column, so each row travels as a transaction of one leg, which the ledger records
-    as the same row (K23). The answer is turned into that of a batch of transfers.
-    `transfers` only makes their results, and is never sent.
+    exactly like a transfer (rule K23). `_sent` is that request, and its response is converted to the response for a
+    batch of transfers. `transfers` is never sent, and serves only to build the results.
     """
 
     transfers: TransferBatch
@@ -61,7 +66,8 @@ def dated_batches(part: SubmitTransfers, days: Sequence[str], first_row: int) ->
     """Yield the requests for valid transfers and their value dates, which may be empty. Raises InvalidArgument."""
     rows = [_transaction(part, row, day, first_row) for row, day in enumerate(days)]
     dates = [date.fromisoformat(day) if day else None for day in days]
-    part, first = attrs.evolve(part, optional={**part.optional, "value_date": dates}), 0
+    part = attrs.evolve(part, optional={**part.optional, "value_date": dates})
+    first = 0
     for sent in gather(rows, BATCH_LEGS_MAX):
         end = first + len(sent.transactions)
         yield DatedBatch(TransferBatch(part.slice(first, end)), sent)
@@ -73,7 +79,7 @@ def _transaction(part: SubmitTransfers, row: int, day: str, first_row: int) -> T
     try:
         return transaction_row([legs.transfer(source, target, amount, **values)], tx_id, "", "", day, None)
     except InvalidArgument as error:
-        raise in_row(error, first_row + row) from None
+        raise with_row_number(error, first_row + row) from None
 
 
 def _detail(done: TransactionDone) -> RowDetail:
@@ -103,20 +109,21 @@ def batches(
     columns: SubmitTransfers, batch_size: IntLike, make_ids: Callable[[int], list[str]]
 ) -> list[ColumnBatch | DatedBatch]:
     """Return the requests for all rows. If `columns` has no ids, they are made. Raises InvalidArgument."""
-    batch_size, made = check_batch_size(batch_size), list[ColumnBatch | DatedBatch]()
+    batch_size = check_batch_size(batch_size)
+    requests = list[ColumnBatch | DatedBatch]()
     for first in range(0, len(columns.amounts), batch_size):
         part = columns.slice(first, first + batch_size)
         tx_ids = part.tx_ids or make_ids(len(part.amounts))
         optional = {name: values for name, values in part.optional.items() if any(values)}
         days = optional.pop("value_date", None)
         part = attrs.evolve(columns_of(tx_ids, part.sources, part.targets, part.amounts), optional=optional)
-        if (refusal := judge_batch(part, first, has_made_ids=not columns.tx_ids)) is not None:
+        if (refusal := validate_batch(part, first, has_made_ids=not columns.tx_ids)) is not None:
             raise to_error(_with_column(refusal, columns))
         try:
-            made += [ColumnBatch(TransferBatch(part))] if days is None else dated_batches(part, days, first)
+            requests += [ColumnBatch(TransferBatch(part))] if days is None else dated_batches(part, days, first)
         except InvalidArgument as error:
             raise to_error(_with_column(error.refusal, columns)) from None
-    return made
+    return requests
 
 
 def _with_column(refusal: Refusal, columns: SubmitTransfers) -> Refusal:
@@ -124,6 +131,7 @@ def _with_column(refusal: Refusal, columns: SubmitTransfers) -> Refusal:
     if "row" not in refusal.metadata:
         return refusal
     row = int(refusal.metadata["row"])
+    # Any reason that is not listed below is about an account, and does not say which of the two.
     is_source_valid = validation.are_customers([columns.sources[row]])
     name = {
         validation.CLIENT_TX_ID_MISSING: "tx_ids",

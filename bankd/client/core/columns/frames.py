@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     import polars as pl
 
 _Kind = Literal["text", "integer", "flag", "time", "day"]  # A time is given in nanoseconds.
-_Columns = Mapping[str, tuple[_Kind, Callable[[Any], object]]]
+_Columns = Mapping[str, tuple[_Kind, Callable[[Any], object]]]  # by name: the type, and the getter of a row's value
 
 
 def _fields(kind: _Kind, *names: str) -> _Columns:

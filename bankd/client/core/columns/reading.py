@@ -1,4 +1,4 @@
-"""Turn the columns that a program passes into lists of plain str and int, or raise an error that names column and row.
+"""Convert the arguments of `transfer_columns` to lists of plain str and int. An error names the column and the row.
 
 A column of numpy, pandas, Polars or Arrow is known by the method that makes a list of it, so none of these libraries is
 imported. The values follow the rules of single arguments (toolkit/arguments.py): no number is taken for an id, and
@@ -60,6 +60,7 @@ def _as_list(name: str, given: Any) -> list[Any] | None:
         given = _in_microseconds(given)
     elif getattr(getattr(given, "dtype", None), "kind", None) in _TIME_KINDS:
         raise TypeError(f"{name} is a column of times ({given.dtype}), not of {_wanted(name)}")
+    # Only a dictionary-encoded column of Arrow has an `index_type`. Decode such a column first.
     if hasattr(getattr(given, "type", None), "index_type") and hasattr(given, "to_pylist"):
         given = given.cast(given.type.value_type)  # Arrow takes 50 times as long to list a dictionary
     for method in () if isinstance(given, memoryview) else _TO_LIST:
@@ -92,6 +93,7 @@ def _count_rows(lists: Mapping[str, list[Any]]) -> int:
 
 def _check_indexes(given: Mapping[str, Any]) -> None:
     """Refuse Series with different indexes. pandas would pair their values by label, but we pair them by position."""
+    # If pandas is not imported, no argument is a Series, and `isinstance(x, ())` is always false.
     series = getattr(sys.modules.get("pandas"), "Series", ())
     indexes = [(name, one.index) for name, one in given.items() if isinstance(one, series)]
     for name, index in indexes[1:]:
@@ -104,7 +106,10 @@ def _check_indexes(given: Mapping[str, Any]) -> None:
 
 
 def _convert_column(name: str, values: list[Any]) -> list[Any]:
-    """Return a column whose values all have exactly the type that it needs."""
+    """Return a column whose values all have exactly the type that it needs.
+
+    In an optional column, a missing value becomes `kind()`, which is "" or 0.
+    """
     kind, convert = _converter(name)
     if list(map(type, values)).count(kind) == len(values):
         return values
@@ -141,26 +146,26 @@ def _is_missing(value: object) -> bool:
     return type(value).__name__ in _MISSING_TYPES or (isinstance(value, float) and value != value)
 
 
-def _amount(place: str, value: object) -> int:
+def _amount(location: str, value: object) -> int:
     try:
-        return whole(place, value, " of minor units")
+        return whole(location, value, " of minor units")
     except TypeError as error:
         is_inexact = hasattr(value, "as_integer_ratio") and not isinstance(value, bool)
         raise TypeError(f"{error}{_INEXACT if is_inexact else ''}") from None
 
 
-def _day(place: str, value: object) -> str:
+def _day(location: str, value: object) -> str:
     """Convert a value date. A naive datetime at midnight counts as a date, because pandas stores dates that way."""
     if isinstance(value, datetime) and value.tzinfo is None and value.time() == time():
         value = value.date()
-    return day(place, value)
+    return day(location, value)
 
 
-def _text(place: str, value: object) -> str:
+def _text(location: str, value: object) -> str:
     try:
-        return value.decode() if isinstance(value, bytes) else text(place, value)
+        return value.decode() if isinstance(value, bytes) else text(location, value)
     except UnicodeDecodeError:
-        raise TypeError(f"{place} has bytes that are not UTF-8: {value!r:.64}") from None
+        raise TypeError(f"{location} has bytes that are not UTF-8: {value!r:.64}") from None
     except TypeError as error:
         is_number = hasattr(value, "__float__") and not isinstance(value, bool)
         raise TypeError(f"{error}{_NUMBER_AS_TEXT if is_number else ''}") from None

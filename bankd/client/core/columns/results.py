@@ -1,4 +1,8 @@
-"""Define the result of `transfer_columns`. It keeps the answers as they came, and makes a column when it is read."""
+"""Define the result of `transfer_columns`, the bulk method that takes its transfers as columns.
+
+The result keeps each request with its `Answer`: either the response, which has one outcome byte for each row, or the
+error of the whole request. A column such as `statuses` is built only when it is first read.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property

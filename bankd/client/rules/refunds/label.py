@@ -4,6 +4,9 @@ Suppose that one transaction tops up a wallet with 50, and pays a price of 30 fr
 like a shop that receives 50 and passes on a fee of 30. Reversing the 30 gives the same rows in both cases, so a
 `Payment` counts it as refunded only if the reversal has this label. The label names no account, because both sides of a
 leg can read it.
+
+refunds/requests.py adds the label with `is_wanted` and `added_to`. payments/reader.py reads it with `legs_in_doubt` and
+`paid_to_payers`. A *tenant* is a caller that may read only the accounts with certain prefixes.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -24,28 +27,33 @@ TO_PAYER: Final = "payer"
 
 
 def added_to(labels: Mapping[str, TextLike] | None) -> Mapping[str, TextLike] | None:
-    """Return the caller's labels with this one, if there is room."""
+    """Return the caller's labels plus `bankd.refund`, or unchanged if that would exceed the limits on labels."""
     has_room = labels_fit(update_labels(packed_labels(labels), pack_labels({LABEL: TO_PAYER})))
     return {LABEL: TO_PAYER, **(labels or {})} if has_room else labels
 
 
 def is_wanted(part: Part, plan: Plan, recorded: Transaction | None) -> bool:
-    """Whether a refund gets the label. `recorded` is its first try, whose choice a retry must repeat."""
+    """Whether a refund gets the label. `recorded` is its first try, whose choice a retry must repeat.
+
+    A new refund gets the label if it pays an account that the caller has named as `payer`, and that was a net payee of
+    the original. `part` has the selected legs of the original, and `plan` the amount to reverse of each.
+    """
     if recorded is not None:
         return recorded.labels.get(LABEL) == TO_PAYER
     if part.named_payers is None:
         return False
     if not has_all_legs(part.original):  # A tenant cannot see whether a hidden leg is a top-up.
         return True
-    kept = _gains(add_up([*filter(is_charge, part.original.legs)]))
-    return any(account in kept and account in part.named_payers for account in _gains(sums_of_plan(plan)))
+    net_payees = _gains(add_up([*filter(is_charge, part.original.legs)]))
+    return any(account in net_payees and account in part.named_payers for account in _gains(sums_of_plan(plan)))
 
 
 def legs_in_doubt(legs: Sequence[Transfer]) -> list[Transfer]:
     """Return the legs of a transaction that count as refunded only if their refunds have the label."""
     charges = [*filter(is_charge, legs)]
-    got_back, kept = _gains(sums_of_plan([(leg, leg.reversed) for leg in charges])), _gains(add_up(charges))
-    return [leg for leg in charges if leg.reversed and leg.source in got_back and leg.source in kept]
+    got_back = _gains(sums_of_plan([(leg, leg.reversed) for leg in charges]))
+    net_payees = _gains(add_up(charges))
+    return [leg for leg in charges if leg.reversed and leg.source in got_back and leg.source in net_payees]
 
 
 def paid_to_payers(refund: Sequence[Transfer]) -> dict[str, int]:
@@ -55,4 +63,5 @@ def paid_to_payers(refund: Sequence[Transfer]) -> dict[str, int]:
 
 
 def _gains(of_currencies: Iterable[Sum]) -> dict[str, int]:
+    """Return the net gain of each account that got more than it paid."""
     return {name: sums.change(name) for sums in of_currencies for name in sums.got if sums.change(name) > 0}

@@ -7,6 +7,9 @@
 | any other | the proceeds of an exchange | The refund is refused. |
 
 Legs of the last two kinds are called *incomes*. This module does no I/O.
+
+selection.py uses these functions for `reverse_transaction(payer=...)`. `payers` are the accounts that `payer` names,
+and `charges` are the legs of the original that moved money and are not refunds.
 """
 
 from collections import Counter
@@ -27,24 +30,26 @@ def incomes_of(payers: Collection[str], charges: Sequence[Transfer]) -> list[Tra
     This traces the payer's money through `charges`, which must be in the order of the transaction. A leg that only
     returns that money, such as a cashback, is not an income.
     """
-    sums = {of_currency.currency: of_currency for of_currency in add_up(charges)}
+    sums = {currency_sum.currency: currency_sum for currency_sum in add_up(charges)}
     # For each account: how much of the payer's money it has received, and how much of that it has returned.
-    reached, returned = Counter[str](), Counter[str]()
-    from_others, incomes = set[tuple[str, int]](), []
+    received, returned = Counter[str](), Counter[str]()
+    third_party_legs = set[tuple[str, int]]()  # (target, amount) of the legs that carry none of the payer's money
+    incomes = []
     for leg in charges:
-        giver, of_currency = leg.source, sums[leg.currency]
+        giver = leg.source
+        currency_sum = sums[leg.currency]
         if giver in payers:
-            reached[leg.target] += leg.amount
+            received[leg.target] += leg.amount
         elif leg.target not in payers:
-            reached[leg.target] += min(leg.amount, reached[giver])
-            if not reached[giver]:
-                from_others.add((leg.target, leg.amount))
+            received[leg.target] += min(leg.amount, received[giver])
+            if not received[giver]:
+                third_party_legs.add((leg.target, leg.amount))
         else:
             # The source may be forwarding a top-up, if it received exactly this amount from a third party, or if it
             # kept less than third parties gave it.
-            of_others = of_currency.got.get(giver, 0) - reached[giver]
-            may_pass_on = (giver, leg.amount) in from_others or 0 <= of_currency.change(giver) < of_others
-            if may_pass_on or returned[giver] + leg.amount > reached[giver]:
+            third_party_total = currency_sum.got.get(giver, 0) - received[giver]
+            may_pass_on = (giver, leg.amount) in third_party_legs or 0 <= currency_sum.change(giver) < third_party_total
+            if may_pass_on or returned[giver] + leg.amount > received[giver]:
                 incomes.append(leg)
             else:
                 returned[giver] += leg.amount
@@ -53,16 +58,16 @@ def incomes_of(payers: Collection[str], charges: Sequence[Transfer]) -> list[Tra
 
 def doubt_about(payers: Collection[str], incomes: Sequence[Transfer], selected: Sequence[Transfer]) -> str:
     """Return why it is unsafe to reverse the `selected` legs without the `incomes`, or "" if it is safe."""
-    by_giver = {leg.source: leg for leg in incomes}
-    by_currency = {leg.currency: leg for leg in incomes}
+    income_by_source = {leg.source: leg for leg in incomes}
+    income_by_currency = {leg.currency: leg for leg in incomes}
     payees = {leg.target for leg in paid_by(payers, selected)}
     for leg in selected:
-        if income := by_giver.get(leg.target):
+        if income := income_by_source.get(leg.target):
             return _doubt(income, f"leg {leg.leg} may have paid for it")
         # A leg to a payee of the payer is a subsidy. A leg to any other account may be the fee of a top-up.
-        if (income := by_giver.get(leg.source)) and leg.target not in payees:
+        if (income := income_by_source.get(leg.source)) and leg.target not in payees:
             return _doubt(income, f"leg {leg.leg} may belong to it")
-        if income := next((one for code, one in by_currency.items() if code != leg.currency), None):
+        if income := next((one for code, one in income_by_currency.items() if code != leg.currency), None):
             return _doubt(income, f"leg {leg.leg}, in another currency, may have been exchanged for it")
     return ""
 

@@ -10,6 +10,10 @@ what is left. The client can: a full reversal leaves nothing, so if something is
 The client also splits an amount among the legs of a transaction: last first, or pro rata (shares.py). The ledger
 records only the resulting legs, not the arguments of the refund. So a call counts as a retry if the recorded legs
 reverse only legs that the call selects, and give the payers exactly the call's amount.
+
+A `Refund` has the caller's arguments, and a `Part` the legs of the original that they select (selection.py). A
+*reservation* is a transaction with a hold for each of several sources, and its *settlement* captures these holds. The
+*excess* is what a settlement charges on top of the holds.
 """
 
 from collections.abc import Collection, Sequence
@@ -72,6 +76,7 @@ def plan_reversal(
     if refund.payer is not None and not refund.pro_rata:
         left = [(leg, rest) for leg, rest in left if leg.source in payers and leg.target not in payers]
     most = _net_refund(payers, left)
+    # `most` is the largest amount that the payers can still get back.
     if most <= 0 and (refund.pro_rata or refund.payer is not None or part.party != WHOLE_BANK):
         who = "the payers" if refund.payer is None else "the payer"
         raise not_reversed(part.original.tx_id, f"{who} of {part.name} would get nothing back", refund.amount)
@@ -87,7 +92,10 @@ def plan_reversal(
 
 
 def _plan_of_retry(part: Part, refund: Refund, recorded: Transaction, payers: Collection[str]) -> Plan:
-    """Return the recorded amounts if the call is a retry. Otherwise raise IdConflict, or leave that to the ledger."""
+    """Return the recorded amounts if the call is a retry, and otherwise raise IdConflict.
+
+    For a full refund without arguments, return [] instead of raising. The ledger then reports the conflict.
+    """
     paid = {leg.tx_id: leg for leg in part.paid}
     if not all(leg.reverses in paid for leg in recorded.legs):
         if refund == Refund():  # The ledger names the fields that differ.
@@ -147,7 +155,8 @@ def too_much(part: Part, left: int, amount: int) -> InvalidReversal:
 
 def _take_in_order(left: Plan, amount: int) -> Plan:
     """Take what is left of each leg until the total is `amount`."""
-    plan, missing = [], amount
+    plan = []
+    missing = amount
     for leg, available in left:
         if missing > 0:
             plan.append((leg, min(available, missing)))
@@ -173,20 +182,25 @@ def _sort_by_source(left: Plan, settlement: Transaction, reservation: Transactio
     a customer would get free credit back before the credit that she has paid for.
     """
     holds = [leg for leg in reservation.legs if leg.kind is LegKind.HOLD] if reservation else []
-    numbers = {hold.tx_id: hold.leg for hold in holds}
-    later_holds = iter(holds)  # A reservation may name a source twice.
-    has_hidden_sources = reservation is not None and not has_all_legs(reservation)  # A payee sees no hold of 0 (K49).
-    places: dict[str, int | None] = {}
+    hold_positions = {hold.tx_id: hold.leg for hold in holds}
+    # A reservation may name a source twice, so each transfer searches on from the last match.
+    later_holds = iter(holds)
+    # A payee that may read only its own accounts does not see the holds that reserved nothing (rule K49).
+    has_hidden_sources = reservation is not None and not has_all_legs(reservation)
+    positions: dict[str, int | None] = {}  # for each leg, the number of its source's hold in the reservation
     for leg in settlement.legs:
         if leg.kind is LegKind.CAPTURE:
-            places[leg.tx_id] = numbers.get(leg.hold)
+            positions[leg.tx_id] = hold_positions.get(leg.hold)
         elif has_hidden_sources and leg.kind is LegKind.TRANSFER and not leg.force:
-            places[leg.tx_id] = holds[0].legs - (leg.legs - leg.leg)  # The chain is last, with a leg for each source.
+            # The settlement ends with one transfer for each source. So the n-th leg from its end belongs to the n-th
+            # hold from the end of the reservation. In a row, `leg` is its number, and `legs` the count in its
+            # transaction.
+            positions[leg.tx_id] = holds[0].legs - (leg.legs - leg.leg)
         elif leg.kind in (LegKind.TRANSFER, LegKind.EMPTY):
-            places[leg.tx_id] = next((hold.leg for hold in later_holds if hold.source == leg.source), None)
-    if None in places.values():
+            positions[leg.tx_id] = next((hold.leg for hold in later_holds if hold.source == leg.source), None)
+    if None in positions.values():
         return left
-    return sorted(left, key=lambda rest: places[rest[0].tx_id] or 0, reverse=True)
+    return sorted(left, key=lambda rest: positions[rest[0].tx_id] or 0, reverse=True)
 
 
 def check_left(original: Transfer, amount: int) -> None:
@@ -196,8 +210,11 @@ def check_left(original: Transfer, amount: int) -> None:
         raise not_reversed(original.tx_id, f"transfer {original.tx_id} {moved}", amount, is_nothing_left=True)
 
 
-def with_limit(original: Transfer, refused: Transfer, error: BankError) -> BankError:
-    """Name the limit if that is why a reversal was refused. The ledger records only that nothing could be returned."""
+def with_reversal_limit(original: Transfer, refused: Transfer, error: BankError) -> BankError:
+    """Return a clearer error if a reversal was refused because the original has REVERSALS_MAX reversals already.
+
+    The ledger records only that nothing could be returned. Any other error is returned unchanged.
+    """
     rest = original.amount - original.reversed
     if not isinstance(error, InvalidReversal) or error.left or not rest or len(original.reversals) < REVERSALS_MAX:
         return error

@@ -1,4 +1,14 @@
-"""Check the arguments of a refund, and select the legs that they name. This module does no I/O."""
+"""Check the arguments of a refund, and select the legs that they name. This module does no I/O.
+
+`Refund` has the arguments of `reverse_transaction`. `select` applies them to the *original*, the transaction that is
+refunded, and returns a `Part`. reversals.py then works out the amount of each leg.
+
+- A `Party` is one account, all accounts with a prefix, or the whole bank. It *stands for* the whole payment if every
+  leg that moved money touches it, or if it owns all accounts that paid more than they got.
+- An *income* is money that the payer received in the original from others, such as a top-up (price.py). An income is
+  not part of the payer's *price*, and is not reversed.
+- A *waterfall* is a payment that fills several targets in order.
+"""
 
 from collections.abc import Sequence
 from typing import Final, Self, TypeAlias
@@ -27,12 +37,12 @@ PayerLike: TypeAlias = TextLike | Sequence[TextLike] | Prefix
 class Refund:
     """The arguments of `reverse_transaction` that say how much it pays back."""
 
-    amount: int | None = None
-    pro_rata: bool = False
-    currency: str | None = None
-    account: str | None = None
-    prefix: str | None = None
-    payer: tuple[str, ...] | Prefix | None = None
+    amount: int | None = None  # what the payers get back, in minor units; None means all that is left
+    pro_rata: bool = False  # Every leg returns the same fraction.
+    currency: str | None = None  # of `amount`, with `pro_rata`
+    account: str | None = None  # selects only the legs from or to this account
+    prefix: str | None = None  # the same for all accounts with this prefix
+    payer: tuple[str, ...] | Prefix | None = None  # who gets `amount`; None means all who paid more than they got
 
     @classmethod
     def of(
@@ -193,6 +203,7 @@ def needs_pro_rata(part: Part, refund: Refund) -> bool:
 
 
 def _part_of(whole: Part, party: Party) -> Part:
+    """Narrow `whole` to the legs of a party. Raises InvalidArgument if these cannot be refunded alone."""
     if party.stands_for(whole.legs):
         return whole
     part = attrs.evolve(whole, party=party)
@@ -221,7 +232,8 @@ def _why_inseparable(own: Sequence[Transfer], paid: Sequence[Transfer]) -> str:
         return f"the money would go to {min(gainers)}, which is not a payer"
     # Net payers of this part do not count as its payees. So a cashback does not make the buyer a payee of the seller's
     # part, whereas she is the payee of a part that only tops her up, such as a voucher.
-    payees, own_ids = {leg.target for leg in own} - own_payers, {leg.tx_id for leg in own}
+    payees = {leg.target for leg in own} - own_payers
+    own_ids = {leg.tx_id for leg in own}
     for leg in paid:
         if leg.source in payees and leg.tx_id not in own_ids:
             return f"{leg.source} passed money on to {leg.target}"

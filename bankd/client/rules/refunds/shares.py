@@ -1,4 +1,4 @@
-"""Scale the legs of a payment by one fraction, and round them to minor units.
+"""Compute a pro rata refund: scale the legs of a payment by one fraction, and round them to minor units.
 
 If each leg were rounded alone, the payers would get a cent too much or too little, and a clearing account would not
 return to 0. So the legs are rounded together, as a flow in a graph:
@@ -24,6 +24,7 @@ from bankd.client.results import Transfer
 Node = tuple[str, int]  # an account and the number of its phase
 Step = tuple[int, int]  # the number of an edge, and 1 to go along it or -1 to go against it
 
+# The two sink nodes. No account has an empty id, so they collide with no other node.
 PAYERS: Final = ("", 0)
 OTHERS: Final = ("", 1)
 
@@ -34,8 +35,10 @@ class Edge(NamedTuple):
     flow: int
 
 
-def pro_rata(legs: Sequence[Transfer], payers: Collection[str], amount: int, most: int) -> list[int]:
-    """Return `amount / most` of what is left of each leg. `most` is what is left for the `payers`, who get `amount`.
+def pro_rata(legs: Sequence[Transfer], payers: Collection[str], amount: int, refundable: int) -> list[int]:
+    """Return the fraction `amount / refundable` of what is left of each leg, in minor units.
+
+    `refundable` is the most that the `payers` can still get back. Together they get exactly `amount`.
 
     The legs come in the order in which they are paid back, and something is left of each.
     """
@@ -43,26 +46,30 @@ def pro_rata(legs: Sequence[Transfer], payers: Collection[str], amount: int, mos
     # such as a cashback, concurrent refunds could together give them a cent too much. So one leg is always rounded up.
     # That leg is exhausted first, and the ledger then refuses the refund that would overpay.
     rounded_up = len(legs) - 1 if any(leg.target in payers for leg in legs) else None
-    flows = _round(_edges(legs, payers, amount), most, rounded_up)
-    return [flow // most for flow in flows[: len(legs)]]
+    flows = _round(_edges(legs, payers, amount), refundable, rounded_up)
+    return [flow // refundable for flow in flows[: len(legs)]]
 
 
 def _edges(legs: Sequence[Transfer], payers: Collection[str], amount: int) -> list[Edge]:
     """Return the edges of the legs, and then those of the balances."""
-    of_legs, of_balances = [], []
-    balances, phases, last_signs = Counter[str](), Counter[str](), dict[str, int]()
+    leg_edges, balance_edges = [], []
+    balances = Counter[str]()
+    phases = Counter[str]()
+    last_signs = dict[str, int]()  # -1 if the account paid in its last leg, and 1 if it received
     for leg in legs:
         flow = (leg.amount - leg.reversed) * amount
         for account, sign in (leg.source, -1), (leg.target, 1):
             if last_signs.setdefault(account, sign) != sign:
-                of_balances.append(Edge((account, phases[account]), (account, phases[account] + 1), balances[account]))
+                balance_edges.append(
+                    Edge((account, phases[account]), (account, phases[account] + 1), balances[account])
+                )
                 phases[account] += 1
                 last_signs[account] = sign
             balances[account] += sign * flow
-        of_legs.append(Edge((leg.source, phases[leg.source]), (leg.target, phases[leg.target]), flow))
+        leg_edges.append(Edge((leg.source, phases[leg.source]), (leg.target, phases[leg.target]), flow))
     for account, balance in balances.items():
-        of_balances.append(Edge((account, phases[account]), PAYERS if account in payers else OTHERS, balance))
-    return of_legs + of_balances
+        balance_edges.append(Edge((account, phases[account]), PAYERS if account in payers else OTHERS, balance))
+    return leg_edges + balance_edges
 
 
 def _round(edges: Sequence[Edge], unit: int, rounded_up: int | None) -> list[int]:
@@ -75,9 +82,12 @@ def _round(edges: Sequence[Edge], unit: int, rounded_up: int | None) -> list[int
     for start, steps in fractional.items():
         while steps:
             cycle = _find_cycle(start, edges, fractional)
+            # How much can be pushed along the cycle, or against it, until the first edge reaches a multiple of `unit`.
+            # With a unit of 10, an edge along the cycle with the flow 23 allows 7 forward, and 3 backward.
             forward = min([-sign * flows[number] % unit for number, sign in cycle])
             backward = min([sign * flows[number] % unit for number, sign in cycle])
             shorter = 1 if forward <= backward else -1
+            # Make the smaller change, unless the cycle has the edge `rounded_up`, which must grow.
             direction = next((sign for number, sign in cycle if number == rounded_up), shorter)
             for number, sign in cycle:
                 flows[number] += sign * (forward if direction > 0 else -backward)
