@@ -2,6 +2,9 @@
 
 Details that only a leader knows, such as round-trip times and when a member was last heard from, come from the leader.
 Without a leader, they come from the node with the highest term. This module does no I/O.
+
+`view_of` builds the `ClusterView`, and `checks_of` runs the checks on it. A check is printed as its name followed by
+its detail, as in "n2 does not answer". That is why most texts here have no subject.
 """
 
 from collections.abc import Iterable, Sequence
@@ -13,9 +16,11 @@ from bankd.base.text.units import byte_size, format_money, rough_duration
 from bankd.errors import BankError, Code, NotAllowed, Refusal, Unavailable
 from bankd.status import ClockStatus, ClockVerdict, HoldsStatus, MemberStatus, NodeStatus
 
+# The errors that are shown for a member whose status was never requested.
 NOT_ASKED: Final = Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "there was no time to ask it", retryable=True)
 NO_ADDRESS: Final = attrs.evolve(NOT_ASKED, message="the node that was asked has moved, and has not reached it since")
-# A node without data refuses every connection with one of these reasons. With the second, it has heard of a bank.
+# A node with an empty data directory refuses every connection with one of these reasons. It either waits to bootstrap a
+# new bank, or has heard of an existing bank and waits to join it.
 WAITS_TO_BEGIN: Final = "WAITS_TO_BEGIN"
 WAITS_TO_JOIN: Final = "WAITS_TO_JOIN"
 WAITING_REASONS: Final = frozenset({WAITS_TO_BEGIN, WAITS_TO_JOIN})
@@ -34,8 +39,8 @@ class NodeView:
 
     name: str  # the address, if no node knows the id
     address: str
-    member: MemberStatus | None
-    status: NodeStatus | None
+    member: MemberStatus | None  # its entry in `ClusterView.latest_status`; None if it is not listed there
+    status: NodeStatus | None  # what the node reports about itself
     error: BankError | None
     endpoint: str  # where it was asked: `address`, or a given endpoint that leads to it, such as a published port
 
@@ -50,7 +55,7 @@ class NodeView:
 
     @property
     def refilling(self) -> str:
-        """Why the node lost data and waits for a leader to refill it, or "". It counts for no quorum meanwhile.
+        """Why the node lost data and waits for the leader to resend it, or "". It counts for no quorum meanwhile.
 
         Its own status has priority over the leader's.
         """
@@ -80,11 +85,14 @@ class NodeView:
 
     @property
     def applied(self) -> int:
+        """The node's applied log index, or 0 if it did not answer."""
         return self.status.applied_index if self.status else 0
 
 
 @attrs.frozen
 class ClusterView:
+    """All nodes of a cluster, sorted by name. At least one of them has returned a status."""
+
     nodes: tuple[NodeView, ...]
     latest_status: NodeStatus  # of the leader, or else of the node with the highest term
 
@@ -103,6 +111,7 @@ class ClusterView:
 
     @property
     def reached(self) -> list[NodeStatus]:
+        """The statuses of the nodes that answered."""
         return [node.status for node in self.nodes if node.status is not None]
 
     @property
@@ -127,19 +136,19 @@ class ClusterView:
 
     @property
     def shows_bank(self) -> bool:
-        """Whether the statuses include bank-wide figures. Nodes hide these from a caller with read prefixes."""
+        """Whether the statuses include bank-wide figures. A caller that may read only some accounts gets none."""
         return all(status.digest for status in self.reached)
 
     @property
     def imbalance(self) -> int:
-        """The largest imbalance of any node. It must be 0."""
+        """The sum of all balances, on the node where it is furthest from 0. It must be 0."""
         return max((status.imbalance for status in self.reached), key=abs)
 
     @property
     def sum_in_words(self) -> str:
         """The sum of all balances, formatted for display. With currencies, it is "0" or the first nonzero sum."""
-        sums = [one for status in self.reached for one in status.sums or ()]
-        if wrong := next((one for one in sums if one.imbalance), None):
+        sums = [total for status in self.reached for total in status.sums or ()]
+        if wrong := next((total for total in sums if total.imbalance), None):
             return format_money(wrong.imbalance, wrong.exponent, wrong.currency)
         return "0" if sums and not self.imbalance else format_money(self.imbalance)
 
@@ -196,13 +205,17 @@ def checks_of(view: ClusterView) -> list[Check]:
 
 
 def check_reached(node: NodeView) -> Check:
-    status, why = node.status, problem_of(node)
+    status = node.status
+    problem = problem_of(node)
     if status is None:
-        return Check(node.name, False, why)
-    if why:  # A slow disk is only a warning, but may be the cause of the failure.
-        slow_disk = [one.text for one in status.shortages if one.resource == "log" and not one.refuses_writes]
-        return Check(node.name, False, "; ".join([why, *slow_disk]))
-    answers, warning = f"answers ({status.role}, applied {status.applied_index})", warning_of(node)
+        return Check(node.name, False, problem)
+    if problem:  # A slow disk is only a warning, but may be the cause of the failure.
+        slow_disk = [
+            shortage.text for shortage in status.shortages if shortage.resource == "log" and not shortage.refuses_writes
+        ]
+        return Check(node.name, False, "; ".join([problem, *slow_disk]))
+    answers = f"answers ({status.role}, applied {status.applied_index})"
+    warning = warning_of(node)
     return Check(node.name, True, f"{answers}, but {warning}" if warning else answers, warns=bool(warning))
 
 
@@ -212,7 +225,8 @@ def problem_of(node: NodeView) -> str:
         return why_unreachable(node)
     if why := why_not_counted(node):
         return why
-    if refusing := _shortages(node, refuses_writes=True):  # first: without a history file it may never catch up
+    # Check this before `catches_up`: a node that cannot read a history file may never catch up.
+    if refusing := _shortages(node, refuses_writes=True):
         return refusing
     if node.status.catches_up:
         return f"applies its log, and answers no calls yet (applied {node.status.applied_index})"
@@ -255,6 +269,7 @@ def log_time_warning(clock: ClockStatus | None) -> str:
 
 
 def _shortages(node: NodeView, *, refuses_writes: bool) -> str:
+    """Join the resource problems that a node reports: either those that stop writes, or the mere warnings."""
     shortages = () if node.status is None else node.status.shortages
     return "; ".join(shortage.text for shortage in shortages if shortage.refuses_writes is refuses_writes)
 
@@ -299,18 +314,18 @@ def unfinished_change(latest_status: NodeStatus) -> str:
     arriving, leaving = (
         [one for one in latest_status.members if one.change == change] for change in ("arriving", "leaving")
     )
-    behind = [one for one in arriving if latest_status.role == "leader" and one.match_index < latest_status.last_index]
-    waits = [f"; {one.node_id} has written {one.match_index} of {latest_status.last_index} entries" for one in behind]
+    lagging = [one for one in arriving if latest_status.role == "leader" and one.match_index < latest_status.last_index]
+    waits = [f"; {one.node_id} has written {one.match_index} of {latest_status.last_index} entries" for one in lagging]
     match [one.node_id for one in arriving], [one.node_id for one in leaving]:
         case [new], []:
-            opposite = f"remove-node {new}"
+            undo_command = f"remove-node {new}"
         case [], [old]:
-            opposite = f"add-node {old}"
+            undo_command = f"add-node {old}"
         case [new], [old]:
-            opposite = f"replace-node {new} {old}"
+            undo_command = f"replace-node {new} {old}"
         case _:
-            opposite = ""
-    hint = f" (to cancel it: bankctl cluster {opposite})" if opposite else ""
+            undo_command = ""
+    hint = f" (to cancel it: bankctl cluster {undo_command})" if undo_command else ""
     return f"a membership change is not finished: {', '.join(changing)}{''.join(waits)}{hint}"
 
 
@@ -337,18 +352,18 @@ def check_leader(view: ClusterView) -> Check:
     leader_id, term = view.leader_id, view.latest_status.term
     if leader_id is None:
         return Check("leader", False, f"none (term {term})")
-    inside = [node.status for node in view.nodes if node.status is not None and not node.outside]
-    others = [status.node_id for status in inside if (status.leader_id, status.term) != (leader_id, term)]
-    if others:
-        return Check("leader", False, f"{leader_id} leads term {term}, but not according to {', '.join(others)}")
+    accepted = [node.status for node in view.nodes if node.status is not None and not node.outside]
+    disagreeing = [status.node_id for status in accepted if (status.leader_id, status.term) != (leader_id, term)]
+    if disagreeing:
+        return Check("leader", False, f"{leader_id} leads term {term}, but not according to {', '.join(disagreeing)}")
     return Check("leader", True, f"{leader_id}, term {term}")
 
 
 def check_sum(view: ClusterView) -> Check:
     """Check that the balances add up to 0: for each currency if the nodes report that, and in total."""
-    sums = [one for status in view.reached for one in status.sums or ()]
-    if wrong := list({one.currency: one for one in sums if one.imbalance}.values()):
-        shown = [format_money(one.imbalance, one.exponent, one.currency) for one in wrong[:WRONG_SUMS_SHOWN]]
+    sums = [total for status in view.reached for total in status.sums or ()]
+    if wrong := list({total.currency: total for total in sums if total.imbalance}.values()):
+        shown = [format_money(total.imbalance, total.exponent, total.currency) for total in wrong[:WRONG_SUMS_SHOWN]]
         more = ", and more" if len(wrong) > WRONG_SUMS_SHOWN else ""
         return Check("sum", False, f"of the balances of a currency is not 0: {', '.join(shown)}{more}")
     if sums and not view.imbalance:

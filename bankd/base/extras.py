@@ -1,6 +1,7 @@
-"""Say how to install an optional part of this package.
+"""Build the `pip install` command that an error suggests when an optional dependency (an "extra") is missing.
 
-The advice never names the project itself. It is in no package index, so that name could install a stranger's code.
+The command lists the extra's requirements instead of `bank-cluster[extra]`. This project is in no package index, so its
+name could install a stranger's code.
 """
 
 import re
@@ -27,5 +28,5 @@ def install_command(extra: str) -> str:
     wanted = [name.strip() for name, _, marker in declared if re.search(rf"extra == ['\"]{extra}['\"]", marker)]
     if not wanted:
         return f"in the checkout, run {shell_command(installer, f'.[{extra}]')}"
-    # If all are there, one of them is too old or broken.
+    # If no requirement is missing, one must be too old or broken, so list them all.
     return shell_command(installer, *([one for one in wanted if not is_installed(one)] or wanted))

@@ -1,4 +1,8 @@
-"""A faster `attrs.evolve` for instances of a `value_class` (classes.py)."""
+"""A faster `attrs.evolve` for instances of a `value_class` (classes.py).
+
+It passes the fields to the constructor by position, and then overwrites the changed ones. With only one field,
+`attrgetter` would return no tuple, which is why a class needs several.
+"""
 
 from collections.abc import Callable
 from functools import cache

@@ -1,4 +1,9 @@
-"""Adapt results to pydantic, which FastAPI uses, and to templates of Django and Jinja. It imports none of them.
+"""Make the client's result objects work in pydantic, FastAPI, Django and Jinja, without importing those libraries.
+
+A *result* is an instance of a class with the `json_result` decorator, such as a `Transfer`. It has two views:
+`result.amount` is an int, but `result["amount"]` is the JSON value from `to_dict`, where numbers are strings. Template
+engines try the subscript first, and would compare and sort amounts as strings. So `adapt` installs a `__getitem__` that
+inspects the call stack to recognize these engines.
 
 FastAPI calls `dict()` on a value that it does not know. If a route has a return annotation, it asks pydantic instead.
 Both get what `to_dict` returns. Templates get the attributes.
@@ -15,6 +20,7 @@ from operator import methodcaller
 from types import ModuleType
 from typing import Any, Final, Self
 
+# A serialization schema of pydantic-core: call `to_dict` when the output is JSON.
 _AS_JSON: Final = {"type": "function-plain", "function": methodcaller("to_dict"), "when_used": "json"}
 # Outside of JSON, this schema returns a value untouched. A bare "any" would ask the value for its serializer again.
 _UNTOUCHED: Final = {"type": "any", "serialization": {"type": "to-string", "when_used": "json"}}
@@ -70,8 +76,8 @@ def is_asked_by_django_template() -> bool:
     could return a proxy. But a program's own filters and `cache.get_or_set` would get the proxy, and `dictsort` would
     still sort strings.
     """
-    asker = sys._getframe(1).f_back
-    return asker is not None and str(asker.f_globals.get("__name__")).startswith("django.template.")
+    caller_frame = sys._getframe(1).f_back
+    return caller_frame is not None and str(caller_frame.f_globals.get("__name__")).startswith("django.template.")
 
 
 def is_asked_by_jinja_filter() -> bool:
@@ -81,8 +87,8 @@ def is_asked_by_jinja_filter() -> bool:
     prevent that. A template's own `payment["amount"]` comes from other code, and gets the JSON as a program does.
     """
     getitem = sys._getframe(1).f_back
-    asker = getitem and getitem.f_back
-    return asker is not None and asker.f_globals.get("__name__") == "jinja2.filters"
+    caller_frame = getitem and getitem.f_back
+    return caller_frame is not None and caller_frame.f_globals.get("__name__") == "jinja2.filters"
 
 
 def filter_value(result: Any, name: str) -> object:
@@ -96,6 +102,7 @@ def filter_value(result: Any, name: str) -> object:
 
 
 def _with_numbers(in_json: object, value: object) -> object:
+    """Walk a JSON value and the Python `value` that it came from in parallel, and restore each int."""
     if isinstance(in_json, str) and type(value) is int:
         return value if in_json == str(value) else _NamedNumber(value, in_json)
     if isinstance(in_json, list) and isinstance(value, tuple | list) and len(in_json) == len(value):
@@ -145,7 +152,7 @@ class _Printable(str):
 
 
 class _PrintableNumber(_Printable):
-    """The text of a number such as the floor "none". It is ordered as the number."""
+    """For Django: the JSON text of a special number, such as "none" for NO_FLOOR. It sorts as the number."""
 
     _value: Any
 
@@ -163,7 +170,7 @@ class _PrintableNumber(_Printable):
 
 
 class _NamedNumber(int):
-    """A number such as the floor "none". It prints as its text, and also equals that."""
+    """For Jinja: a special number, such as NO_FLOOR. It prints as its JSON text ("none"), and also equals it."""
 
     _text: str
 

@@ -18,7 +18,7 @@ _Class = TypeVar("_Class", bound=type)
 def json_result(cls: _Class) -> _Class:
     """Add the methods that let an instance be read as its JSON. A class keeps its own `to_dict`.
 
-    A value class also loads the pickles of older versions, whose missing fields get their defaults. Its repr omits
+    An attrs class also loads the pickles of older versions, whose missing fields get their defaults. Its repr omits
     empty and default fields.
 
     This is a decorator because the base classes of a public class are part of the released interface.
@@ -55,7 +55,8 @@ def short_repr(self: Any) -> str:
 
 
 def _is_empty_or_default(value: object, default: object) -> bool:
-    return any(type(value) is type(nothing) and value == nothing for nothing in (None, "", default))
+    # Compare the types, too, because False == 0.
+    return any(type(value) is type(omitted) and value == omitted for omitted in (None, "", default))
 
 
 def _repr(value: object) -> str:
@@ -63,6 +64,7 @@ def _repr(value: object) -> str:
 
 
 def _set_state(self: Any, state: dict[str, Any]) -> None:
+    """Unpickle an instance. A field that an older version's pickle lacks gets its default."""
     for field in attrs.fields(type(self)):
         object.__setattr__(self, field.name, state.get(field.name, field.default))
 

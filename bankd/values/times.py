@@ -1,4 +1,4 @@
-"""Convert the times of the log, which are nanoseconds since 1970, to the forms that results have."""
+"""Convert the ledger's timestamps, which are nanoseconds since 1970, to `datetime`."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Final

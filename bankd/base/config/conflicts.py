@@ -1,6 +1,9 @@
 """Cross-field validation of the configuration: find settings that are each valid, but conflict with each other.
 
 A conflict names its keys. The error is shown at the first one, and only if none of the keys has an error of its own.
+
+load.py calls `conflicts` after it has parsed all values. A message is printed after the first key, as in "listen.http:
+is taken by listen.address".
 """
 
 from collections.abc import Collection, Iterator
@@ -16,7 +19,7 @@ HEARTBEATS_PER_ELECTION_TIMEOUT = 3
 
 @attrs.frozen
 class Conflict:
-    keys: tuple[str, ...]
+    keys: tuple[str, ...]  # all settings involved; `message` is about the first
     message: str
 
 
@@ -45,11 +48,11 @@ def conflicts(config: Config, roles: Collection[Role]) -> Iterator[Conflict]:
 def both(config: Config) -> Iterator[Conflict]:
     """Check for port conflicts between a node and a gateway that share a file, and so a machine."""
     for key in ("listen", "listen_tls", "http"):
-        for own in ("address", "grpc", "grpc_tls", "http"):
-            if is_taken(getattr(config.gateway, key), getattr(config.listen, own)):
+        for node_key in ("address", "grpc", "grpc_tls", "http"):
+            if is_taken(getattr(config.gateway, key), getattr(config.listen, node_key)):
                 yield Conflict(
-                    (f"gateway.{key}", f"listen.{own}"),
-                    f"is taken by the node's own listen.{own} (give the gateway another port)",
+                    (f"gateway.{key}", f"listen.{node_key}"),
+                    f"is taken by the node's own listen.{node_key} (give the gateway another port)",
                 )
 
 
@@ -59,6 +62,7 @@ def is_taken(address: str, other: str) -> bool:
 
 
 def membership(config: Config) -> Iterator[Conflict]:
+    """Check that the node is either an initial member (`cluster.bootstrap`), or has another node to join through."""
     members, seeds = config.cluster.bootstrap, config.cluster.join
     if not members and not seeds:
         sample = SETTINGS["cluster.bootstrap"].sample
@@ -83,18 +87,20 @@ def membership(config: Config) -> Iterator[Conflict]:
 
 
 def addresses(config: Config) -> Iterator[Conflict]:
-    listen, own = config.listen, config.cluster.bootstrap.get(config.node.id)
+    """Check that others can connect to the advertised address, and that remote plain text is explicitly allowed."""
+    listen = config.listen
+    bootstrap_address = config.cluster.bootstrap.get(config.node.id)
     if is_unspecified(listen.advertise):
         yield Conflict(
             ("listen.advertise", "listen.address"),
             f"others cannot connect to {listen.advertise} (write the address where they reach this node)",
         )
-    elif own is not None and listen.advertise != own:
+    elif bootstrap_address is not None and listen.advertise != bootstrap_address:
         # Peers dial the address in cluster.bootstrap, and clients the advertised one. If the two differ, one is a
         # mistake.
         yield Conflict(
             ("listen.advertise", "listen.address", "cluster.bootstrap", "node.id"),
-            f"{listen.advertise} is not what cluster.bootstrap says of {config.node.id} ({own})",
+            f"{listen.advertise} is not what cluster.bootstrap says of {config.node.id} ({bootstrap_address})",
         )
     if config.tls.takes_plaintext and not (is_loopback(listen.address) or listen.allow_remote_plaintext):
         if config.tls.certificate:
@@ -156,7 +162,8 @@ def gateway(config: Config) -> Iterator[Conflict]:
 def grpc(config: Config, section: str, plain: str, encrypted: str, others: Collection[str] = ()) -> Iterator[Conflict]:
     """Check the gRPC addresses of a gateway or a node.
 
-    `others` are the keys of the section's other addresses.
+    `plain` and `encrypted` are the keys of the addresses without and with TLS. `others` are the keys of the section's
+    other addresses.
     """
     values = attrs.asdict(getattr(config, section), recurse=False)
     if values[plain] and not (is_loopback(values[plain]) or values["allow_remote_plaintext"]):

@@ -19,8 +19,9 @@ from bankd.types import NodeId
 T_co = TypeVar("T_co", covariant=True)
 
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")  # part of file names, log lines and the Hello frame
-# More voters make no cluster safer in practice, only slower. It also bounds the Hello, which names every member in
-# 4,096 bytes: with ids of 64 bytes and addresses of 259 a member takes 331, nine of them and all else about 3,700.
+# More voters make no cluster safer in practice, only slower. The limit also keeps the handshake message (Hello), which
+# lists every member, within its 4,096 bytes. With the longest id (64 bytes) and address (259), a member takes 331
+# bytes, and a Hello with nine members about 3,700.
 MEMBERS_MAX: Final = 9
 LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 LABELS_MAX: Final = 16
@@ -224,6 +225,7 @@ def parse_flag(value: object) -> bool:
 
 
 def whole_from_text(text: str) -> object:
+    """Convert a text to an int. An invalid text is returned unchanged, so that `parse_whole` reports the error."""
     return int(text) if re.fullmatch(r"-?[0-9]{1,18}", text) else text
 
 
@@ -256,6 +258,7 @@ N = TypeVar("N", int, float)
 
 
 def bounded(kind: Kind[N], least: object, most: object) -> Kind[N]:
+    """Restrict a kind to an inclusive range. The bounds are written as in the file, such as "10ms"."""
     low, high = kind.parse(least), kind.parse(most)
 
     def parse(value: object) -> N:

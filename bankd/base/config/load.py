@@ -3,9 +3,9 @@
 The sources, in order of precedence, are `--set key=value`, the environment (BANKD_RAFT__HEARTBEAT), the file, and the
 defaults.
 
-Each error (`Fault`) is one line of the form `place key: problem (remedy)`, where the place is `file:line`, the variable
-or the flag. All are collected before ConfigInvalid is raised, so that one run is enough to repair a file. Only a TOML
-syntax error hides other errors.
+Each error (`Fault`) is one line of the form `origin key: problem (remedy)`, where the origin is `file:line`, the
+variable or the flag. All are collected before ConfigInvalid is raised, so that one run is enough to repair a file. Only
+a TOML syntax error hides other errors.
 """
 
 import json
@@ -31,7 +31,8 @@ KEY: Final = r"""((?:[\w-]++|"[^"]*+"|'[^']*+'|\s*+\.\s*+)+)"""  # bare, quoted 
 TABLE_LINE: Final = re.compile(rf"\s*\[+\s*{KEY}\s*\]", re.ASCII)
 KEY_LINE: Final = re.compile(rf"\s*{KEY}\s*=", re.ASCII)
 QUOTES_AND_SPACES: Final = re.compile(r"""[\s"']""")
-NODE_USES: Final = frozenset({"gateway.drain_delay", "gateway.max_connection_age"})  # with listen.grpc
+# A node with listen.grpc reads these keys of [gateway], too, so they do not imply that the file is a gateway's.
+NODE_USES: Final = frozenset({"gateway.drain_delay", "gateway.max_connection_age"})
 SECTIONS: Final = frozenset(key.partition(".")[0] for key in SETTINGS)
 
 
@@ -56,6 +57,8 @@ class GivenValue:
 
 @attrs.frozen
 class Fault:
+    """One error message. `line` is used for sorting, and is None if the error has no line in the file."""
+
     line: int | None
     text: str
 
@@ -77,6 +80,7 @@ class ParsedFile:
             raise ConfigInvalid([broken_toml(path, str(error), text)]) from None
 
     def given(self) -> Iterator[GivenValue]:
+        """Yield the file's values under dotted keys. An empty section or a top-level value keeps its bare name."""
         for section, body in self.table.items():
             if not isinstance(body, dict) or not body:
                 yield self.found(section, body)
@@ -84,6 +88,7 @@ class ParsedFile:
                 yield from (self.found(f"{section}.{name}", value) for name, value in body.items())
 
     def found(self, key: str, value: object) -> GivenValue:
+        """Wrap a value with its location: the line of its key, or else the line of its section's header."""
         line = self.lines.get(key) or self.lines.get(key.partition(".")[0])
         return GivenValue(key, value, f"{self.path}:{line}" if line else self.path, line)
 
@@ -120,9 +125,10 @@ def merge(source: ParsedFile, others: Sequence[GivenValue], faults: list[Fault],
 
     values = parse(given, faults)
     config = with_advertise(build(values))
-    unsettled = {*absent, *(given.keys() - values.keys())}
-    settled = (conflict for conflict in conflicts(config, roles) if unsettled.isdisjoint(conflict.keys))
-    faults += [conflict_fault(conflict, given, source) for conflict in settled]
+    # A missing or invalid key has its default in `config`, so a conflict that involves it would be misleading.
+    faulty_keys = {*absent, *(given.keys() - values.keys())}
+    real_conflicts = (conflict for conflict in conflicts(config, roles) if faulty_keys.isdisjoint(conflict.keys))
+    faults += [conflict_fault(conflict, given, source) for conflict in real_conflicts]
     if faults:
         in_order = sorted(faults, key=lambda fault: (fault.line is None, fault.line or 0))
         raise ConfigInvalid([fault.text for fault in in_order])
@@ -234,6 +240,7 @@ def read_text(path: str) -> str:
 
 
 def is_ascii_without_comments(text: str) -> bool:
+    """Whether the text is valid TOML whose keys and values are all ASCII."""
     try:
         return json.dumps(tomllib.loads(text), ensure_ascii=False, default=str).isascii()
     except (ValueError, RecursionError):
@@ -259,16 +266,16 @@ def key_lines(text: str) -> dict[str, int]:
 def broken_toml(path: str, message: str, text: str) -> str:
     """Reword a tomllib error, which ends in `(at line L, column C)` or `(at end of document)`, as a fault."""
     lines = text.split("\n")
-    found = re.fullmatch(r"(.*) \(at (?:line (\d+), column (\d+)|end of document)\)", message, re.DOTALL)
-    if found is None:
+    match = re.fullmatch(r"(.*) \(at (?:line (\d+), column (\d+)|end of document)\)", message, re.DOTALL)
+    if match is None:
         return f"{path}: {message} (the file cannot be read as TOML)"
-    if found[2] is None:
-        return f"{path}:{len(lines)} {found[1]} (the file is not TOML from here on)"
-    line, column = int(found[2]), int(found[3])
-    if found[1].endswith(" twice") and (header := TABLE_LINE.match(lines[line - 1])):
+    if match[2] is None:
+        return f"{path}:{len(lines)} {match[1]} (the file is not TOML from here on)"
+    line, column = int(match[2]), int(match[3])
+    if match[1].endswith(" twice") and (header := TABLE_LINE.match(lines[line - 1])):
         return f"{path}:{line} [{header[1]}] is in the file twice (move these keys below the first one)"
     cause = lookalike(lines[line - 1][column - 1 :])
-    return f"{path}:{line} column {column}: {found[1]}{cause} (the file is not TOML from here on)"
+    return f"{path}:{line} column {column}: {match[1]}{cause} (the file is not TOML from here on)"
 
 
 def lookalike(rest: str) -> str:
@@ -289,6 +296,7 @@ def with_advertise(config: Config) -> Config:
 
 
 def literals(given: Mapping[str, GivenValue]) -> dict[str, str]:
+    """Return each key's given or default value as TOML text. Keys that have neither are left out."""
     shown = {key: setting.default for key, setting in SETTINGS.items()}
     shown.update((key, quoted(item.value)) for key, item in given.items())
     return {key: literal for key, literal in shown.items() if literal is not None}

@@ -29,6 +29,7 @@ def annotated_file(values: Mapping[str, object] | None = None) -> str:
 
 
 def annotated_key(key: str, value: object) -> Iterator[str]:
+    """Yield a key's help text and its assignment, which is commented out if `value` is None and a default exists."""
     setting = SETTINGS[key]
     yield from textwrap.wrap(setting.help, COMMENT_COLUMNS, initial_indent="# ", subsequent_indent="# ")
     line = f"{key.partition('.')[2]} = {setting.sample if value is None else quoted(value)}"

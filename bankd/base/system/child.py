@@ -3,9 +3,9 @@
 `python -P child.py COMMAND ...` does what `python -m bankd COMMAND ...` does, and ends when the process that started it
 has ended, for whatever reason.
 
-Its stdin is a pipe into which nothing is written. Reading it returns once the parent has ended, because that closes the
-other end. (Linux can send a signal when the parent ends, but sends it as soon as the thread that started the child
-ends.)
+bankd/local.py starts its processes this way. The child's stdin is a pipe into which nothing is written. Reading it
+returns once the parent has ended, because that closes the other end. (Linux can send a signal when the parent ends, but
+sends it as soon as the thread that started the child ends.)
 """
 
 import os
@@ -16,7 +16,7 @@ import time
 from threading import Thread
 from typing import Final
 
-STOP_S_MAX: Final = 20.0  # for an orderly end
+STOP_S_MAX: Final = 20.0  # the time for a graceful shutdown, between SIGTERM and SIGKILL
 
 
 def end_with_parent() -> None:

@@ -1,7 +1,7 @@
 """Close our files and sockets in a forked child, right after the fork.
 
-Any later moment is too late. A daemon closes all file descriptors and opens its own files under the same numbers, so a
-late `close`, or the garbage collector, would close those.
+Closing them later is unsafe. A child that daemonizes closes all file descriptors and opens its own files under the same
+numbers, so a late `close`, or the garbage collector, would close the child's files.
 """
 
 import os
@@ -16,7 +16,8 @@ class Closable(Protocol):
 
 C = TypeVar("C", bound=Closable)
 
-# A WeakSet runs Python code when a member dies, and Python would drop a signal handler's exception there.
+# This is a plain set of weak references. A WeakSet runs Python code when a member dies, and Python would drop a signal
+# handler's exception there.
 _registered: Final[set[ref[Closable]]] = set()
 
 

@@ -28,7 +28,7 @@ _F_FULLFSYNC: Final[int | None] = getattr(fcntl, "F_FULLFSYNC", None)
 # The file systems of macOS that lack F_FULLFSYNC answer with one of these, such as SMB, WebDAV and ZFS.
 _NOT_SUPPORTED: Final = (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY)
 
-_position: Final = threading.RLock()  # Without pread(2), threads that share a file also share its position.
+_seek_lock: Final = threading.RLock()  # Without pread(2), threads that share a file also share its position.
 
 # The time of the last change in a result of `stat`. On Windows `st_ctime` is the time of creation.
 changed_ns: Final[Callable[[os.stat_result], int]] = attrgetter(
@@ -88,13 +88,13 @@ def sync_directory(path: Path) -> None:
 
 
 def _seek_and_read(descriptor: int, size: int, offset: int) -> bytes:
-    with _position:
+    with _seek_lock:
         os.lseek(descriptor, offset, os.SEEK_SET)
         return os.read(descriptor, size)
 
 
 def _seek_and_write(descriptor: int, data: bytes | bytearray, offset: int) -> int:
-    with _position:
+    with _seek_lock:
         os.lseek(descriptor, offset, os.SEEK_SET)
         return os.write(descriptor, data)
 

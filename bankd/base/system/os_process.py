@@ -10,6 +10,7 @@ if sys.platform != "win32":
     import pwd
     import resource
 
+# Limits on the number of open files, for systems that report no usable one.
 FILES_WHEN_UNLIMITED: Final = 65_536  # some kernels do not accept "unlimited"
 FILES_ON_MACOS: Final = 10_240  # macOS reports no hard limit, but may refuse more than its OPEN_MAX.
 FILES_ON_WINDOWS: Final = 512  # Windows has no such limit, but Python's `select` takes no more sockets there.

@@ -40,6 +40,7 @@ def allow_rebinding(listening: socket.socket) -> None:
 
 @contextmanager
 def _borrowed(descriptor: int) -> Iterator[socket.socket]:
+    """Wrap a descriptor in a temporary socket object, and leave the descriptor open afterwards."""
     if descriptor < 0:
         raise OSError(errno.EBADF, os.strerror(errno.EBADF))
     borrowed = socket.socket(fileno=descriptor)

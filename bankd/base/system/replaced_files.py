@@ -1,4 +1,8 @@
-"""Preserve a file's links, owner and permissions when it is replaced by an atomic rename."""
+"""Preserve a file's links, owner and permissions when it is replaced by an atomic rename.
+
+The caller, such as temporary.py, writes the new content to a temporary file, the *draft*, and renames it over the old
+file. On its own, that rename would replace a symbolic link instead of its target, and reset the owner and mode.
+"""
 
 import os
 import stat
@@ -57,10 +61,13 @@ def has_other_names(path: Path) -> bool:
 
 
 def must_edit_in_place(path: Path, draft: Path) -> bool:
-    """Whether some reader of the file would not get the new content if `draft` replaced it."""
+    """Whether some reader of the file would not get the new content if `draft` replaced it.
+
+    That happens if the file has other hard links, or if the draft lacks its owner, group or access control list.
+    """
     if has_other_names(path):
         return True
-    if not os.access(path, os.W_OK):
+    if not os.access(path, os.W_OK):  # This user cannot edit the file, so a rename is the only way.
         return False
     old, new = path.stat(), draft.stat()
     return (old.st_uid, old.st_gid) != (new.st_uid, new.st_gid) or _has_acl(path)

@@ -3,6 +3,9 @@
 Python runs a signal handler in the middle of any code of the main thread, and raises the handler's exception there. An
 alarm often raises TimeoutError, which is an OSError. So `except OSError` around a system call would take the alarm for
 a broken connection, and the program would never see it.
+
+Python does not mark such exceptions, so this module searches the traceback for the frame of a handler. A handler
+receives the interrupted frame as an argument, which usually identifies it.
 """
 
 import signal
@@ -20,7 +23,7 @@ def is_from_signal_handler(error: BaseException) -> bool:
 
 
 def raise_if_from_signal_handler(error: BaseException) -> None:
-    """Raise the error again if it belongs to the program. Call this first in an `except` block."""
+    """Raise the error again if a signal handler raised it. Call this first in an `except` block."""
     if is_from_signal_handler(error):
         raise error
 

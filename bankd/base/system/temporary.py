@@ -26,8 +26,9 @@ from bankd.base.system.os_files import O_BINARY, lock_file, sync_directory, sync
 from bankd.base.system.replaced_files import file_behind, inherit_access, must_edit_in_place
 from bankd.errors import FileUnusable
 
-LOCKS: Final = f"*.bankd-{'[0-9a-f]' * 8}.lock"
-NAME_CHARS_MAX: Final = 50  # With the rest, a name stays within the 255 bytes that file systems allow.
+LOCKS: Final = f"*.bankd-{'[0-9a-f]' * 8}.lock"  # the glob pattern of the lock files
+# The target's name is cut to this, so that with the suffix it fits the 255 bytes that file systems allow.
+NAME_CHARS_MAX: Final = 50
 
 
 @contextmanager
@@ -149,6 +150,7 @@ def write_new_files(texts: Mapping[str, str], mode: int | None = None) -> None:
 
 @contextmanager
 def _writing(path: Path) -> Iterator[None]:
+    """Convert an OSError in the block to a FileUnusable that names `path`."""
     try:
         yield
     except OSError as error:
@@ -162,6 +164,7 @@ def write_new(path: Path, content: bytes, mode: int) -> None:
 
 
 def _remove_leftovers(folder: Path) -> None:
+    """Remove the temporary files of killed commands. `lock_file` raises while the owner is still running."""
     for lock in folder.glob(LOCKS):
         with suppress(OSError):  # It is in use, or it belongs to another user.
             if not stat.S_ISREG(lock.lstat().st_mode):

@@ -98,15 +98,15 @@ class Stdout(TextIOWrapper):
             sys.stdout.replaced = replaced  # If it were garbage-collected, it would close the shared buffer.
 
     def write(self, text: str) -> int:
-        with self._errors_named():
+        with self._converting_errors():
             return super().write(text)
 
     def flush(self) -> None:
-        with self._errors_named():
+        with self._converting_errors():
             super().flush()
 
     @contextmanager
-    def _errors_named(self) -> Iterator[None]:
+    def _converting_errors(self) -> Iterator[None]:
         try:
             yield
         except BrokenPipeError:
@@ -149,6 +149,7 @@ class Output:
         return True
 
     def exit_code(self, found: int) -> int:
+        """Return the command's own exit code `found`, but Exit.USAGE instead of 0 if some output was lost."""
         return found or (Exit.OK if self.complete else Exit.USAGE)
 
 
@@ -175,7 +176,7 @@ def fit(text: str) -> str:
 
 
 def show(text: str, *, end: str = "\n", verbatim: bool = False) -> None:
-    """Print a result and flush stdout. A broken pipe is ignored.
+    """Print a result and flush stdout. `verbatim` turns line wrapping off. A broken pipe is ignored.
 
     Raises:
       OutputUnusable: stdout cannot be written.
@@ -197,8 +198,9 @@ def show_outcome(text: str) -> None:
 
 
 def tell(text: str, *, to: TextIO | None = None, verbatim: bool = False) -> None:
-    """Write to stderr, or to another stream for people, immediately and without tokens. Never fails."""
-    stream, text = to or sys.stderr, without_tokens(text)
+    """Write a message to stderr, or to the stream `to`, with access tokens redacted. Write errors are ignored."""
+    stream = to or sys.stderr
+    text = without_tokens(text)
     try:
         stream.write(text if verbatim else wrap(text, room_of(stream)))
         stream.flush()
@@ -207,6 +209,7 @@ def tell(text: str, *, to: TextIO | None = None, verbatim: bool = False) -> None
 
 
 def complain(reason: str, sentence: str) -> None:
+    """Print an error to stderr. `reason` is its code, such as USAGE, and `sentence` is its message."""
     tell(f"error: {reason}: {sentence}\n")
 
 
@@ -229,21 +232,23 @@ def suggestion(word: str, known: Collection[str]) -> str:
 
 def _flag_meant(name: str, flags: Collection[str]) -> str:
     """Return the flag that `name` abbreviates or misspells. A looser match could suggest an unrelated flag."""
+    # Users often guess --json, --csv or --format for what is `-o FORMAT` here.
     if "-o" in flags or "--output" in flags:
         if name == "json" or (name in ("jsonl", "csv") and "--output" in flags):
             return f"-o {name}"
         if name in ("format", "output"):
             return "-o"
     names = {flag.lstrip("-"): flag for flag in flags}
-    mistyped = [flag for one, flag in names.items() if one == name or (len(one) > 3 and _is_one_slip(name, one))]
-    shortened = [flag for one, flag in names.items() if len(name) > 2 and one.startswith(name)]
+    mistyped = [flag for bare, flag in names.items() if bare == name or (len(bare) > 3 and _is_one_typo(name, bare))]
+    shortened = [flag for bare, flag in names.items() if len(name) > 2 and bare.startswith(name)]
     return " or ".join(mistyped or shortened)
 
 
-def _is_one_slip(typed: str, meant: str) -> bool:
+def _is_one_typo(typed: str, meant: str) -> bool:
     """Whether one letter is missing, added or wrong, or two neighbours are swapped."""
     while typed and typed[:1] == meant[:1]:
         typed, meant = typed[1:], meant[1:]
+    # The common prefix is gone, so the typo is at the start. The cases are, in order: added, swapped, missing, wrong.
     return meant in (typed[1:], typed[1::-1] + typed[2:]) or meant[1:] in (typed, typed[1:])
 
 
@@ -260,7 +265,7 @@ def require_writable(file: Path) -> None:
     """Check that an output file is writable before starting long work. The file's content is not changed.
 
     Raises:
-      FileUnusable: it cannot.
+      FileUnusable: the file cannot be written.
     """
     try:
         if file.exists() and not file.is_file() and not file.is_dir():

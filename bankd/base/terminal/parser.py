@@ -12,7 +12,7 @@ import attrs
 from bankd.base.terminal.output import fit, suggestion, warn_ignored
 from bankd.errors import Exit, NodeError
 
-WORD_SHOWN_MAX: Final = 40  # characters of what was typed, in a refusal
+WORD_SHOWN_MAX: Final = 40  # an error quotes at most this many characters of an argument
 HOURS_MAX: Final = 100_000  # ten years and more
 
 
@@ -68,7 +68,9 @@ class Parser(argparse.ArgumentParser):
         raise UsageError(f"{message} (see {self.prog} --help)")
 
     def parse(self, words: Sequence[str]) -> argparse.Namespace:
+        """Parse the command line. Raises UsageError, also for an empty value, as in `--flag ""` or `--flag=`."""
         for before, word in pairwise(["", *words]):
+            # For an empty word, look at the previous one, so that the error can name the flag.
             flag, equals, value = (word or before).partition("=")
             if not word or (flag.startswith("--") and equals and not value):
                 name = flag if flag.startswith("-") else "an argument"
@@ -96,11 +98,11 @@ def examples(lines: Sequence[str]) -> str:
 
 
 def whole(low: int, high: int) -> Callable[[str], int]:
-    """Read a whole number within these limits."""
+    """Return an argparse `type` that accepts an integer from `low` to `high`, inclusive."""
 
     def read(word: str) -> int:
         digits = word.lstrip("0") or word[:1]
-        # The length first: Python refuses to read a number of thousands of digits.
+        # Check the length first: Python refuses to read a number of thousands of digits.
         if digits.isascii() and digits.isdecimal() and len(digits) <= len(str(high)) and low <= int(digits) <= high:
             return int(digits)
         raise argparse.ArgumentTypeError(f"{shortened(word)!r} is not a whole number from {low} to {high}")
@@ -113,10 +115,11 @@ def shortened(word: str) -> str:
 
 
 def hours(word: str) -> float:
+    """Parse a positive number of hours, as an argparse `type`."""
     try:
         number = float(word)
     except ValueError:
-        number = nan
+        number = nan  # fails the range check below
     if 0 < number <= HOURS_MAX:
         return number
     raise argparse.ArgumentTypeError(f"{shortened(word)!r} is not a number above 0 and up to {HOURS_MAX}")

@@ -27,6 +27,8 @@ class Progress:
     """A progress bar on a terminal. Elsewhere, and with `quiet`, it writes nothing.
 
     `total` may be given later, to `watch` or `reach`. `hide` the bar before printing to the same terminal.
+
+    The argument `doing` of its methods is a label in front of the bar. Nothing is drawn while the total is 0.
     """
 
     def __init__(
@@ -72,7 +74,7 @@ class Progress:
         self.show(doing)
 
     def report(self, stage: str, done: int, total: int) -> None:
-        """Show work that has several stages, each with a bar of its own. This is a `Report`."""
+        """Show work that has several stages, each with a bar of its own. This fits `bankd.types.Report`."""
         if stage != self._stage or done < self._done:
             self._stage, self._done, self._started_s = stage, 0, self._now_s()
         self._total = total
@@ -105,7 +107,7 @@ class MembershipProgress:
     """Print each stage of a membership change, with a bar while a node receives a snapshot and then the log."""
 
     def __init__(self, new_bar: Callable[..., Progress], note: Callable[[str], object]) -> None:
-        """Start with an empty bar. `new_bar` creates each bar, and takes the keyword `in_bytes`."""
+        """`new_bar` creates each bar, and takes the keyword `in_bytes`. `note` prints the title of a stage."""
         self._new_bar = new_bar
         self._note = note
         self._bar = new_bar()
@@ -142,7 +144,7 @@ class NotConfirmed(NodeError):
 
 
 def confirm(what: str, name: str, flag: str, *, stdin: BinaryIO | None = None, stderr: TextIO | None = None) -> None:
-    """Ask the user to confirm by typing `name`. If that is YES, "y" is enough.
+    """Print `what`, and ask the user to confirm by typing `name`. If `name` is YES, "y" is enough.
 
     Raises NotConfirmed for any other answer, or if there is no terminal. In that case the error suggests `flag`.
     """

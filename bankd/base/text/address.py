@@ -14,9 +14,10 @@ from typing import Final
 
 _LABEL: Final = r"[A-Za-z0-9_][A-Za-z0-9_-]{0,62}"
 _NAME: Final = re.compile(rf"{_LABEL}(\.{_LABEL})*\.?")
-_NAME_CHARS_MAX: Final = 253  # RFC 1035; gossip and the Hello count on it
+_NAME_CHARS_MAX: Final = 253  # RFC 1035; the size limits of gossip and handshake messages rely on it
 _ZONE: Final = re.compile(r"[A-Za-z0-9._-]{1,15}")  # Linux gives an interface at most 15 characters
-# A resolver takes such a number for an IPv4 address: 7401 is 0.0.28.233. A longer one may be the id of a container.
+# A port without a host is refused, because a resolver would read 7401 as the IPv4 address 0.0.28.233. A number of more
+# than ten digits is allowed as a host, because it may be the id of a container.
 _PORT_ALONE: Final = re.compile(r":?[0-9]{1,10}")
 _PARTS: Final = re.compile(r"(?:\[(?P<v6>[^\[\]]*)\]|(?P<name>[^:\[\]]+))(?::(?P<port>[0-9]{1,5}))?")
 
@@ -82,6 +83,7 @@ def overlap(one: str, other: str) -> bool:
 
 
 def _listening_ip(host: str) -> IPv4Address | IPv6Address | None:
+    """Return the IP address of a numeric host or of localhost, and None for any other name."""
     try:
         if ":" in host:
             return IPv6Address(host)
@@ -91,6 +93,7 @@ def _listening_ip(host: str) -> IPv4Address | IPv6Address | None:
 
 
 def _ipv6(text: str) -> str | None:
+    """Return the text if it is a valid IPv6 address with an optional zone, and otherwise None."""
     address, percent, zone = text.partition("%")
     try:
         IPv6Address(address)

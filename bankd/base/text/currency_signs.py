@@ -1,4 +1,7 @@
-"""Recognize the sign or the code of a currency beside a number, as in €49.90 or 1,250 EUR."""
+"""Recognize the sign or the code of a currency beside a number, as in €49.90 or 1,250 EUR.
+
+In this module a *sign* is a currency symbol, not a plus or a minus. One symbol may stand for several currencies.
+"""
 
 import re
 from collections.abc import Mapping
@@ -19,9 +22,11 @@ SIGNS: Final[Mapping[str, str]] = {
 ZERO_DASHES: Final = frozenset({"-", "\N{EN DASH}", "\N{EM DASH}"})  # The accounting format shows 0 as a dash.
 AMOUNT_CHARS_MAX: Final = 100  # longer texts are not searched for a currency sign
 
+# Any symbol, with an optional dot as in "kr.". Longer ones come first, so that "R$" is not read as "R".
 _SIGN: Final = "(?:{})\\.?".format("|".join(map(re.escape, sorted(SIGNS, key=len, reverse=True))))
 _CODE: Final = "[A-Za-z][A-Za-z0-9]{1,11}"
-# A code may touch the number without a space only if it has three letters, so that 12E5 is not 12 of a currency E5.
+# An optional minus, a currency before the number, the number, and a currency after it. Both currencies are optional. A
+# code may touch the number without a space only if it has three letters, so that 12E5 is not 12 of a currency E5.
 _WITH_SIGNS: Final = re.compile(
     rf"(?P<minus>[-−]?)(?:(?P<before>{_SIGN}|{_CODE}(?= )|[A-Za-z]{{3}}) *)?(?P<number>[-−]?[0-9](?:.*?[0-9])??)"
     rf"(?: *(?P<after>{_SIGN}|[A-Za-z]{{3}}|(?<= ){_CODE}))?"
@@ -30,7 +35,10 @@ _FULL_WIDTH: Final = {0xFFE5: "¥", 0xFFE6: "₩", 0xFF04: "$"}  # as Japanese a
 
 
 def split_signs(text: str) -> tuple[str, tuple[str, ...]]:
-    """Return the number in a text, and the signs or codes of a currency before and after it."""
+    """Return the number in a text, and the signs or codes of a currency before and after it.
+
+    For example, "-€49.90" gives ("-49.90", ("€",)). A text of any other form is returned unchanged, with no signs.
+    """
     match = _WITH_SIGNS.fullmatch(text.translate(_FULL_WIDTH)) if len(text) <= AMOUNT_CHARS_MAX else None
     if match is None:
         return text, ()

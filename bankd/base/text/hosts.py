@@ -22,7 +22,10 @@ HOST_NOT_ALLOWED: Final = Refusal(
 
 
 class AllowedHosts:
-    """The names in `listen.http_hosts`, and that of the address of the pages. An empty list is not enforced."""
+    """The allowlist: localhost, the host of the listen `address`, and the names `listed` in `listen.http_hosts`.
+
+    If none are listed, `is_enforced` is false, and the server only logs other names.
+    """
 
     def __init__(self, listed: Collection[str], address: str) -> None:
         self.is_enforced = bool(listed)
@@ -32,7 +35,7 @@ class AllowedHosts:
         """Whether this value of `Host` is allowed. Its port does not count, because a tunnel may change it."""
         try:
             if value and (name := host_name(value)) not in self._names:
-                ip_address(name)
+                ip_address(name)  # raises ValueError unless the unlisted name is an IP address
         except ValueError:
             return False
         return True

@@ -1,4 +1,4 @@
-"""Parse a date or a timestamp that a user has typed.
+"""Parse a date or a timestamp that a user has typed. A *moment* is a timestamp, as opposed to a whole day.
 
 Only the forms of ISO 8601 are read. `datetime.fromisoformat` alone would guess: it takes any character between day and
 time, reads 12.30 as 0.3 seconds after noon, and drops the nanoseconds that bankctl itself prints.
@@ -23,11 +23,11 @@ _MOMENT: Final = re.compile(
 class Moment(datetime):
     """A datetime with nanosecond precision, like the ledger's timestamps."""
 
-    nanosecond: int = 0  # after the microsecond
+    nanosecond: int = 0  # 0 to 999, in addition to `microsecond`
 
 
 def in_zone(moment: datetime, zone: tzinfo) -> datetime:
-    """Return the moment in this zone, unless it was given with an offset."""
+    """Attach `zone` to a naive timestamp. A timestamp that has an offset keeps it."""
     local = moment.replace(tzinfo=moment.tzinfo or zone)
     if isinstance(moment, Moment) and isinstance(local, Moment):
         local.nanosecond = moment.nanosecond  # `replace` drops it
@@ -36,18 +36,18 @@ def in_zone(moment: datetime, zone: tzinfo) -> datetime:
 
 def parse_moment(text: str) -> Moment:
     """Parse a date, or a time such as 2026-11-01T12:30 or 2026-11-01T12:30:00+01:00. Raises ValueError."""
-    found = _MOMENT.fullmatch(text)
-    if found is None:
+    match = _MOMENT.fullmatch(text)
+    if match is None:
         forms = "2026-11-01, 2026-11-01T12:30 or 2026-11-01T12:30:00+01:00"
         raise ValueError(f"{text[:64]!r} is not a time: write it as {forms}")
-    hour, minute, second, hours, minutes = (
-        int(part or 0) for part in found.group("hour", "minute", "second", "hours", "minutes")
+    hour, minute, second, offset_hours, offset_minutes = (
+        int(part or 0) for part in match.group("hour", "minute", "second", "hours", "minutes")
     )
-    microsecond, nanosecond = divmod(int((found["fraction"] or "").ljust(9, "0")), 1000)
+    microsecond, nanosecond = divmod(int((match["fraction"] or "").ljust(9, "0")), 1000)
     try:
-        offset = timedelta(hours=hours, minutes=minutes) * (-1 if found["sign"] == "-" else 1)
-        zone = timezone(offset) if found["offset"] else None
-        day = date.fromisoformat(found["day"])
+        offset = timedelta(hours=offset_hours, minutes=offset_minutes) * (-1 if match["sign"] == "-" else 1)
+        zone = timezone(offset) if match["offset"] else None
+        day = date.fromisoformat(match["day"])
         moment = Moment(day.year, day.month, day.day, hour, minute, second, microsecond, zone)
     except ValueError:
         raise ValueError(f"{text[:64]!r} is not a time: there is no such day, time of day or offset") from None
@@ -57,5 +57,6 @@ def parse_moment(text: str) -> Moment:
 
 def parse_day_or_moment(text: str) -> date:
     """Return a date if the text has no time of day, and otherwise what `parse_moment` returns."""
-    moment, parts = parse_moment(text), _MOMENT.fullmatch(text)
+    moment = parse_moment(text)
+    parts = _MOMENT.fullmatch(text)
     return moment if parts and parts["hour"] else moment.date()

@@ -1,11 +1,12 @@
 """Parse amounts of money as people write them, such as 1,250.00, into integer minor units.
 
-Digits are moved, never divided, so the result is exact without a float or a Decimal.
+The decimal mark is shifted within the text, so the result is exact without a float or a Decimal.
 
 People write 1250.00, 1250,00, 1,250.00, 1.250,00 and 1 250,00, and each has one meaning. 1,250 and 1.250 have two: a
 thousand in one country, one and a quarter in another. They are read only if the currency has three decimals or more,
 and the mark is known to be the decimal mark. Otherwise they are refused, as is everything else that is not plainly an
-amount, with a message that says what to write instead. That advice keeps the sign. Amounts are never guessed.
+amount, with a message that says what to write instead. The suggested spelling keeps a minus sign. Amounts are never
+guessed.
 """
 
 import re
@@ -17,7 +18,7 @@ from bankd.types import BALANCE_MAX, DEFAULT_CURRENCY
 SHOWN_CHARS_MAX: Final = 40  # of a faulty amount in a message
 
 _DECIMAL: Final = re.compile(r"([0-9]+)(?:[.,]([0-9]+))?", re.ASCII)
-_TWO_MEANINGS: Final = re.compile(r"([1-9][0-9]{0,2})([.,])([0-9]{3})", re.ASCII)
+_AMBIGUOUS: Final = re.compile(r"([1-9][0-9]{0,2})([.,])([0-9]{3})", re.ASCII)  # 1,250 or 1.250
 _SPACES: Final = " \N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}\N{THIN SPACE}"
 _GROUPED: Final = re.compile(  # digits in groups of three, all separated by the same character
     rf"([1-9][0-9]{{0,2}}(?P<mark>[.,'’{_SPACES}])[0-9]{{3}}(?:(?P=mark)[0-9]{{3}})*)(?:(?!(?P=mark))[.,]([0-9]+))?"
@@ -48,12 +49,12 @@ def _magnitude(text: str, exponent: int, decimal_mark: str, sign: str | None) ->
     """
     match = _DECIMAL.fullmatch(text)
     whole, fraction = (match[1], match[2] or "") if match else _digits_of(text, exponent, sign)
-    if len(fraction) == 3 and (twofold := _TWO_MEANINGS.fullmatch(text)):
-        if exponent < 3 or twofold[2] != decimal_mark:
-            raise ValueError(_ambiguous(twofold, exponent, decimal_mark, sign or ""))
+    if len(fraction) == 3 and (ambiguity := _AMBIGUOUS.fullmatch(text)):
+        if exponent < 3 or ambiguity[2] != decimal_mark:
+            raise ValueError(_explain_ambiguity(ambiguity, exponent, decimal_mark, sign or ""))
     elif len(fraction) > exponent:
-        raise ValueError(_too_exact(text[:SHOWN_CHARS_MAX], exponent))
-    # The length is checked before int(): Python refuses to convert thousands of digits, in words of its own.
+        raise ValueError(_explain_extra_decimals(text[:SHOWN_CHARS_MAX], exponent))
+    # The length is checked before int(): Python refuses to convert thousands of digits, with a confusing error.
     digits = (whole + fraction.ljust(exponent, "0")).lstrip("0") or "0"
     if len(digits) > len(str(BALANCE_MAX)) or int(digits) > BALANCE_MAX:
         raise ValueError(f"{text[:SHOWN_CHARS_MAX]} is too large: at most {format_money(BALANCE_MAX, exponent)}")
@@ -81,7 +82,9 @@ def _digits_of(text: str, exponent: int, sign: str | None) -> tuple[str, str]:
         return re.sub("[^0-9]", "", match[1]), match[3] or ""
     if match := _SCIENTIFIC.fullmatch(text):
         digits, shift = match[2] or "", int(match[3])
-        if len(digits) - shift == exponent:  # 1.2500E+02 shows every digit
+        # Accept it only if it has every digit down to the minor unit, as 1.2500E+02 has for cents. Otherwise a
+        # spreadsheet may have rounded it.
+        if len(digits) - shift == exponent:
             return match[1] + digits[:shift], digits[shift:]
     raise ValueError(_why_not_money(text, sign))
 
@@ -101,14 +104,16 @@ def _why_not_money(text: str, sign: str | None) -> str:
     return f"{shown!r} is not an amount: write it with {form}"
 
 
-def _ambiguous(twofold: re.Match[str], exponent: int, decimal_mark: str, sign: str) -> str:
-    before, mark, after = twofold.groups()
+def _explain_ambiguity(ambiguity: re.Match[str], exponent: int, decimal_mark: str, sign: str) -> str:
+    """Return the error message for an amount such as 1,250, which says how to write each meaning."""
+    before, mark, after = ambiguity.groups()
     thousands = format_money(int(before + after) * 10**exponent, exponent)
-    decimals = f"{before}.{after}" if decimal_mark == "." else f"0{before}.{after}"  # no thousands begin with a 0
+    # A leading zero, as in 01.250, rules out that the mark separates thousands.
+    decimals = f"{before}.{after}" if decimal_mark == "." else f"0{before}.{after}"
     other = ("no digits after it", "one digit after it", "two digits after it", sign + decimals)[min(exponent, 3)]
-    return f"{sign}{twofold[0]} is ambiguous: write {sign}{thousands} if {mark!r} sets thousands apart, else {other}"
+    return f"{sign}{ambiguity[0]} is ambiguous: write {sign}{thousands} if {mark!r} sets thousands apart, else {other}"
 
 
-def _too_exact(text: str, exponent: int) -> str:
+def _explain_extra_decimals(text: str, exponent: int) -> str:
     many = {0: "digits", 1: "more than 1 digit"}.get(exponent, f"more than {exponent} digits")
     return f"{text} has {many} after the point: the smallest unit is {format_money(1, exponent)}"

@@ -8,7 +8,8 @@ another account. And fish, unlike POSIX shells, reads a backslash within single 
 
 On Windows a program cannot know whether cmd.exe or PowerShell will read its advice. Single quotes are ordinary
 characters in cmd.exe, so only double quotes work in both. A few characters have no spelling that both read alike. A
-word with one of them becomes a placeholder that both shells refuse: a command with another id would pay again.
+word with one of them becomes a placeholder that both shells refuse. If a shell silently changed a transfer's id, the
+retry would count as a new payment.
 """
 
 import re
@@ -16,6 +17,7 @@ import sys
 import unicodedata
 from typing import Final
 
+# Words that need no quotes.
 _PLAIN: Final = r"[A-Za-z0-9_@+:,./-][A-Za-z0-9_@%+=:,./-]*"  # zsh expands a word that begins with =
 # PowerShell gives a meaning to @ and to commas, and may split a word that begins with a dash.
 _PLAIN_ON_WINDOWS: Final = r"[A-Za-z0-9_+:./\\][A-Za-z0-9_+=:./\\-]*"
@@ -55,6 +57,7 @@ def _windows_word(text: str) -> str:
 
 
 def _spelled(character: str) -> str:
+    """Return a harmless character as it is, and any other by its Unicode name, such as [DOLLAR SIGN]."""
     if character.isalnum() or character in " _+=:./\\-":
         return character
     return f"[{unicodedata.name(character, f'U+{ord(character):04X}')}]"
@@ -64,14 +67,17 @@ def _posix_word(text: str) -> str:
     if re.fullmatch(_PLAIN, text):
         return text
     if text.isprintable():
+        # Escape each quote and backslash outside of the quotes, where all shells agree: it's becomes 'it'\''s'.
         return "'" + re.sub(r"['\\]", r"'\\\g<0>'", text) + "'"
     # Bash, zsh and POSIX.1-2024 know this form. An older shell reads it as another text, and runs nothing of it.
     return "$'" + "".join(map(_escaped, text)) + "'"
 
 
 def _escaped(character: str) -> str:
+    """Return a character for use within $'...': as it is, or as octal escapes of its UTF-8 bytes."""
     if character.isprintable() and character not in "'\\":
         return character
+    # Python represents the undecodable bytes of a file name as these surrogates (PEP 383).
     is_byte_of_a_path = "\udc80" <= character <= "\udcff"
     encoded = character.encode(errors="surrogateescape" if is_byte_of_a_path else "surrogatepass")
     return "".join(f"\\{byte:03o}" for byte in encoded)

@@ -2,6 +2,9 @@
 
 A spreadsheet runs a cell that begins like a formula, and converts one that looks like a number or a date. An apostrophe
 in front prevents both. A text that has such an apostrophe already gets another one, so reading is the exact inverse.
+
+For example, =A1 is written as '=A1, and '=A1 as ''=A1. The patterns that end in _FORMERLY are the rules of early builds
+of 0.2.0, which `from_spreadsheet` still needs.
 """
 
 import re
@@ -10,14 +13,15 @@ from typing import Final
 # The signs that begin a formula, some also in full width. The system's account @opening is not escaped, because scripts
 # rely on that spelling.
 _SIGNS: Final = r"[=+\-\t\r\uFF1D\uFF0B\uFF0D]"
-_CALCULATED: Final = rf"(?:{_SIGNS}|(?!@opening\Z)[@\uFF20])"
-_CALCULATED_FORMERLY: Final = rf"(?:{_SIGNS}|[@\uFF20][^(\uFF08]*[(\uFF08])"  # an @ counted only before a parenthesis
-_FORMULA: Final = re.compile(rf"'*{_CALCULATED}")
-_FORMULA_FORMERLY: Final = re.compile(rf"'*{_CALCULATED_FORMERLY}")
+_FORMULA_START: Final = rf"(?:{_SIGNS}|(?!@opening\Z)[@\uFF20])"
+# In the old rule, an @ began a formula only if a parenthesis followed.
+_FORMULA_START_FORMERLY: Final = rf"(?:{_SIGNS}|[@\uFF20][^(\uFF08]*[(\uFF08])"
+_FORMULA: Final = re.compile(rf"'*{_FORMULA_START}")
+_FORMULA_FORMERLY: Final = re.compile(rf"'*{_FORMULA_START_FORMERLY}")
 # A spreadsheet that splits cells at `;` starts a new cell there, even within our quotes.
-_NEXT_CELL: Final = re.compile(rf";(?=['\"]*{_CALCULATED})")
-_MARKED_CELL: Final = re.compile(rf";'(?=['\"]*{_CALCULATED})")
-_MARKED_CELL_FORMERLY: Final = re.compile(rf";'(?=['\"]*{_CALCULATED_FORMERLY})")
+_NEXT_CELL: Final = re.compile(rf";(?=['\"]*{_FORMULA_START})")
+_ESCAPED_CELL: Final = re.compile(rf";'(?=['\"]*{_FORMULA_START})")
+_ESCAPED_CELL_FORMERLY: Final = re.compile(rf";'(?=['\"]*{_FORMULA_START_FORMERLY})")
 
 _SHORTENED: Final = re.compile(r"[0-9](?:[.,][0-9]+)?E\+[0-9]{2,3}", re.ASCII)
 # What spreadsheets take for a number, a date or a time, and then write in another way: 007, 1E5, 2026-11, 3/4,
@@ -38,11 +42,11 @@ def for_spreadsheet(text: str) -> str:
 
     A text such as 1E+15 gets one, too. Otherwise it would be read back as a number that has lost its digits.
     """
-    if text[:1].isalnum() and ";" not in text and "E+" not in text:  # as nearly all texts
+    if text[:1].isalnum() and ";" not in text and "E+" not in text:  # the fast path for nearly all texts
         return text
-    needs_mark = is_shortened(text) or (text.startswith("'") and _is_converted(text))
+    needs_apostrophe = is_shortened(text) or (text.startswith("'") and _is_converted(text))
     text = _NEXT_CELL.sub(";'", text)
-    return f"'{text}" if needs_mark or _FORMULA.match(text) else text
+    return f"'{text}" if needs_apostrophe or _FORMULA.match(text) else text
 
 
 def exactly_for_spreadsheet(text: str) -> str:
@@ -53,14 +57,14 @@ def exactly_for_spreadsheet(text: str) -> str:
 def from_spreadsheet(cell: str, *, formerly: bool = False) -> str:
     """Return the text without the apostrophes that the two functions above add.
 
-    With `formerly`, the cell is read as by the first builds of 0.2.0, which kept the apostrophe of '@ann. The ids of
-    batch rows come from that reading, so it must never change.
+    With `formerly`, the cell is read as by the first builds of 0.2.0, which kept the apostrophe of '@ann. `bankctl
+    batch` derives the idempotency keys of rows from that result, so the old rule must never change.
     """
     if "'" not in cell:
         return cell
-    formula, marked_cell = (_FORMULA_FORMERLY, _MARKED_CELL_FORMERLY) if formerly else (_FORMULA, _MARKED_CELL)
+    formula, escaped_cell = (_FORMULA_FORMERLY, _ESCAPED_CELL_FORMERLY) if formerly else (_FORMULA, _ESCAPED_CELL)
     text = cell[1:] if cell.startswith("'") and (formula.match(cell) or _is_converted(cell)) else cell
-    return marked_cell.sub(";", text)
+    return escaped_cell.sub(";", text)
 
 
 def has_at_sign(text: str) -> bool:
@@ -74,6 +78,7 @@ def is_shortened(cell: str) -> bool:
 
 
 def _is_converted(text: str) -> bool:
+    """Whether a spreadsheet would convert the text, without its leading apostrophes, to a number, date or boolean."""
     text = text.lstrip("'")
     is_like_uuid = len(text) > 32 and text.count("-") > 1  # too long for a date, and the pattern is slow for these
     return not is_like_uuid and text[:1] in _FIRST_OF_CONVERTED and _CONVERTED.fullmatch(text) is not None

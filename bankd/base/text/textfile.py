@@ -19,15 +19,15 @@ MARKS: Final = (  # UTF-32 comes first, because its little-endian mark begins wi
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
-SHOWN_BYTES: Final = 40  # of a word around a faulty byte
+SHOWN_BYTES: Final = 40  # an error quotes at most this many bytes on each side of an invalid byte
 _WORD_END: Final = re.compile(rb"""[\r\n\t,;|"'=]""")
 
 
 class NotText(ValueError):
     """A byte that is not text, at `line` and `column` (both from 1; columns are characters). Raised by `decode`."""
 
-    def __init__(self, line: int, column: int, sentence: str) -> None:
-        super().__init__(sentence)
+    def __init__(self, line: int, column: int, message: str) -> None:
+        super().__init__(message)
         self.line = line
         self.column = column
 
@@ -46,7 +46,7 @@ def decode(content: bytes, code_page: str | None = None) -> str:
         before = error.object[: error.start].decode(encoding, errors="replace")
         line_ends = before.count("\n") + before.count("\r") - before.count("\r\n")
         last_line_end = max(before.rfind("\n"), before.rfind("\r"))
-        raise NotText(line_ends + 1, len(before) - last_line_end, sentence_of(error, encoding)) from None
+        raise NotText(line_ends + 1, len(before) - last_line_end, describe_bad_byte(error, encoding)) from None
 
 
 def unmarked_utf16(content: bytes) -> str | None:
@@ -59,7 +59,8 @@ def unmarked_utf16(content: bytes) -> str | None:
     return None
 
 
-def sentence_of(error: UnicodeDecodeError, encoding: str) -> str:
+def describe_bad_byte(error: UnicodeDecodeError, encoding: str) -> str:
+    """Return the error message. For UTF-8, it quotes the surrounding word, so that the user can find it."""
     faulty = f"byte {error.object[error.start]:02X}"
     if encoding != "utf-8":
         return f"{faulty} is not {encoding.removesuffix('-sig').upper()}"

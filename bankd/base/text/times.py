@@ -26,8 +26,8 @@ def is_utc(zone: tzinfo) -> bool:
 def local_time(time_ns: int, zone: tzinfo) -> datetime:
     """Return a time as the clocks of the zone show it, with the fixed offset of that moment.
 
-    With the zone itself, Python would subtract such times by the wall clock, and a time in the hour that the clocks
-    repeat would not be equal to the same time in UTC.
+    With `zone` itself as the tzinfo, subtracting two results would ignore a daylight saving change between them. Also,
+    a time in the repeated hour at the end of daylight saving would not be equal to the same time in UTC.
     """
     moment = to_datetime(time_ns)
     return moment.astimezone(fixed_offset(moment.astimezone(zone).utcoffset() or timedelta()))
@@ -35,5 +35,7 @@ def local_time(time_ns: int, zone: tzinfo) -> datetime:
 
 def local_rfc3339(time_ns: int, zone: tzinfo, digits: int = 9) -> str:
     """Format a time as RFC 3339 with the offset of the zone, and with the given number of decimals for the seconds."""
-    text, decimals = local_time(time_ns, zone).isoformat(timespec="seconds"), f"{time_ns % 10**9:09}"[:digits]
+    text = local_time(time_ns, zone).isoformat(timespec="seconds")
+    decimals = f"{time_ns % 10**9:09}"[:digits]
+    # The first 19 characters are YYYY-MM-DDTHH:MM:SS, and the rest is the offset.
     return f"{text[:19]}.{decimals}{'Z' if is_utc(zone) else text[19:]}"

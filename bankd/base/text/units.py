@@ -9,6 +9,7 @@ from bankd.types import DEFAULT_CURRENCY
 SECONDS_PER_UNIT: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 BYTES_PER_UNIT: Final = {"B": 1, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "TiB": 2**40}
 
+# A number and a unit. The lookahead requires at least one digit, as in "5s" or ".5s".
 _QUANTITY: Final = re.compile(r"(?=\.?[0-9])([0-9]{0,15}\.?[0-9]{0,15})([A-Za-z]+)")
 
 

@@ -5,6 +5,9 @@ Continuation lines are indented, so that a user's text cannot pose as a line of 
 
 A suggested command stays on one line, or continues after a backslash. Otherwise pasting it would run its first half.
 A word that is wider than the terminal, such as a long path, stays whole, so that it can be copied.
+
+Throughout, `room` is the available width in columns. A line is split into *pieces* that should each stay on one line,
+and a piece's *gap* is the spaces before it.
 """
 
 import re
@@ -15,16 +18,17 @@ from unicodedata import combining, east_asian_width
 
 INDENT: Final = 4
 VALUE_CHARS_MAX: Final = 40  # Within a command, a longer value may stand below its flag.
-CONTINUED: Final = " \\"
+CONTINUED: Final = " \\"  # the shell's line continuation
 
 # The patterns are compiled at their first use, because most commands print no long line.
-_CONTROL: Final = r"\r|\x1b\[[0-9;]*[A-Za-z]"
+_CONTROL: Final = r"\r|\x1b\[[0-9;]*[A-Za-z]"  # a carriage return or an ANSI escape sequence
 _QUOTED: Final = r"""'[^']*'|"[^"]*"|\\."""
 # An argument ends at the punctuation of a sentence. But a colon before a flag belongs to a prefix, such as shop:.
 _ARGUMENT: Final = rf"""(?:{_QUOTED}|[^ '"\\`();,:]|[,:](?! )|:(?= -))+"""
 _COMMAND: Final = rf"[(`]?(?:[^ ]*/)?(?:bankctl|bankd|chmod|mv|pip|export(?= \w+=))(?: {_ARGUMENT})+"
-_FLAG: Final = rf"--[a-z-]+[ =](?!--){_ARGUMENT}"
-_QUANTITY: Final = r"[^ ]*\d (?:[A-Z][A-Z0-9_]+|[KMGT]iB|B|ms|s|min|h)\b"
+_FLAG: Final = rf"--[a-z-]+[ =](?!--){_ARGUMENT}"  # a flag with its value
+_QUANTITY: Final = r"[^ ]*\d (?:[A-Z][A-Z0-9_]+|[KMGT]iB|B|ms|s|min|h)\b"  # such as "12.50 EUR" or "3 ms"
+# Captures a gap and a word. A whole command, a flag with its value, and a number with its unit each count as one word.
 _WORD: Final = rf"( *)((?:{_COMMAND}|{_FLAG}|{_QUANTITY}|[^ ])[^ ]*)"
 _LABEL: Final = r" *(?:[^ ]{1,17}|[a-z]{1,8}(?: [a-z]{1,8}){1,2}) {2,}(?! |.*  )"  # the first of exactly two fields
 
@@ -47,7 +51,7 @@ def wrap(text: str, room: float) -> str:
 
 def _break_line(line: str, room: float) -> Iterator[str]:
     line = line.rstrip(" ")  # The search for a word would scan these spaces again from each of them.
-    if label := re.match(_LABEL, line):  # The text continues below its own beginning.
+    if label := re.match(_LABEL, line):  # Continuation lines are aligned with the second field.
         indent, pieces = width(label[0]), re.findall(_WORD, line)
     else:
         indent = len(line) - len(line.lstrip(" ")) + INDENT
@@ -79,6 +83,7 @@ def _split_fields(line: str, room: float) -> Iterator[tuple[str, str]]:
 def _break_piece(gap: str, piece: str, indent: int, room: float) -> Iterator[str]:
     """Break what should have stayed together, but is too long for a line of its own."""
     ending = CONTINUED if re.match(_COMMAND, piece) else ""
+    # Split at the spaces outside of quotes, but keep a flag together with a short value.
     first, *words = re.findall(rf"(?:--[a-z-]+ (?=[^ -][^ ]{{0,{VALUE_CHARS_MAX}}}(?: |$)))?(?:{_QUOTED}|[^ ])+", piece)
     current = gap + first
     for word in words:
