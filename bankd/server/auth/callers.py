@@ -39,11 +39,13 @@ _PREFIX_BYTES_MAX: Final = {
     "id_prefixes": ID_PREFIX_BYTES_MAX,
     "target_prefixes": ID_BYTES_MAX,
 }
+# The keys whose values are lists. `_caller` relies on this being the order of the fields of `Rights`.
 _LISTS: Final = ("accounts", "prefixes", *_PREFIX_BYTES_MAX)
 _TOKENS: Final = ("token", "old_token")
 _KEYS: Final = ("role", *_LISTS, *_TOKENS)
 
-LogDenial = Callable[[str, str, str, str, str], None]  # takes the caller's name and host, the call, why, and the reason
+# Logs a denied call. The arguments are the caller's name, its host, the method, the error message and the reason code.
+LogDenial = Callable[[str, str, str, str, str], None]
 
 
 def make_token(random: bytes) -> str:
@@ -77,6 +79,8 @@ class Caller:
 
 
 class Callers:
+    """The content of a callers file, indexed by name and by token hash."""
+
     def __init__(self, callers: Mapping[str, Caller]) -> None:
         self.by_name = callers
         self._by_token = {token: caller for caller in callers.values() for token in caller.tokens}
@@ -120,6 +124,7 @@ def parse_callers(text: str, path: str) -> Callers:
 
 
 def _faults(name: str, body: object) -> Iterator[str]:
+    """Yield an error message for each problem in the TOML table of one caller."""
     if not isinstance(body, dict):
         yield f"{name}: stands outside of a caller (write [NAME] above it)"
         return

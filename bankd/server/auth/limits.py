@@ -14,7 +14,7 @@ from bankd.errors import Code, Refusal
 
 # A caller may hold up to this many times the number of free slots. So one caller alone gets 8 of 9 slots, two callers
 # get 8 of 17 each, and there is always room for another caller.
-TIMES_LEFT: Final = 8
+FREE_SLOTS_FACTOR: Final = 8
 BURST_S: Final = 1.0  # a caller that was quiet may make this many seconds' worth of calls at once
 
 TOO_MANY_OF_ONE: Final = attrs.evolve(
@@ -26,24 +26,25 @@ class CallLimiter:
     """Limits the calls that wait for a response. Each takes a slot, and all callers share the slots."""
 
     def __init__(self, slots_max: int) -> None:
-        self._left = slots_max
-        self._taken: dict[str, int] = {}
+        self._free_slots = slots_max
+        self._taken: dict[str, int] = {}  # the slots in use, by caller
 
     def check(self, caller: str, calls: int = 1) -> Refusal | None:
         """Return a refusal unless the caller can get a slot for each of `calls` more calls."""
-        left = self._left - calls + 1
-        if self._taken.get(caller, 0) + calls - 1 < TIMES_LEFT * left:
+        # Check only the last of the calls, as if the `calls - 1` before it already had their slots.
+        free = self._free_slots - calls + 1
+        if self._taken.get(caller, 0) + calls - 1 < FREE_SLOTS_FACTOR * free:
             return None
-        return TOO_MANY_OF_ONE if left > 0 else refusals.overloaded()
+        return TOO_MANY_OF_ONE if free > 0 else refusals.overloaded()
 
     def take(self, caller: str, calls: int = 1) -> None:
         """Take a slot for each call that begins to wait."""
-        self._left -= calls
+        self._free_slots -= calls
         self._taken[caller] = self._taken.get(caller, 0) + calls
 
     def give_back(self, caller: str, calls: int = 1) -> None:
         """Free the slots of calls that are answered."""
-        self._left += calls
+        self._free_slots += calls
         if self._taken[caller] > calls:
             self._taken[caller] -= calls
         else:
@@ -51,7 +52,11 @@ class CallLimiter:
 
 
 class Rates:
-    """Limits how often each caller makes a call, with the generic cell rate algorithm (a leaky bucket)."""
+    """Limits how often each caller makes a call, with the generic cell rate algorithm (a leaky bucket).
+
+    Each caller has a due time, and may call once that time has come. Each call moves the due time forward by one
+    interval. It is never counted from more than BURST_S in the past, which limits the burst after an idle period.
+    """
 
     def __init__(self, calls_per_second_max: int) -> None:
         self._interval_s = 1 / calls_per_second_max
@@ -66,7 +71,8 @@ class Rates:
 
     def count(self, caller: str, now_s: float, calls: int = 1) -> bool:
         """Count calls, and return True. Return False if the first one is not allowed: it must get `refusal`."""
-        due_s, earliest_s = self._due_s.get(caller, -inf), now_s - BURST_S
+        due_s = self._due_s.get(caller, -inf)
+        earliest_s = now_s - BURST_S
         if due_s > now_s:
             return False
         self._due_s[caller] = (earliest_s if due_s < earliest_s else due_s) + calls * self._interval_s

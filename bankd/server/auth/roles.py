@@ -12,15 +12,17 @@ The accounts of a teller or manager are named one by one, or by id prefix. An op
 `@opening` (K7), so it needs that account. A caller that has it may open any account. A teller may not lower a floor,
 because that creates money.
 
-A hold that its payer could end would guarantee nothing. So only its target may release it, or capture it in a way that
-releases the rest. Its source may make every other capture, which only pays. An extension needs the source, as a hold
-does. A capture beyond its hold needs the source, too, so that a payee cannot take more than was reserved.
+A hold reserves money of its source (the payer) for its target (the payee). Below, an action "needs" an account if that
+must be one of the caller's accounts. A hold that its payer could end would guarantee nothing. So only its target may
+release it, or capture it in a way that releases the rest. Its source may make every other capture, which only pays. An
+extension needs the source, as a hold does. A capture that may exceed the held amount (`beyond_hold`) needs the source,
+too, so that a payee cannot take more than was reserved.
 
 With target prefixes, a teller or manager may pay and hold only for the accounts that begin with one of them, its own
 included. That covers reversals, opening balances, extensions, captures with `beyond_hold`, and captures into an account
 that is not its own. A release moves no money, so it is exempt.
 
-A tenant has further limits, which are in `tenants.py`.
+A *tenant*, which is a caller with read, id or target prefixes, has further limits, which are in `tenants.py`.
 
 A refusal follows from the request and the caller's rights alone (K17): it does not tell whether an account exists.
 """
@@ -55,8 +57,9 @@ WITH_ACCOUNTS: Final = (Role.TELLER, Role.MANAGER)  # their writes are limited t
 TELLERS: Final = frozenset({*WITH_ACCOUNTS, Role.ADMIN})
 OPERATORS: Final = frozenset({Role.OPERATOR, Role.ADMIN})
 
-_WITH_ACCESS: Final = {Access.READ: ALL, Access.WRITE: TELLERS, Access.OPERATE: OPERATORS}
-ALLOWED: Final[Mapping[int, Set[Role]]] = {method: _WITH_ACCESS[rpc.access] for method, rpc in RPCS.items()}
+_ROLES_BY_ACCESS: Final = {Access.READ: ALL, Access.WRITE: TELLERS, Access.OPERATE: OPERATORS}
+# The roles that may call each method.
+ALLOWED: Final[Mapping[int, Set[Role]]] = {method: _ROLES_BY_ACCESS[rpc.access] for method, rpc in RPCS.items()}
 
 PAGES: Final[Mapping[str, Set[Role] | None]] = {  # the roles that may read each HTTP monitoring page
     "/": None,  # the dashboard: its files hold no data, and need no role
@@ -76,11 +79,11 @@ UNAUTHENTICATED: Final = Refusal(
 )
 PERMISSION_DENIED: Final = Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", "this caller may not make this call")
 
-# The values of a leg that a teller may not set.
-_OF_MANAGERS: Final = frozenset({"floor", "ceiling", "state", "velocity", "spend_until", "force"})
-_OF_ADMINS: Final = frozenset({LegKind.CURRENCY, LegKind.CLOSE_PERIOD})
-_FOR_TARGETS: Final = frozenset({LegKind.CAPTURE, LegKind.RELEASE})
-_PAYING: Final = frozenset({LegKind.TRANSFER, LegKind.HOLD, LegKind.EXTEND})
+# The optional fields of a leg (the keys of `Leg.values`) that a teller may not set.
+_MANAGER_FIELDS: Final = frozenset({"floor", "ceiling", "state", "velocity", "spend_until", "force"})
+_ADMIN_KINDS: Final = frozenset({LegKind.CURRENCY, LegKind.CLOSE_PERIOD})
+_PAYEE_KINDS: Final = frozenset({LegKind.CAPTURE, LegKind.RELEASE})
+_PAYING_KINDS: Final = frozenset({LegKind.TRANSFER, LegKind.HOLD, LegKind.EXTEND})
 
 
 @attrs.frozen
@@ -123,7 +126,7 @@ def check_call(rights: Rights | None, method: int, command: Command | None = Non
         return None  # the node answers METHOD_UNKNOWN, which tells a newer client to do without it
     if rights.role not in ALLOWED.get(method, ()):
         return PERMISSION_DENIED
-    if rights.read_prefixes and method not in tenants.OPEN_METHODS:
+    if rights.read_prefixes and method not in tenants.TENANT_METHODS:
         return tenants.WHOLE_BANK_DENIED
     if method not in WRITES:
         return None
@@ -138,7 +141,11 @@ def check_call(rights: Rights | None, method: int, command: Command | None = Non
 
 
 def unforced_accounts(rights: Rights, command: Command) -> Set[AccountId]:
-    """Return the accounts of forced legs whose rules this caller may not skip (K29). The write must be allowed."""
+    """Return the accounts on which `force` must have no effect, for a write that `check_call` has allowed.
+
+    A leg with `force` skips rules of its accounts, such as the floor (K29). A manager may skip only the rules of its
+    own accounts, so this returns the other accounts of its forced legs.
+    """
     if rights.role is not Role.MANAGER or not isinstance(command, SubmitTransactions):
         return frozenset()
     if not any("force" in values for values in command.transactions.values):
@@ -197,15 +204,15 @@ def _pays(rights: Rights, leg: Leg) -> bool:
     """Whether a leg pays or holds for its target. A capture for the caller's own account only collects what is held."""
     if leg.kind is LegKind.CAPTURE:
         return "beyond_hold" in leg.values or not rights.has(leg.target)
-    return leg.kind in _PAYING
+    return leg.kind in _PAYING_KINDS
 
 
 def _check_legs(rights: Rights, command: SubmitTransactions) -> Refusal | None:
     """Return the refusal for the first leg that a teller or manager may not send, or None."""
     sent = command.transactions
-    are_payments = _PAYING.issuperset(sent.kinds) and all(map(_OF_MANAGERS.isdisjoint, sent.values))
+    are_payments = _PAYING_KINDS.issuperset(sent.kinds) and all(map(_MANAGER_FIELDS.isdisjoint, sent.values))
     if are_payments and all(map(rights.has, set(sent.sources))):
-        return None  # This saves making an object of each leg.
+        return None  # The fast path checks whole columns, without creating a `Leg` for each leg.
     for transaction in command.transactions:
         for number, leg in enumerate(transaction.legs, 1):
             if missing := _missing_account(rights, leg) or _missing_role(rights, leg):
@@ -219,15 +226,16 @@ def _missing_account(rights: Rights, leg: Leg) -> str:
     """Say which account the caller lacks for this leg, or "". `source` is the account that pays, or the only one."""
     if "beyond_hold" in leg.values and not rights.has(leg.source):
         return f"the account {leg.source!r}, because beyond_hold may take more than was reserved"
-    if leg.kind in _FOR_TARGETS:
+    if leg.kind in _PAYEE_KINDS:
         return "" if rights.has(leg.target) else _missing_target(rights, leg)
-    if leg.kind in _OF_ADMINS or rights.has(leg.source):
+    if leg.kind in _ADMIN_KINDS or rights.has(leg.source):
         return ""
     if "reverses" in leg.values:
         return (
             f"the account {leg.source!r} (ask its owner for this refund, or reverse only legs that paid your accounts)"
         )
-    has_settings = "account_labels" in leg.values or not _OF_MANAGERS.isdisjoint(leg.values)
+    has_settings = "account_labels" in leg.values or not _MANAGER_FIELDS.isdisjoint(leg.values)
+    # A caller that has `@opening` may open any account, but may not configure an account that is not its own.
     may_open = leg.kind is LegKind.OPEN and not has_settings and rights.has(OPENING_ACCOUNT)
     return "" if may_open else f"the account {leg.source!r}"
 
@@ -238,6 +246,7 @@ def _missing_target(rights: Rights, leg: Leg) -> str:
         return f"the account {leg.target!r}, because only the target of a hold may release it"
     if not rights.has(leg.source):
         return f"the account {leg.source!r} or {leg.target!r}"
+    # The payer may capture all that is left, or a part while the hold stays open. Neither releases any money.
     if "rest" in leg.values or "keep_open" in leg.values:
         return ""
     return (
@@ -248,8 +257,8 @@ def _missing_target(rights: Rights, leg: Leg) -> str:
 
 def _missing_role(rights: Rights, leg: Leg) -> str:
     """Say which role the caller lacks for this leg, or ""."""
-    if leg.kind in _OF_ADMINS:
+    if leg.kind in _ADMIN_KINDS:
         return "the role admin"
-    if rights.role is Role.MANAGER or _OF_MANAGERS.isdisjoint(leg.values):
+    if rights.role is Role.MANAGER or _MANAGER_FIELDS.isdisjoint(leg.values):
         return ""
-    return f"the role manager, because it has {' and '.join(sorted(_OF_MANAGERS.intersection(leg.values)))}"
+    return f"the role manager, because it has {' and '.join(sorted(_MANAGER_FIELDS.intersection(leg.values)))}"

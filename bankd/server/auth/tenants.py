@@ -5,13 +5,19 @@ A tenant is a caller with read, id or target prefixes. The rules here come on to
 With id prefixes, each id of its writes must begin with one of them. With target prefixes, so must each account that it
 pays or holds for.
 
-With read prefixes, it sees the accounts *within* them, and the rows and holds that name one of these. It may write only
+With read prefixes, it sees the accounts whose ids begin with one of them, and the holds and rows (recorded transfers
+and legs) that name such an account. The parameter `within` is always the tuple of these prefixes. It may write only
 rows that it sees. The call table and the constants below are allowlists. A call, a kind of leg, a field of a read or a
 kind of answer that they do not list is denied, and so is every monitoring page with data. So new features are denied by
 default.
 
 A refusal by these rules follows from the request and the rights alone (K17). Only a read by id needs the row, and
 another tenant's row is then "not found", exactly like a row that does not exist.
+
+Two features could leak data indirectly. A leg with `up_to` moves only what its source has, and one with `to_ceiling`
+only what its target can take, so the amount reveals a balance. And an *id conflict*, where a write reuses an id with
+other content, lists the fields that differ in `differs`. By trying values, a tenant could work out another tenant's
+row.
 """
 
 from collections.abc import Iterable, Iterator
@@ -55,11 +61,15 @@ from bankd.status import NodeStatus
 from bankd.types import ROW_ID_CONFLICT, LegKind, LogIndex, TimeNs
 from bankd.wire.call_table import RPCS
 
-_OPEN: Final = [rpc for rpc in RPCS.values() if rpc.tenant_fields is not None]
-OPEN_METHODS: Final = frozenset(rpc.method for rpc in _OPEN)
-OPEN_FIELDS: Final = {rpc.request: frozenset((rpc.tenant_fields or "").split()) for rpc in _OPEN}
-OPEN_LEGS: Final = WITH_TWO_ACCOUNTS | {LegKind.OPEN, LegKind.UPDATE, LegKind.CHECK}
-_SHOWN_WHOLE: Final = {queries.NotFound, queries.OtherHistory, *[rpc.answer for rpc in _OPEN if rpc.is_shown_whole]}
+_TENANT_RPCS: Final = [rpc for rpc in RPCS.values() if rpc.tenant_fields is not None]  # allowed with read prefixes
+TENANT_METHODS: Final = frozenset(rpc.method for rpc in _TENANT_RPCS)
+TENANT_FIELDS: Final = {rpc.request: frozenset((rpc.tenant_fields or "").split()) for rpc in _TENANT_RPCS}
+TENANT_LEG_KINDS: Final = WITH_TWO_ACCOUNTS | {LegKind.OPEN, LegKind.UPDATE, LegKind.CHECK}
+_UNFILTERED_ANSWERS: Final = {
+    queries.NotFound,
+    queries.OtherHistory,
+    *[rpc.answer for rpc in _TENANT_RPCS if rpc.is_shown_whole],
+}
 _SHOWN_OF_STATUS: Final = (
     *("cluster", "cluster_id", "node_id", "incarnation", "role", "term", "leader_id", "members", "refilling"),
     *("last_index", "commit_index", "applied_index", "catches_up", "version", "cluster_version", "cluster_version_max"),
@@ -115,7 +125,7 @@ def check_write(within: Within, command: Command | None) -> Refusal | None:
             pairs = zip(command.sources, command.targets, strict=True)
             why = next((_neither(*pair) for pair in pairs if not sees(within, *pair)), "")
         case SubmitTransactions():
-            why = next(filter(None, (_hidden_in(within, one) for one in command.transactions)), "")
+            why = next(filter(None, (_leak_in_transaction(within, one) for one in command.transactions)), "")
         case CreateAccount():
             why = "" if command.account.startswith(within) else f"{command.account!r} is none of them"
         case _:
@@ -125,35 +135,36 @@ def check_write(within: Within, command: Command | None) -> Refusal | None:
 
 def narrow(within: Within, query: Query) -> Query | Refusal:
     """Restrict a query to the read prefixes `within`, or return why it is denied."""
-    listed = OPEN_FIELDS.get(type(query))
-    if listed is None:
+    allowed_fields = TENANT_FIELDS.get(type(query))
+    if allowed_fields is None:
         return WHOLE_BANK_DENIED
     for field in attrs.fields(type(query)):
-        if field.name not in listed and getattr(query, field.name) != field.default:
+        if field.name not in allowed_fields and getattr(query, field.name) != field.default:
             return _not_within(within, f"cannot ask by {field.name}")
-    if "account" in listed:
+    if "account" in allowed_fields:
         account: str | None = getattr(query, "account")  # noqa: B009
         if account is None and not getattr(query, "prefix", ""):
-            or_prefix = " or a prefix" if "prefix" in listed else ""
+            or_prefix = " or a prefix" if "prefix" in allowed_fields else ""
             return _not_within(within, f"must name one of them{or_prefix} for this list", needs="account")
         if account is not None and not account.startswith(within):
             return _not_within(within, f"{account!r} is none of them", account=account)
-    if "prefix" in listed and not selected_prefixes(prefix := getattr(query, "prefix"), within):  # noqa: B009
+    if "prefix" in allowed_fields and not selected_prefixes(prefix := getattr(query, "prefix"), within):  # noqa: B009
         return _not_within(within, f"none of them begins with {prefix!r}")
-    limited: dict[str, Any] = {"within": within} if "within" in listed else {}
+    limited: dict[str, Any] = {"within": within} if "within" in allowed_fields else {}
     return attrs.evolve(query, **limited)
 
 
-def _hidden_in(within: Within, transaction: Transaction) -> str:
+def _leak_in_transaction(within: Within, transaction: Transaction) -> str:
     """Say which leg of a transaction would reveal something about another account, or ""."""
     for number, leg in enumerate(transaction.legs, 1):
-        if why := _hidden_by(within, leg):
+        if why := _leak_in_leg(within, leg):
             return f"in leg {number} of {transaction.tx_id!r}, {why}"
     return ""
 
 
-def _hidden_by(within: Within, leg: Leg) -> str:
-    if leg.kind not in OPEN_LEGS or not SHOWN_COLUMNS.issuperset(leg.values):
+def _leak_in_leg(within: Within, leg: Leg) -> str:
+    """Say why a leg would reveal something outside the read prefixes, or return ""."""
+    if leg.kind not in TENANT_LEG_KINDS or not SHOWN_COLUMNS.issuperset(leg.values):
         return "there is something that is about the whole bank"
     if "to_ceiling" in leg.values and not leg.target.startswith(within):
         return f"to_ceiling would show what {leg.target!r} can take"
@@ -171,6 +182,7 @@ def _neither(source: str, target: str) -> str:
 
 
 def _not_within(within: Within, why: str, **metadata: str) -> Refusal:
+    """Return a denial. `why` ends its message, in which "them" means the accounts that the caller sees."""
     message = f"this caller sees only the accounts that begin with {_either(within)}, and {why}"
     return _denied(message, read_prefix=within[0], **metadata)
 
@@ -212,7 +224,7 @@ def answer_as_seen(within: Within, query: Query, answer: Answer) -> Answer | Ref
             pairs = zip(query.commands, answer.outcomes, strict=True)
             return attrs.evolve(answer, outcomes=[outcome_as_seen(within, *pair) for pair in pairs])
         case _:
-            return answer if type(answer) in _SHOWN_WHOLE else WHOLE_BANK_DENIED
+            return answer if type(answer) in _UNFILTERED_ANSWERS else WHOLE_BANK_DENIED
 
 
 def outcome_as_seen(within: Within, command: Command, outcome: Outcome) -> Outcome:
@@ -255,6 +267,7 @@ def _changes_as_seen(within: Within, changes: Iterable[queries.ChangeRecord]) ->
 
 
 def _detail_as_seen(within: Within, batch: SubmitTransfers, done: TransfersDone, row: int) -> RowDetail:
+    """Redact the details in the outcome of one transfer of a batch."""
     detail, source, target = done.details[row], batch.sources[row], batch.targets[row]
     if done.outcomes[row] != ROW_ID_CONFLICT:
         return _without_figures(within, detail, detail.reason or done.outcomes[row], source, target)
@@ -263,10 +276,12 @@ def _detail_as_seen(within: Within, batch: SubmitTransfers, done: TransfersDone,
 
 
 def _transaction_as_seen(within: Within, sent: Transaction, done: TransactionDone) -> TransactionDone:
-    leg = sent.legs[max(done.leg, 1) - 1]
+    """Redact the outcome of one transaction. A `reason` of None means an id conflict."""
+    leg = sent.legs[max(done.leg, 1) - 1]  # the refused leg, counted from 1; 0 (no single leg) selects the first
     if done.reason is not None:
         return _without_figures(within, done, done.reason, leg.source, leg.target)
-    # With several legs, the place of the first difference would confirm a guess of the header's texts.
+    # With several legs, a difference in a leg would confirm that the texts of the transaction itself were guessed
+    # correctly.
     is_own = len(sent.legs) == 1 and _is_own_conflict(within, done.differs, leg.source, leg.kind)
     if "to_ceiling" in leg.values and "to" in done.differs:  # The recorded row may have filled another's account.
         is_own = False
@@ -277,7 +292,8 @@ def _is_own_conflict(within: Within, differs: tuple[str, ...], source: str, kind
     """Whether the caller certainly sees all fields of the recorded row. Otherwise `differs` would confirm guesses.
 
     A transfer or a hold from another's account may have `up_to`, which the caller does not see. One from its own
-    account may continue another's chain, if it is one of several legs, or may have `to_ceiling`.
+    account may have `to_ceiling`. Or, if it is one of several legs, it may pay the remainder that a leg from another's
+    account left unpaid.
     """
     if "legs" in differs or "to_ceiling" in differs:
         return False
@@ -287,6 +303,7 @@ def _is_own_conflict(within: Within, differs: tuple[str, ...], source: str, kind
 
 
 def _without_figures(within: Within, done: Refused, reason: int, source: str, target: str) -> Refused:
+    """Remove the available balance and the exceeded limit from a refusal, unless the tenant may see them."""
     if done.available is not None and not sees_available(within, reason, source, target):
         done = attrs.evolve(done, available=None)
     if done.exceeded is not None and not sees_limit(within, done.exceeded, source, target):

@@ -34,10 +34,10 @@ from bankd.server.grpc.errors import TOKEN_NEEDED, to_refusal
 from bankd.server.http2.rights import Standing
 from bankd.wire.methods import Method
 
-TOKEN_CHARS_MAX: Final = 512  # ten times as many as `bankd token add` makes; a Hello has room for them
+TOKEN_CHARS_MAX: Final = 512  # ten times as many as `bankd token add` makes; this still fits into the handshake
 CONNECTIONS_MAX: Final = 256  # a quarter of what a node accepts from all its clients
-CONNECTIONS_KEPT: Final = 192  # so there is room for new ones between two checks
-REMEMBERED_MAX: Final = 10_000  # about as many callers as a file of callers can hold
+CONNECTIONS_KEPT: Final = 192  # idle connections above this number are closed, to leave room for new ones
+REMEMBERED_MAX: Final = 10_000  # accepted tokens; about as many as a callers file can hold
 
 TRIES_AT_ONCE: Final = 4  # Each TLS handshake blocks the event loop for a few milliseconds.
 TRY_S_MAX: Final = 5.0
@@ -58,6 +58,8 @@ _OVERLOADED: Final = Refusal(
 
 @attrs.define(eq=False)
 class _Caller:
+    """The connection for one token, and the proxy that sends gRPC calls over it."""
+
     client: AioDriver
     bank: BankGateway
     used_at: float  # when its last call began
@@ -78,10 +80,12 @@ class CallerConnections:
     def __init__(self, options: ClientOptions, together: Together = lambda work: work()) -> None:
         """Create the client for calls without a token.
 
-        `options` have no token and no certificate. `together` runs a function that answers several calls.
+        `options` have no token and no certificate. `together` runs a function that answers several calls, and then
+        sends these responses in one batch (`GrpcServer.together`).
         """
         self._together = together
         self.without_token = AioDriver(options, together=together)
+        # Tokens are forwarded only over TLS or loopback.
         self.sends_tokens = options.credentials is not None or all(map(is_loopback, options.endpoints))
         self._options = options
         self._shared_bank = BankGateway(self.without_token)
@@ -120,8 +124,9 @@ class CallerConnections:
     ) -> Forget:
         """Start a call as `BankGateway.begin` does, on the connection of its token.
 
-        Tokens are never forwarded in plain text to another machine. In that case the call uses the shared anonymous
-        connection, as all calls without a token do, and the nodes cannot tell its callers apart.
+        `answer` receives the response or the refusal. The returned function cancels the call. Tokens are never
+        forwarded in plain text to another machine. In that case the call uses the shared anonymous connection, as all
+        calls without a token do, and the nodes cannot tell its callers apart.
         """
         if not token or not self.sends_tokens:
             self._unsent.add(self.without_token)
@@ -131,7 +136,7 @@ class CallerConnections:
             return nothing
         caller = self._callers.get(token)
         if caller is None:
-            return self._begin_connected(method, body, timeout_s, answer, token)
+            return self._begin_when_connected(method, body, timeout_s, answer, token)
         caller.used_at = trio.current_time()
         self._unsent.add(caller.client)
         return caller.bank.begin(method, body, timeout_s, answer)
@@ -195,13 +200,13 @@ class CallerConnections:
         """
         idle = sorted((one.used_at, token) for token, one in self._callers.items() if not one.client.has_callers)
         surplus = len(self._callers) - CONNECTIONS_KEPT
-        return [
-            token for number, (used_at, token) in enumerate(idle) if number < surplus or now - used_at >= IDLE_S_MAX
-        ]
+        return [token for rank, (used_at, token) in enumerate(idle) if rank < surplus or now - used_at >= IDLE_S_MAX]
 
     # New connections
 
-    def _begin_connected(self, method: Method, body: bytes, timeout_s: float, answer: Answer, token: str) -> Forget:
+    def _begin_when_connected(
+        self, method: Method, body: bytes, timeout_s: float, answer: Answer, token: str
+    ) -> Forget:
         """Make the call once its caller is connected."""
         if self._closed:
             answer(to_refusal(closed_error(None, "")))
@@ -221,7 +226,7 @@ class CallerConnections:
                 self._together(partial(answer, to_refusal(error)))
 
         self._nursery.start_soon(begin)
-        return lambda: forget()
+        return lambda: forget()  # late binding: `begin` replaces `forget` once the call has started
 
     async def _wait_connected(self, token: str, timeout_s: float) -> _Caller:
         """Return the caller of a token once it is connected. After a BankError nothing was sent."""
@@ -250,19 +255,19 @@ class CallerConnections:
     async def _connect(self, token: str, attempt: _Attempt) -> None:
         try:
             if token in self._accepted:
-                attempt.caller = await self._try(token)
+                attempt.caller = await self._verify_token(token)
                 return
             async with self._tries:
                 if len(self._refused) >= REFUSALS_MAX:
                     raise Overloaded(_OVERLOADED)
-                attempt.caller = await self._try(token)
+                attempt.caller = await self._verify_token(token)
         except BankError as error:
             attempt.error = error
         finally:
             del self._connecting[token]
             attempt.ended.set()
 
-    async def _try(self, token: str) -> _Caller:
+    async def _verify_token(self, token: str) -> _Caller:
         """Connect, and make a call that every role may make. Raises BankError."""
         if self._closed:
             raise closed_error(None, "")

@@ -26,11 +26,12 @@ from bankd.wire.tls.names import CertificateName
 
 _log = logging.getLogger("bankd.gateway.pages")
 
-ASK_S_MAX: Final = 1.0
-REMEMBERED_MAX: Final = 64
+ASK_S_MAX: Final = 1.0  # the timeout of the read that tests a token
+REMEMBERED_MAX: Final = 64  # how many tokens are cached, for the times when no node answers
 
 READER: Final = Rights(Role.READER)
 TENANT: Final = Rights(Role.READER, read_prefixes=("?",))  # Stands for any tenant: none may read the pages.
+# What the status of the test read says about its token. Any other status, such as a timeout, says nothing.
 _BY_CODE: Final = {Code.OK: READER, Code.NOT_FOUND: READER, Code.PERMISSION_DENIED: TENANT, Code.UNAUTHENTICATED: None}
 
 
@@ -56,7 +57,7 @@ class Visitors:
         if code not in _BY_CODE:
             return self._known.get(token)
         rights = _BY_CODE[code]
-        self._known.pop(token, None)
+        self._known.pop(token, None)  # Reinsert the token at the end, so that the least recently used is evicted.
         self._known[token] = rights
         if len(self._known) > REMEMBERED_MAX:
             del self._known[next(iter(self._known))]

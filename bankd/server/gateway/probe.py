@@ -29,7 +29,7 @@ async def probe_until_cancelled(
     certificate: ServerCertificate | None,
     note_token_needed: Callable[[bool], None] = lambda _: None,
 ) -> None:
-    """Follow the cluster's health and the certificate's expiry. This writes nothing to the cluster's log."""
+    """Keep `health` up to date with the cluster and the certificate's expiry. This writes nothing to the Raft log."""
     while True:
         failure = why_expired(None if certificate is None else certificate.first_expiry) or await find_failure(
             client, note_token_needed

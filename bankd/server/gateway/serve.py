@@ -36,7 +36,7 @@ from bankd.server.grpc.server import listen, make_server
 from bankd.server.http2.server import GrpcServer
 from bankd.server.process.audit_log import AuditLog
 from bankd.server.process.memory import read_share_bytes
-from bankd.server.process.service_manager import SIGNS_PER_WATCHDOG, STARTED, STOPPING, WORKS, ServiceManager
+from bankd.server.process.service_manager import PINGS_PER_WATCHDOG, STARTED, STOPPING, WORKS, ServiceManager
 from bankd.wire.tls.credentials import CertificateFiles, Credentials
 from bankd.wire.tracing.setup import start_as_environment_says
 
@@ -79,9 +79,10 @@ async def _serve(
     config: Config, options: ClientOptions, certificate: ServerCertificate | None, reload_log: Callable[[], None]
 ) -> int:
     systemd = ServiceManager.from_environment()
+    # The connections and the server need each other. The lambda looks `server` up only when it is called.
     connections = CallerConnections(options, lambda work: server.together(work))
     health = HealthService(tuple(SERVICES))
-    share_bytes = read_share_bytes()
+    share_bytes = read_share_bytes()  # a fixed fraction of the process's memory, the unit of all buffer limits
     rpc_handlers = RpcHandlers(connections, in_flight_max=config.limits.max_in_flight, held_bytes_max=share_bytes)
     audit = AuditLog(logging.getLogger("bankd.gateway.audit"), trio.current_time)
     server = make_server(
@@ -101,7 +102,7 @@ async def _serve(
             serving.start_soon(server.run)
             systemd.notify(STARTED)
             pages_certificate = _pages_certificate(config)
-            async with _http_side(config, connections, rpc_handlers, health, pages_certificate, audit):
+            async with _monitoring_server(config, connections, rpc_handlers, health, pages_certificate, audit):
                 async with trio.open_nursery() as background:
                     background.start_soon(_feed_watchdog, systemd)
                     background.start_soon(
@@ -112,8 +113,10 @@ async def _serve(
                         connections.note_token_needed,
                     )
                     background.start_soon(connections.close_unused)
-                    background.start_soon(_flush, audit)
-                    background.start_soon(_refresh, [one for one in (certificate, pages_certificate) if one], signals)
+                    background.start_soon(_flush_audit_log, audit)
+                    background.start_soon(
+                        _reload_certificates, [one for one in (certificate, pages_certificate) if one], signals
+                    )
                     await signals.first.wait()
                     systemd.notify(STOPPING)
                     background.cancel_scope.cancel()
@@ -142,7 +145,7 @@ def _pages_certificate(config: Config) -> ServerCertificate | None:
     return ServerCertificate(config.tls.certificate, config.tls.key, config.tls.ca, warns=not config.gateway.listen_tls)
 
 
-def _http_side(
+def _monitoring_server(
     config: Config,
     connections: CallerConnections,
     rpc_handlers: RpcHandlers,
@@ -164,7 +167,7 @@ def _http_side(
     return serving_pages(config.gateway.http, server)
 
 
-async def _flush(audit: AuditLog) -> None:
+async def _flush_audit_log(audit: AuditLog) -> None:
     async for _ in periodic(1.0):
         audit.flush()
 
@@ -173,10 +176,10 @@ async def _feed_watchdog(systemd: ServiceManager) -> None:
     """Tell systemd that the event loop runs, if it wants to know."""
     while systemd.watchdog_s is not None:
         systemd.notify(WORKS)
-        await trio.sleep(systemd.watchdog_s / SIGNS_PER_WATCHDOG)
+        await trio.sleep(systemd.watchdog_s / PINGS_PER_WATCHDOG)
 
 
-async def _refresh(certificates: Iterable[ServerCertificate], signals: "_Signals") -> None:
+async def _reload_certificates(certificates: Iterable[ServerCertificate], signals: "_Signals") -> None:
     """Load the certificates again whenever their files change. SIGHUP causes a check immediately.
 
     The files are read in a thread, because the disk may be slow.
@@ -211,14 +214,14 @@ def check_address(address: str, key: str) -> None:
     """Check that the address of the setting `key` can be listened on, so that a failure is reported clearly and early.
 
     Raises:
-      AddressUnusable: it cannot. The message says why, and what to do.
+      AddressUnusable: the address cannot be used. The message says why, and what to do.
     """
     host, _, port = address.rpartition(":")
     try:
-        family, _, _, _, place = socket.getaddrinfo(host.strip("[]"), int(port), type=socket.SOCK_STREAM)[0]
+        family, _, _, _, sockaddr = socket.getaddrinfo(host.strip("[]"), int(port), type=socket.SOCK_STREAM)[0]
         with socket.socket(family, socket.SOCK_STREAM) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            probe.bind(place)
+            probe.bind(sockaddr)
             probe.listen()  # SO_REUSEADDR lets a bind through that only listen() refuses
     except OSError as error:
         why = error.strerror or str(error)

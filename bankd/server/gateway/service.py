@@ -37,7 +37,7 @@ from bankd.core.columns import needed_version
 from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers, concatenate
 from bankd.errors import BankError, Code, OutcomeUnknown, Refusal
 from bankd.pb import ledger_pb2
-from bankd.server.grpc.backend import Answer, Forget, nothing, opening_unknown, our_fault, request_id_field
+from bankd.server.grpc.backend import Answer, Forget, create_account_unknown, internal_error, nothing, request_id_field
 from bankd.server.grpc.errors import to_refusal
 from bankd.types import OPENING_ACCOUNT, Stale
 from bankd.wire.bundles import transaction_answers, transfer_answers
@@ -83,7 +83,7 @@ class SharedRequest(Generic[T]):
 
 @attrs.define(eq=False, kw_only=True)
 class TransferRow(BatchRow[bytes | Refusal]):
-    """One Transfer call. `command` has its only row."""
+    """One Transfer call. `command` is a batch of one, and the inherited `since` is the cluster version it needs."""
 
     method: ClassVar[Method] = Method.SUBMIT_TRANSFERS
     command: SubmitTransfers
@@ -91,7 +91,8 @@ class TransferRow(BatchRow[bytes | Refusal]):
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> SharedRequest[bytes | Refusal]:
         batch = concatenate([row.command for row in rows])
-        body, split = encode_submit_transfers(*batch.columns), partial(_split_transfers, batch)
+        body = encode_submit_transfers(*batch.columns)
+        split = partial(_split_transfers, batch)
         return SharedRequest(cls.method, body, split, needed_features(batch))
 
     def single_call(self) -> ClientCall[list[bytes | Refusal]]:
@@ -113,11 +114,13 @@ class TransactionRow(BatchRow[bytes]):
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> SharedRequest[bytes]:
         bodies = [row.body for row in rows]
-        split, features = partial(transaction_answers, bodies), transaction_features(rows[0].since)
+        split = partial(transaction_answers, bodies)
+        features = transaction_features(rows[0].since)
         return SharedRequest(cls.method, b"".join(bodies), split, features)
 
     @classmethod
     def fitting(cls, rows: Sequence[Self]) -> int:
+        """Return how many of the first rows fit into one request of at most GATHERED_LEGS_MAX legs."""
         return sum([legs <= GATHERED_LEGS_MAX for legs in accumulate([row.legs for row in rows])])
 
     def single_call(self) -> ClientCall[list[bytes]]:
@@ -145,7 +148,8 @@ class BankGateway:
                 answer(request)
                 return nothing
             case Read(query=query):
-                is_probe, features = body is TOKEN_PROBE, RPCS[method].needed_features(query)
+                is_probe = body is TOKEN_PROBE
+                features = RPCS[method].needed_features(query)
                 body = _with_suffix_apart(method, body) if method in HISTORY_CALLS else body
                 read = ClientCall(method, body, bytes, features=features, binds=not is_probe)
                 return self._forward(read, timeout_s, answer)
@@ -153,39 +157,46 @@ class BankGateway:
                 row = TransferRow(
                     idempotency_key=columns.tx_ids[0], since=needed_version(columns.optional), command=columns
                 )
-                return self._gather(row, timeout_s, answer)
+                return self._submit_for_batching(row, timeout_s, answer)
             case Write(command=SubmitTransfers() as columns):
                 batch = _write(method, body, columns.tx_ids[0], needed_features(columns))
                 return self._forward(batch, timeout_s, answer)
             case Write(command=SubmitTransactions(transactions=[only])) if len(body) <= GATHERED_BYTES_MAX:
                 since = version_of_legs(only.legs)
                 single = TransactionRow(idempotency_key=only.tx_id, since=since, body=body, legs=len(only.legs))
-                return self._gather(single, timeout_s, answer)
+                return self._submit_for_batching(single, timeout_s, answer)
             case Write(command=SubmitTransactions(transactions=transactions)):
                 since = version_of_legs(leg for transaction in transactions for leg in transaction.legs)
                 batch = _write(method, body, transactions[0].tx_id, transaction_features(since))
                 return self._forward(batch, timeout_s, answer)
             case Write(command=CreateAccount(request_id=None) as command):
-                return self._create_unnamed(command, body, timeout_s, answer)
+                return self._create_without_request_id(command, body, timeout_s, answer)
             case Write(command=CreateAccount() as command):
                 return self._create_account(command, body, timeout_s, answer)
             case _:
                 raise AssertionError(f"{method.name} is not served by the gateway")
 
-    def _create_unnamed(self, command: CreateAccount, body: bytes, timeout_s: float, answer: Answer) -> Forget:
+    def _create_without_request_id(
+        self, command: CreateAccount, body: bytes, timeout_s: float, answer: Answer
+    ) -> Forget:
         """Open an account with a generated request id. Retry once if the id lacked the caller's id prefix."""
-        give_up_at, again = trio.current_time() + timeout_s, list[Forget]()
+        give_up_at = trio.current_time() + timeout_s
+        cancel_retry = list[Forget]()  # empty until the retry has started
 
-        def take(given: bytes | Refusal) -> None:
-            if isinstance(given, Refusal) and given.code is Code.PERMISSION_DENIED and "id_prefix" in given.metadata:
-                self._id_prefix = given.metadata["id_prefix"]
-                again.append(self._create_account(command, body, give_up_at - trio.current_time(), answer))
+        def take(response: bytes | Refusal) -> None:
+            if (
+                isinstance(response, Refusal)
+                and response.code is Code.PERMISSION_DENIED
+                and "id_prefix" in response.metadata
+            ):
+                self._id_prefix = response.metadata["id_prefix"]
+                cancel_retry.append(self._create_account(command, body, give_up_at - trio.current_time(), answer))
                 self._client.flush()
             else:
-                answer(given)
+                answer(response)
 
-        first = self._create_account(command, body, timeout_s, take)
-        return lambda: (again[0] if again else first)()
+        cancel_first = self._create_account(command, body, timeout_s, take)
+        return lambda: (cancel_retry[0] if cancel_retry else cancel_first)()
 
     def _create_account(self, command: CreateAccount, body: bytes, timeout_s: float, answer: Answer) -> Forget:
         idempotency_key: str
@@ -196,9 +207,9 @@ class BankGateway:
             body += request_id_field(idempotency_key)
         opening = _write(Method.CREATE_ACCOUNT, body, idempotency_key)
         pending = self._client.submit(opening, timeout_s)
-        return self._wait(pending, partial(_opened, command, pending), answer)
+        return self._wait(pending, partial(_create_account_response, command, pending), answer)
 
-    def _gather(self, row: AnyRow, timeout_s: float, answer: Answer) -> Forget:
+    def _submit_for_batching(self, row: AnyRow, timeout_s: float, answer: Answer) -> Forget:
         self._client.submit_row(row, timeout_s)
         return self._wait(row, row.take, answer)
 
@@ -234,24 +245,29 @@ class _Waiter:
             # call.
             answer = to_refusal(error.with_traceback(None))
         except Exception:
-            answer = our_fault()
+            answer = internal_error()
         self._answer(answer)
 
 
-def _write(method: Method, body: bytes, key: str, of_columns: Feature = NO_FEATURES) -> ClientCall[bytes]:
+def _write(method: Method, body: bytes, key: str, field_features: Feature = NO_FEATURES) -> ClientCall[bytes]:
     """Return the call for a write that is not batched with others."""
-    return ClientCall(method, body, bytes, idempotency_key=key, write=True, features=RPCS[method].feature | of_columns)
+    return ClientCall(
+        method, body, bytes, idempotency_key=key, write=True, features=RPCS[method].feature | field_features
+    )
 
 
-def _opened(command: CreateAccount, pending: Pending[bytes]) -> bytes:
+def _create_account_response(command: CreateAccount, pending: Pending[bytes]) -> bytes:
     try:
         return pending.take()
     except OutcomeUnknown as error:
-        raise OutcomeUnknown(opening_unknown(command, error.refusal)) from None
+        raise OutcomeUnknown(create_account_unknown(command, error.refusal)) from None
 
 
 def _with_suffix_apart(method: Method, body: bytes) -> bytes:
-    """Move the suffix of a position or page token into its own field, so that older nodes can read the request."""
+    """Move the suffix of a position or page token into its own field, so that older nodes can read the request.
+
+    The suffix is the letters after the hyphen, which tie the cursor to one bank's history (wire/page_token.py).
+    """
     if method is Method.LIST_CHANGES:
         after, suffix = split_suffix(ledger_pb2.ListChangesRequest.FromString(body).after)
         fields = ledger_pb2.ListChangesRequest(after=after, after_suffix=suffix).SerializeToString()

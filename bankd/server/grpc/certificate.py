@@ -47,11 +47,15 @@ class ServerCertificate:
     ) -> None:
         """Load the certificate and its key.
 
-        `warns` is false if another object logs when the same files expire. Raises CertificateUnusable.
+        `protocols` are offered by ALPN. If there are any, the certificate must also pass `check_certificate`. `warns`
+        is false if another object logs when the same files expire. Raises CertificateUnusable.
         """
-        self._certificate, self._key, self._ca, self._protocols = certificate, key, ca, protocols
+        self._certificate = certificate
+        self._key = key
+        self._ca = ca
+        self._protocols = protocols
         self._failure = ""  # why the last reload failed, if it did
-        self._contents = (b"", b"", b"")
+        self._contents = (b"", b"", b"")  # the key, certificate and CA files as last loaded, to detect a change
         self._expiry_warnings = ExpiryWarnings(_log) if warns else None
         self._load()
         self._warn()
@@ -75,7 +79,7 @@ class ServerCertificate:
 
     def _load(self) -> None:
         cas = b""
-        with suppress(CertificateUnusable):  # As in `load_known_cas`.
+        with suppress(CertificateUnusable):  # The CA file is optional here, as in `load_known_cas`.
             cas = read_file(self._ca)
         contents = read_file(self._key), read_file(self._certificate), cas
         if contents != self._contents:
@@ -101,22 +105,22 @@ def check_certificate(accepting: SSLContext, certificate: str, ca: str) -> None:
     Raises:
       CertificateUnusable: the handshake fails, or the certificate names no host.
     """
-    dialing = SSLContext(PROTOCOL_TLS_CLIENT)
-    dialing.check_hostname = False
-    dialing.verify_flags |= VERIFY_X509_PARTIAL_CHAIN
-    dialing.load_verify_locations(certificate)
-    load_known_cas(dialing, ca)
-    dialer = begin_handshake(dialing, accepting)
+    client_context = SSLContext(PROTOCOL_TLS_CLIENT)
+    client_context.check_hostname = False
+    client_context.verify_flags |= VERIFY_X509_PARTIAL_CHAIN
+    client_context.load_verify_locations(certificate)
+    load_known_cas(client_context, ca)
+    client = begin_handshake(client_context, accepting)
     try:
-        dialer.do_handshake()
+        client.do_handshake()
     except SSLError as error:
-        why = describe_failure(error, dialer).removeprefix("its certificate ")
+        why = describe_failure(error, client).removeprefix("its certificate ")
         if isinstance(error, SSLCertVerificationError) and error.verify_code == WRONG_USE:
             why = f"is not made for a server ({HOST_NEEDED.format('client NAME')})"
         raise CertificateUnusable(f"{certificate} {why}") from None
-    found = dialer.getpeercert()
-    assert found, "it was verified"
-    if not any(name[0] in ("DNS", "IP Address") for name in found.get("subjectAltName", ())):
-        owner = name_in_certificate(found)
+    peer_certificate = client.getpeercert()
+    assert peer_certificate, "it was verified"
+    if not any(name[0] in ("DNS", "IP Address") for name in peer_certificate.get("subjectAltName", ())):
+        owner = name_in_certificate(peer_certificate)
         remedy = HOST_NEEDED.format("client NAME" if owner is None else f"{owner.holder.value} {owner.name}")
         raise CertificateUnusable(f"{certificate} has no host name, and gRPC clients need one ({remedy})")

@@ -1,5 +1,8 @@
 """Implement the streaming call WatchChanges by long-polling ListChanges.
 
+A *watch* is one such call. Each poll returns a page of changes, and the position in the change feed at which the next
+poll continues.
+
 The next poll starts only when the previous page has been sent within the caller's flow-control window. So a slow caller
 delays no other caller: at most one page waits for it, and nodes store no state for it. With the position in a page, a
 watch can continue here or at another gateway.
@@ -61,7 +64,7 @@ class ChangeStreams:
 
 
 class _Stream:
-    """One watch. `request` asks for its next page, and `forget` ends its present call to a node."""
+    """One watch. `request` asks for its next page, and `forget` cancels the poll that is in flight."""
 
     def __init__(
         self,
@@ -80,29 +83,30 @@ class _Stream:
         request.limit = min(request.limit, PAGE_CHANGES_MAX)
 
     def ask(self, wait_ms: int = WAIT_MS) -> None:
+        """Start the next poll. The node waits up to `wait_ms` for a change."""
         self._request.wait_ms = wait_ms
         timeout_s = TIMEOUT_S_DEFAULT + wait_ms / 1000
         body = self._request.SerializeToString()
         self.forget = self._bank.begin(
-            Method.LIST_CHANGES, body, timeout_s, self._take, self._token, self._call.host.address
+            Method.LIST_CHANGES, body, timeout_s, self._handle_page, self._token, self._call.host.address
         )
         self._flush()
 
     def end(self) -> None:
-        """End the call to the node. Clear `forget` and `on_taken`, which would keep this stream in a cycle."""
-        forget, self.forget, self._call.on_taken = self.forget, nothing, None
+        """End the call to the node. Clear `forget` and `on_drained`, which would keep this stream in a cycle."""
+        forget, self.forget, self._call.on_drained = self.forget, nothing, None
         forget()
 
-    def _take(self, answer: bytes | Refusal) -> None:
+    def _handle_page(self, answer: bytes | Refusal) -> None:
         self.forget = nothing
         if isinstance(answer, Refusal):
             self._call.fail(to_grpc(answer))
             return
         page = ledger_pb2.ListChangesResponse.FromString(answer)
-        is_first = not self._request.wait_ms
+        is_first = not self._request.wait_ms  # Only the first poll does not wait.
         self._request.after, self._request.after_suffix = split_suffix(page.position)
         if page.changes or is_first:
-            self._call.on_taken = self.ask
+            self._call.on_drained = self.ask
             self._call.send(answer)
         else:
             self.ask()

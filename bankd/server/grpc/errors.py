@@ -62,7 +62,7 @@ def _packed(detail: Message) -> any_pb2.Any:
 
 
 def _outcome_unknown(refusal: Refusal) -> Refusal:
-    """Give an unknown outcome the code UNKNOWN or DEADLINE_EXCEEDED. Any other would promise too much (K11)."""
+    """Give an unknown outcome the code UNKNOWN or DEADLINE_EXCEEDED. Others would mean "not done" (K11)."""
     code = refusal.code if refusal.code is Code.DEADLINE_EXCEEDED else Code.UNKNOWN
     message = OUTCOME_UNKNOWN_MESSAGE if "client_tx_id" in refusal.metadata else refusal.message
     return attrs.evolve(refusal, code=code, message=message)

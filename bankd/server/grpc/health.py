@@ -17,7 +17,7 @@ from bankd.errors import Code
 from bankd.server.http2.calls import Call, Method, Status
 
 PROBE_INTERVAL_S: Final = 1.0
-TOLD_AT_ONCE: Final = 200  # watchers that are updated in one step of a few milliseconds, before other work runs
+NOTIFIED_AT_ONCE: Final = 200  # watchers that are updated in one step of a few milliseconds, before other work runs
 
 SERVICE_NAME: Final = health_pb2.DESCRIPTOR.services_by_name["Health"].full_name
 
@@ -37,9 +37,9 @@ class HealthService:
     def __init__(self, services: tuple[str, ...]) -> None:
         self._services = ("", *services)  # "" is the whole server
         self._status = health_pb2.HealthCheckResponse.NOT_SERVING
-        self._watchers: dict[Call, int] = {}  # with the state that each was told last
+        self._watchers: dict[Call, int] = {}  # the open Watch calls, with the state last sent to each
         self._closed = False
-        self._logged: bool | None = None
+        self._logged: bool | None = None  # the value of `serving` that was logged last; None before the first
 
     def methods(self) -> Mapping[str, Method]:
         """Return the handlers. List is among them only if the installed library has its messages (1.85 and later)."""
@@ -60,8 +60,8 @@ class HealthService:
         if self._closed:
             return
         self._log_change(serving, why)
-        known = health_pb2.HealthCheckResponse
-        status = known.SERVING if serving else known.NOT_SERVING
+        statuses = health_pb2.HealthCheckResponse
+        status = statuses.SERVING if serving else statuses.NOT_SERVING
         if status != self._status:
             self._status = status
             await self._notify_watchers()
@@ -85,8 +85,8 @@ class HealthService:
     async def _notify_watchers(self) -> None:
         """Send the state to each watcher that does not have it yet. The state may change again meanwhile."""
         watchers = list(self._watchers)
-        for start in range(0, len(watchers), TOLD_AT_ONCE):
-            for call in watchers[start : start + TOLD_AT_ONCE]:
+        for start in range(0, len(watchers), NOTIFIED_AT_ONCE):
+            for call in watchers[start : start + NOTIFIED_AT_ONCE]:
                 self._notify(call)
             await trio.lowlevel.checkpoint()
 

@@ -2,8 +2,8 @@
 
 Both versions have the same messages. The library has only v1alpha, so v1 is a renamed copy of it.
 
-Anyone may ask, and one read from a socket can hold a thousand questions. The library takes long to describe a file, so
-each description is cached.
+Reflection needs no token, and one read from a socket can hold a thousand requests. The library takes long to describe a
+file, so each description is cached.
 """
 
 from collections.abc import Iterable, Mapping
@@ -28,14 +28,17 @@ V1: Final = V1ALPHA.replace("v1alpha", "v1")
 class Reflection:
     def __init__(self, services: Iterable[str]) -> None:
         """Reflection lists `services` and its own two."""
-        pool, names = _make_pool(), (*services, V1, V1ALPHA)
+        pool = _make_pool()
+        names = (*services, V1, V1ALPHA)
         self._pool = pool
         self._servicer = reflection.ReflectionServicer(names, pool=pool)
-        found = [pool.FindServiceByName(name) for name in names]
-        self._services = {method.full_name: service.full_name for service in found for method in service.methods}
-        self._listed = self._describe(ServerReflectionRequest(list_services=""))
-        self._not_found = self._describe(ServerReflectionRequest(file_by_filename=""))
-        self._described: dict[str, bytes] = {}  # by the name of the file
+        descriptors = [pool.FindServiceByName(name) for name in names]
+        self._service_of_method = {
+            method.full_name: service.full_name for service in descriptors for method in service.methods
+        }
+        self._list_response = self._describe(ServerReflectionRequest(list_services=""))
+        self._not_found_response = self._describe(ServerReflectionRequest(file_by_filename=""))
+        self._file_responses: dict[str, bytes] = {}  # by the name of the file
 
     def methods(self) -> Mapping[str, Method]:
         return {f"/{service}/ServerReflectionInfo": Method(self._answer, takes_many=True) for service in (V1, V1ALPHA)}
@@ -50,24 +53,26 @@ class Reflection:
         call.send(ServerReflectionResponse(original_request=request).SerializeToString() + self._find(request))
 
     def _find(self, request: ServerReflectionRequest) -> bytes:
+        """Return the encoded response to a request, from the cache if possible."""
         if request.HasField("list_services"):
-            return self._listed
+            return self._list_response
         if request.WhichOneof("message_request") not in ("file_containing_symbol", "file_by_filename"):
             return self._describe(request)  # it asks about extensions, which no file here has
         try:
             if request.HasField("file_containing_symbol"):
                 symbol = request.file_containing_symbol
                 # The library finds only the names of services and messages.
-                file = self._pool.FindFileContainingSymbol(self._services.get(symbol, symbol))
+                file = self._pool.FindFileContainingSymbol(self._service_of_method.get(symbol, symbol))
             else:
                 file = self._pool.FindFileByName(request.file_by_filename)
         except KeyError:
-            return self._not_found
-        if file.name not in self._described:
-            self._described[file.name] = self._describe(ServerReflectionRequest(file_by_filename=file.name))
-        return self._described[file.name]
+            return self._not_found_response
+        if file.name not in self._file_responses:
+            self._file_responses[file.name] = self._describe(ServerReflectionRequest(file_by_filename=file.name))
+        return self._file_responses[file.name]
 
     def _describe(self, request: ServerReflectionRequest) -> bytes:
+        """Return the library's encoded response, without the echo of the request, so that it can be reused."""
         [answer] = self._servicer.ServerReflectionInfo(iter([request]), None)
         answer.ClearField("original_request")
         return bytes(answer.SerializeToString())

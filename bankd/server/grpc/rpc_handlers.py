@@ -20,7 +20,7 @@ from bankd.pb import bank_pb2, ledger_pb2
 from bankd.server.auth.callers import TOKEN_START
 from bankd.server.auth.limits import CallLimiter
 from bankd.server.auth.roles import UNAUTHENTICATED
-from bankd.server.grpc.backend import Answer, Forget, nothing, our_fault
+from bankd.server.grpc.backend import Answer, Forget, internal_error, nothing
 from bankd.server.grpc.errors import to_grpc
 from bankd.server.http2 import calls
 from bankd.server.http2.calls import Call
@@ -28,10 +28,10 @@ from bankd.server.monitoring.histogram import Histogram
 from bankd.wire.call_table import RPCS
 from bankd.wire.methods import WRITES, Method
 
-_LISTED: Final = {rpc.descriptor: rpc.method for rpc in RPCS.values()}
+_METHOD_BY_DESCRIPTOR: Final = {rpc.descriptor: rpc.method for rpc in RPCS.values()}
 # The calls of each public service, by their names. A method that has no row in the table of calls is not served.
 SERVICES: Final[Mapping[str, Mapping[str, Method]]] = {
-    service.full_name: {one.name: _LISTED[one] for one in service.methods if one in _LISTED}
+    service.full_name: {one.name: _METHOD_BY_DESCRIPTOR[one] for one in service.methods if one in _METHOD_BY_DESCRIPTOR}
     for file in (bank_pb2, ledger_pb2)
     for service in file.DESCRIPTOR.services_by_name.values()
 }
@@ -58,7 +58,11 @@ HELD_BYTES_MAX: Final = 256 * 2**20
 
 
 class BankCalls(Protocol):
-    """The backend of the handlers: `CallerConnections` in a gateway, or `NodeCalls` in a node."""
+    """The backend of the handlers: `CallerConnections` in a gateway, or `NodeCalls` in a node.
+
+    `begin` starts a call, and returns a function that cancels it. `answer` receives the encoded response or the
+    refusal, possibly before `begin` returns.
+    """
 
     def begin(self, method: Method, body: bytes, timeout_s: float, answer: Answer, token: str, host: str) -> Forget: ...
 
@@ -72,7 +76,7 @@ class _InFlight:
     held_bytes_max: int
     limiter: CallLimiter  # by token, or else by host, so that one caller leaves room for others
     calls: int = 0
-    held_bytes: int = 0
+    held_bytes: int = 0  # the total size of their request bodies
 
     def admit(self, caller: str, body_bytes: int) -> Refusal | None:
         """Reserve a slot for a call, or return why there is none."""
@@ -132,9 +136,9 @@ class RpcHandlers:
         try:
             forget = self.bank.begin(method, body, timeout_s(call.timeout_s), waiting.answer, token, host)
         except Exception:
-            waiting.answer(our_fault())
+            waiting.answer(internal_error())
         else:
-            if waiting.call is not None:
+            if waiting.call is not None:  # Otherwise `begin` has already answered the call.
                 waiting.forget = forget
 
     def answer(self, method: Method, call: Call, answer: bytes | Refusal, duration_s: float) -> None:
@@ -157,12 +161,12 @@ class _Waiting:
 
     _handlers: RpcHandlers
     _method: Method
-    call: Call | None
+    call: Call | None  # None once it is answered or cancelled
     _in_flight: _InFlight
     _caller: str = attrs.field(repr=False)  # mostly a token
     _body_bytes: int
     _began_s: float
-    forget: Forget = nothing
+    forget: Forget = nothing  # cancels the call in the backend
 
     def answer(self, answer: bytes | Refusal) -> None:
         if (call := self.call) is not None:
@@ -184,7 +188,7 @@ def token_of(call: Call) -> str | None:
     """
     value = call.fields.get(b"authorization")
     token = "" if value is None else bearer_token(value)
-    if not (call.is_readable and token.startswith(TOKEN_START)):
+    if not (call.is_remote_plaintext and token.startswith(TOKEN_START)):
         return token
     call.fail(to_grpc(TOKEN_EXPOSED))
     return None

@@ -1,4 +1,9 @@
-"""Assemble the bank's gRPC server from its services and limits, for a gateway or a node."""
+"""Assemble the bank's gRPC server from its services and limits, for a gateway or a node.
+
+The server itself (server/http2) knows nothing about the bank. `make_server` gives it the bank's methods, health checks,
+reflection, and the errors to send when a limit is hit. Memory limits are counted in *shares*, each a fixed fraction of
+the process's memory. A connection is *untrusted* until it has shown a valid token, if tokens are required.
+"""
 
 import logging
 import re
@@ -82,16 +87,22 @@ def make_server(
 
     `on_received` sends the calls that have arrived together. `open_bytes_max` limits the memory for calls that have
     arrived, and `held_bytes_max` that for answers which their clients do not read. `share_bytes` is one share of the
-    process's memory (server/process/memory.py). `find_standing` and `find_name` get the token of a call, or "". The
-    second returns the name of its caller for `log_denial`, or "" if this process knows none.
+    process's memory (server/process/memory.py). `find_standing` and `find_name` get the token of a call, or "".
+    `find_standing` says whether the token is valid, invalid or not checked yet. `find_name` returns the name of its
+    caller for `log_denial`, or "" if this process knows none.
     """
-    bank = rpc_handlers.methods()
-    if is_on():
+    bank_methods = rpc_handlers.methods()
+    if is_on():  # whether tracing is enabled
         from bankd.server.grpc.tracing import traced
 
-        bank = traced(bank)
+        bank_methods = traced(bank_methods)
     watches = ChangeStreams(rpc_handlers.bank, on_received, streams_max=rpc_handlers.in_flight_max)
-    methods = {**bank, **watches.methods(), **health.methods(), **Reflection((*SERVICES, SERVICE_NAME)).methods()}
+    methods = {
+        **bank_methods,
+        **watches.methods(),
+        **health.methods(),
+        **Reflection((*SERVICES, SERVICE_NAME)).methods(),
+    }
     service = Service(
         {path.encode(): method for path, method in methods.items()},
         request_bytes_max=REQUEST_BYTES_MAX,
@@ -120,7 +131,7 @@ def make_server(
 def _note_denial(find_name: Callable[[str], str], log_denial: LogDenial, call: Call, status: Status) -> None:
     token = bearer_token(call.authorization)
     who = name_for_log(find_name(token), has_token=bool(token))
-    # Convert the method's name to snake case, which is how the log names the calls of the framed protocol.
+    # Convert the method's name to snake case, which is how the log names the calls of bankd's own protocol.
     method = re.sub(r"\B(?=[A-Z])", "_", call.path.decode().rpartition("/")[2]).lower()
     log_denial(who, call.host.address, method, status.message, status.code.name)
 

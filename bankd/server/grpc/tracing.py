@@ -25,7 +25,8 @@ def encode_present_trace() -> bytes:
 
 def traced(methods: Mapping[str, Method]) -> Mapping[str, Method]:
     """Wrap the methods so that each call gets a span."""
-    tracer, propagator = make_tracer(), _propagator()
+    tracer = make_tracer()
+    propagator = _propagator()
 
     def in_span(name: str, handle: Callable[[Call, bytes], None]) -> Callable[[Call, bytes], None]:
         def handle_in_span(call: Call, body: bytes) -> None:

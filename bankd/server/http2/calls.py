@@ -6,6 +6,10 @@ Responses are never compressed.
 
 The handler enforces the deadline of a unary call, because only it knows whether the call took effect. All other calls
 end here with DEADLINE_EXCEEDED, less than two seconds after their deadline.
+
+Each open call is charged for the memory of its headers and its buffered request. A call is *untrusted* until its token
+is known to be valid, which its `Standing` says (rights.py). Untrusted calls have a separate memory budget and tighter
+limits, so that they cannot crowd out authenticated ones.
 """
 
 import logging
@@ -47,18 +51,18 @@ UNSENT_BYTES_MAX: Final = 2**20  # the most that a streaming call may buffer for
 MESSAGE_CHARS_MAX: Final = 500
 
 _RESPONSE: Final = ((":status", "200"), ("content-type", "application/grpc"))
-_ACCEPTED: Final = ("grpc-accept-encoding", "identity,deflate,gzip")  # for each client that has compressed a message
-_END: Final = encode_fields([("grpc-status", "0")])
-_ANSWERED: Final = ResponseFrames(encode_fields(_RESPONSE), _END)
-_ANSWERED_COMPRESSED: Final = ResponseFrames(encode_fields((*_RESPONSE, _ACCEPTED)), _END)
+_ACCEPT_ENCODING: Final = ("grpc-accept-encoding", "identity,deflate,gzip")  # sent if the request was compressed
+_OK_TRAILERS: Final = encode_fields([("grpc-status", "0")])
+_OK_FRAMES: Final = ResponseFrames(encode_fields(_RESPONSE), _OK_TRAILERS)
+_OK_FRAMES_WITH_ENCODINGS: Final = ResponseFrames(encode_fields((*_RESPONSE, _ACCEPT_ENCODING)), _OK_TRAILERS)
 _NO_FIELDS: Final[Mapping[bytes, bytes]] = {}
 _NOT_GRPC: Final = encode_fields([(":status", "415")])
 
 _OK: Final = Code.OK  # a global is faster than a member of an enum
 _COMPRESSED: Final = (b"gzip", b"deflate")
-_EITHER_FORMAT: Final = 32 + zlib.MAX_WBITS
+_EITHER_FORMAT: Final = 32 + zlib.MAX_WBITS  # makes zlib detect a gzip or a zlib header by itself
 
-_UNQUOTED: Final = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")
+_UNQUOTED: Final = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")  # not percent-encoded in grpc-message
 
 _log = logging.getLogger("bankd.grpc_server.calls")
 
@@ -127,7 +131,7 @@ class Call(Stream):
 
     `timeout_s` is how long the client waits for the answer. `on_end` is called when the call has ended.
 
-    `on_cancel` is called if the client cancels the call or disconnects. `on_taken` is called once, when flow control
+    `on_cancel` is called if the client cancels the call or disconnects. `on_drained` is called once, when flow control
     has let through everything that was passed to `send`.
     """
 
@@ -139,41 +143,42 @@ class Call(Stream):
         "_repeating",
         "_responding",
         "_service",
-        "_untrusted",
+        "_untrusted_authorization",
         "authorization",
         "connection",
         "fields",
         "host",
-        "is_readable",
+        "is_remote_plaintext",
         "on_cancel",
+        "on_drained",
         "on_end",
-        "on_taken",
         "path",
         "timeout_s",
     )
 
     def __init__(
-        self, service: Service, host: Host, is_readable: bool, connection: Http2Connection, number: int
+        self, service: Service, host: Host, is_remote_plaintext: bool, connection: Http2Connection, number: int
     ) -> None:
-        """Begin a call on a new stream. `is_readable` means that it comes in plain text from another machine."""
+        """Begin a call on stream `number`. `is_remote_plaintext` says that it came unencrypted from another machine."""
         Stream.__init__(self, number, connection.age_s)
         self.connection = connection
         self.host = host
         self.fields = _NO_FIELDS
         self.path = self.authorization = b""  # these outlast `fields`
         self.timeout_s: float | None = None
-        self.is_readable = is_readable
+        self.is_remote_plaintext = is_remote_plaintext
         self.on_cancel: Callable[[], None] | None = None
         self.on_end: Callable[[Code], None] | None = None
-        self.on_taken: Callable[[], None] | None = None
-        self._frames = _ANSWERED
-        self._repeating: Fields = ()
+        self.on_drained: Callable[[], None] | None = None
+        self._frames = _OK_FRAMES
+        self._repeating: Fields = ()  # all header fields if a name occurs twice, until `_handle` joins them
         self._service = service
         self._method: Method
         self._open_bytes = 0  # the memory charged to this call
         self._received = bytearray()  # buffers incomplete messages
-        self._responding = False
-        self._untrusted: bytes | None = None  # the call's authorization, until it is known to have rights
+        self._responding = False  # whether the headers of a streaming response have been sent
+        # The `authorization` header (b"" if absent) while the call is untrusted; None for a trusted call.
+        self._untrusted_authorization: bytes | None = None
 
     # The interface for handlers
 
@@ -193,10 +198,14 @@ class Call(Stream):
 
     def send(self, message: bytes) -> None:
         """Send one message of a streaming response."""
-        if self._untrusted is not None and not self.closed and self._standing() is not Standing.HAS_RIGHTS:
+        if (
+            self._untrusted_authorization is not None
+            and not self.closed
+            and self._standing() is not Standing.HAS_RIGHTS
+        ):
             rights = self.connection.rights
             rights.sent_bytes += len(message)
-            if rights.sent_bytes > UNTRUSTED_SENT_BYTES_MAX:  # a small question to reflection has a large answer
+            if rights.sent_bytes > UNTRUSTED_SENT_BYTES_MAX:  # a small reflection request has a large response
                 self.fail(self._service.no_room)
         if not self.closed:
             self._begin_response()
@@ -208,7 +217,7 @@ class Call(Stream):
         """End a streaming response with the status OK."""
         if not self.closed:
             self._begin_response()
-            self.connection.send_data(self, b"", _END)
+            self.connection.send_data(self, b"", _OK_TRAILERS)
             self._ended(_OK)
 
     def _begin_response(self) -> None:
@@ -241,10 +250,11 @@ class Call(Stream):
             self.fields, self._repeating = head.fields, head.repeating
             rights = self.connection.rights
             self.path, self.authorization = head.path, head.fields.get(b"authorization", b"")
-            authorization = b"" if self.is_readable else self.authorization
+            # A token that has crossed the network unencrypted does not count.
+            authorization = b"" if self.is_remote_plaintext else self.authorization
             if authorization != rights.accepted and rights.find(authorization) is not Standing.HAS_RIGHTS:
-                self._untrusted = authorization
-            self._take_room(CALL_BYTES + FIELDS_MEMORY * head.size_bytes)
+                self._untrusted_authorization = authorization
+            self._reserve_memory(CALL_BYTES + FIELDS_MEMORY * head.size_bytes)
 
     def receive(self, data: bytes) -> None:
         size = len(data) - PREFIX_BYTES
@@ -253,13 +263,13 @@ class Call(Stream):
             if self._method.takes_many:
                 self.end()
             return
-        if self._untrusted is not None and self._is_refused_for(len(self._received) + size):
+        if self._untrusted_authorization is not None and self._is_refused_for(len(self._received) + size):
             return
         self._received += data
-        if not self._take_room(len(data)):
+        if not self._reserve_memory(len(data)):
             return
-        if len(self._received) >= PREFIX_BYTES and _size(self._received) > self._service.request_bytes_max:
-            self.fail(self._service.refuse_size(_size(self._received)))
+        if len(self._received) >= PREFIX_BYTES and _message_size(self._received) > self._service.request_bytes_max:
+            self.fail(self._service.refuse_size(_message_size(self._received)))
         elif self._method.takes_many:
             self._take_many()
         elif self.client_ended:
@@ -270,32 +280,33 @@ class Call(Stream):
             self.on_cancel()
         self._ended(Code.CANCELLED)
 
-    def took_all(self) -> None:
-        on_taken, self.on_taken = self.on_taken, None
-        if on_taken is not None:
-            on_taken()
+    def unsent_drained(self) -> None:
+        on_drained, self.on_drained = self.on_drained, None
+        if on_drained is not None:
+            on_drained()
 
     def check(self, age_s: int) -> None:
+        """Enforce the deadline and the timeouts. `age_s` may be up to a second too high, hence the `- 1`."""
         is_late = self.timeout_s is not None and age_s - 1 >= self.timeout_s
         standing = self._standing() if age_s > UNTRUSTED_S_MAX else Standing.HAS_RIGHTS
         is_untrusted_and_slow = standing is not Standing.HAS_RIGHTS
         if self.unsent and (is_late or is_untrusted_and_slow):  # a status cannot follow a part of a message
             self.connection.reset(self, ErrorCode.CANCEL)
-        elif is_late and (self.goes_on or not self.client_ended):
+        elif is_late and (self.is_long_lived or not self.client_ended):
             self.fail(self._service.too_late)
         elif (is_untrusted_and_slow or age_s >= REQUEST_S_MAX) and self._awaits_request:
             self.fail(self._service.no_rights if standing is Standing.REFUSED else self._service.too_slow)
 
     def _standing(self) -> Standing:
         """Check an untrusted caller's rights again. If it has rights now, count its memory with the trusted calls."""
-        if self._untrusted is None:
+        if self._untrusted_authorization is None:
             return Standing.HAS_RIGHTS
-        standing = self.connection.rights.find(self._untrusted)
+        standing = self.connection.rights.find(self._untrusted_authorization)
         if standing is Standing.HAS_RIGHTS:
             size = self._open_bytes
-            self._count(-size)
-            self._untrusted = None
-            self._count(size)
+            self._count_memory(-size)
+            self._untrusted_authorization = None
+            self._count_memory(size)
         return standing
 
     def _is_refused_for(self, request_bytes: int) -> bool:
@@ -307,18 +318,19 @@ class Call(Stream):
 
     @property
     def _awaits_request(self) -> bool:
+        """Whether the client still owes a request message, or the rest of one."""
         is_expected = bool(self._received) or not self._method.takes_many
         return is_expected and not self.client_ended and self.trailers is None
 
     @property
-    def goes_on(self) -> bool:
+    def is_long_lived(self) -> bool:
         return self._method.takes_many or self._responding
 
     def leave(self) -> None:
         self.end()
 
     def _take_one(self) -> None:
-        if len(self._received) < PREFIX_BYTES or len(self._received) != PREFIX_BYTES + _size(self._received):
+        if len(self._received) < PREFIX_BYTES or len(self._received) != PREFIX_BYTES + _message_size(self._received):
             self.fail(Status(Code.UNIMPLEMENTED, "this method takes exactly one message"))
             return
         message = self._decompressed(self._take_message())
@@ -326,11 +338,13 @@ class Call(Stream):
             self._handle(message)
 
     def _take_many(self) -> None:
-        while len(self._received) >= PREFIX_BYTES and len(self._received) >= PREFIX_BYTES + _size(self._received):
-            taken = self._take_message()
+        while len(self._received) >= PREFIX_BYTES and len(self._received) >= PREFIX_BYTES + _message_size(
+            self._received
+        ):
+            framed = self._take_message()
             if not self.client_ended:
-                self.connection.make_room(self, len(taken))
-            message = self._decompressed(taken)
+                self.connection.make_room(self, len(framed))
+            message = self._decompressed(framed)
             if message is None:
                 return
             self._handle(message)
@@ -344,10 +358,13 @@ class Call(Stream):
         # send a request.
         if self._repeating:
             self.fields = joined(self._repeating)
-        fields, takes_many = self.fields, self._method.takes_many
+        fields = self.fields
+        takes_many = self._method.takes_many
         # A handler may keep the request while the token is checked. So an untrusted request counts until its call ends.
-        is_kept = self._untrusted is not None and not takes_many and self._standing() is not Standing.HAS_RIGHTS
-        if is_kept and not self._take_room(len(message)):
+        is_kept = (
+            self._untrusted_authorization is not None and not takes_many and self._standing() is not Standing.HAS_RIGHTS
+        )
+        if is_kept and not self._reserve_memory(len(message)):
             return
         try:
             self._method.handle(self, message)
@@ -359,21 +376,21 @@ class Call(Stream):
 
     def _take_message(self) -> bytes:
         """Remove the first message with its prefix."""
-        size = PREFIX_BYTES + _size(self._received)
+        size = PREFIX_BYTES + _message_size(self._received)
         taken = bytes(self._received[:size])
         del self._received[:size]
-        self._count(-size)
+        self._count_memory(-size)
         return taken
 
-    def _decompressed(self, taken: bytes) -> bytes | None:
+    def _decompressed(self, framed: bytes) -> bytes | None:
         """Strip a message's prefix, and decompress it if needed. On an error, fail the call and return None."""
-        data = taken[PREFIX_BYTES:]
-        if not taken[0]:
+        data = framed[PREFIX_BYTES:]
+        if not framed[0]:  # the compressed flag
             return data
-        self._frames = _ANSWERED_COMPRESSED
+        self._frames = _OK_FRAMES_WITH_ENCODINGS
         encoding = self.fields.get(b"grpc-encoding", b"identity")
-        if taken[0] > 1 or encoding == b"identity":
-            why = f"a message has the compressed flag {taken[0]}: it must be 0, or 1 in a call with a grpc-encoding"
+        if framed[0] > 1 or encoding == b"identity":
+            why = f"a message has the compressed flag {framed[0]}: it must be 0, or 1 in a call with a grpc-encoding"
             self.fail(Status(Code.INTERNAL, why))
             return None
         if encoding not in _COMPRESSED:
@@ -403,27 +420,30 @@ class Call(Stream):
         self._received.clear()
         self.fields, self._repeating = _NO_FIELDS, ()
         if not self.closed:
-            self._count(CALL_BYTES + kept_bytes - self._open_bytes)
+            self._count_memory(CALL_BYTES + kept_bytes - self._open_bytes)
 
     def release(self) -> None:
-        self._count(-self._open_bytes)
+        self._count_memory(-self._open_bytes)
 
-    def _take_room(self, size: int) -> bool:
+    def _reserve_memory(self, size: int) -> bool:
         """Charge `size` more bytes to this call. If that exceeds the budget, fail the call and return False."""
-        self._count(size)
+        self._count_memory(size)
         service = self._service
-        if self._untrusted is None:
-            own, left = self.host.open_bytes, service.open_bytes_max - service.open_bytes
+        if self._untrusted_authorization is None:
+            host_bytes, free_bytes = self.host.open_bytes, service.open_bytes_max - service.open_bytes
         else:
-            own, left = (self.host.untrusted_bytes, service.open_bytes_max // UNTRUSTED_PART - service.untrusted_bytes)
-        if own <= HOST_SHARE * left:
+            host_bytes, free_bytes = (
+                self.host.untrusted_bytes,
+                service.open_bytes_max // UNTRUSTED_PART - service.untrusted_bytes,
+            )
+        if host_bytes <= HOST_SHARE * free_bytes:
             return True
         self.fail(service.no_room)
         return False
 
-    def _count(self, more: int) -> None:
+    def _count_memory(self, more: int) -> None:
         self._open_bytes += more
-        if self._untrusted is None:
+        if self._untrusted_authorization is None:
             self.host.open_bytes += more
             self._service.open_bytes += more
         else:
@@ -435,6 +455,6 @@ def _framed(message: bytes) -> bytes:
     return PREFIX.pack(False, len(message)) + message
 
 
-def _size(received: bytes | bytearray) -> int:
+def _message_size(received: bytes | bytearray) -> int:
     """Return the length in a message's prefix."""
     return int.from_bytes(received[1:PREFIX_BYTES], "big")

@@ -10,6 +10,10 @@ stream.
 - `go_away` shuts down gracefully. It sends a GOAWAY and a PING. When the client acknowledges the PING, all its earlier
   streams have arrived, and these are still served.
 
+As in the RFC, *fields* are headers, and numbers such as (6.1) are its sections. `number` is always a stream id. The ids
+of a client's streams are odd, which `number & 1` tests. A stream's send window is the initial window size plus the
+stream's `credit`.
+
 Limits: STREAMS_MAX concurrent calls, FIELDS_BYTES_MAX bytes of headers for each, and HELD_BYTES_MAX bytes of buffered
 responses. A client that exceeds the last limit, or violates the protocol, is disconnected. Raising the initial window
 size makes the server retry every blocked stream, so these retries are limited to TRIES_MAX a second.
@@ -74,8 +78,8 @@ _GREETING: Final = encode_settings(
 ) + encode_window_update(0, CONNECTION_WINDOW_BYTES - WINDOW_BYTES_DEFAULT)
 
 _NO_TABLE: Final = b"\x20"  # before the first header block: its sender keeps no dynamic table (RFC 7541, 6.3)
-_FAREWELL: Final = b"farewell"  # the payload of the PING that follows the first GOAWAY
-_ALIVE: Final = b"alive?  "
+_GOAWAY_PING: Final = b"farewell"  # the payload of the PING that follows the first GOAWAY
+_KEEPALIVE_PING: Final = b"alive?  "
 
 # grpc-go sends this PING to estimate the bandwidth-delay product (bdp_estimator.go), and sends another with the first
 # response after each ACK. Small responses tell it nothing, and each PING wakes the server. So the ACK is delayed until
@@ -100,7 +104,7 @@ class Http2Connection:
         self.finished = False  # send what is in `output`, and close the connection
         self.held_bytes = 0  # response bytes that are blocked by flow control
         self.rights = ConnectionRights(find_standing)
-        self.age_s = 0
+        self.age_s = 0  # seconds since the connection began, counted by `check`
         self.idle_s = 0  # seconds without a new call or an open unary call
         self._make_stream = make_stream
         self._on_output = on_output
@@ -109,7 +113,7 @@ class Http2Connection:
         self._greeting = _GREETING  # the first thing that is sent, once the client has shown that it speaks HTTP/2
         self._pong = b""  # the delayed ACK of a BANDWIDTH_PING
         self._bytes_until_pong = 0
-        self._last_stream = 0
+        self._last_stream = 0  # the highest stream id that the client has opened
         self._last_reset = 0  # the highest stream that this side has reset
         self._credit_max = 0  # an upper bound for the credit of every stream
         self._receive_window = CONNECTION_WINDOW_BYTES
@@ -121,8 +125,8 @@ class Http2Connection:
         self._window_grew = False  # whether the initial window has grown since `_blocked` was last retried
         self._tries = 0  # retries of blocked streams in this second
         self._has_sent_fields = False
-        self._going_away = False
-        self._takes_streams = True
+        self._going_away = False  # whether any GOAWAY has been sent
+        self._accepts_streams = True  # until the final GOAWAY
         self._refuses_since_s = 0  # `age_s` at the final GOAWAY
 
     @property
@@ -131,6 +135,7 @@ class Http2Connection:
         return self.reader.greeted
 
     def write(self, data: bytes) -> None:
+        """Queue bytes in `output`. The server's SETTINGS precede the first, and a delayed PING ACK follows when due."""
         if not self.output:
             self._on_output()
         if self._greeting:
@@ -151,16 +156,16 @@ class Http2Connection:
         if not self._going_away:
             self._going_away = True
             self.write(
-                encode_goaway(STREAM_MAX, ErrorCode.NO_ERROR, "connect again") + encode_frame(PING, 0, 0, _FAREWELL)
+                encode_goaway(STREAM_MAX, ErrorCode.NO_ERROR, "connect again") + encode_frame(PING, 0, 0, _GOAWAY_PING)
             )
 
     def refuse_streams(self) -> None:
         """Send the final GOAWAY, which names the last stream that will be served, and end all streaming calls."""
-        if self._takes_streams:
-            self._going_away, self._takes_streams = True, False
+        if self._accepts_streams:
+            self._going_away, self._accepts_streams = True, False
             self.write(encode_goaway(self._last_stream, ErrorCode.NO_ERROR, "connect again"))
             self._refuses_since_s = self.age_s
-            for stream in self._lasting_streams():
+            for stream in self._long_lived_streams():
                 stream.leave()
             self.finished |= not self.streams
 
@@ -171,22 +176,22 @@ class Http2Connection:
         if self.greeted:
             self.rights.check()
         if self._window_grew:
-            self._continue_blocked()
+            self._retry_blocked()
         self._send_pong()
-        self.idle_s = self.idle_s + 1 if all(stream.goes_on for stream in self.streams.values()) else 0
-        if not self._takes_streams and self.age_s - self._refuses_since_s >= LEAVE_S_MAX:
-            for stream in self._lasting_streams():
+        self.idle_s = self.idle_s + 1 if all(stream.is_long_lived for stream in self.streams.values()) else 0
+        if not self._accepts_streams and self.age_s - self._refuses_since_s >= LEAVE_S_MAX:
+            for stream in self._long_lived_streams():
                 self.reset(stream, ErrorCode.REFUSED_STREAM)
         for stream in list(self.streams.values()):
             if not stream.closed:  # the end of one call may end others
                 stream.check(self.age_s - stream.began_s)
 
-    def _lasting_streams(self) -> list[Stream]:
-        return [stream for stream in self.streams.values() if stream.goes_on]
+    def _long_lived_streams(self) -> list[Stream]:
+        return [stream for stream in self.streams.values() if stream.is_long_lived]
 
-    def ask_alive(self) -> None:
+    def send_keepalive(self) -> None:
         """Send a keepalive PING."""
-        self.write(encode_frame(PING, 0, 0, _ALIVE))
+        self.write(encode_frame(PING, 0, 0, _KEEPALIVE_PING))
 
     def lose(self) -> None:
         """Cancel all streams, because the socket has closed."""
@@ -206,10 +211,10 @@ class Http2Connection:
         """
         if not self.finished:
             self.finished = self._going_away = True
-            self._takes_streams = False
+            self._accepts_streams = False
             if self._greeting and not self.greeted:
                 self._greeting = b""
-                self.write(_in_http1(why))
+                self.write(_http1_error(why))
             else:
                 self.write(encode_goaway(self._last_stream, code, why))
 
@@ -242,7 +247,7 @@ class Http2Connection:
         self.held_bytes += len(data)
         stream.unsent += data
         stream.trailers = trailers
-        self._continue(stream)
+        self._send_buffered(stream)
         if self.held_bytes > HELD_BYTES_MAX:
             self._fail_unread()
 
@@ -263,7 +268,7 @@ class Http2Connection:
         stream.receive_window += size
         self.write(encode_window_update(stream.number, size))
 
-    def _continue(self, stream: Stream) -> None:
+    def _send_buffered(self, stream: Stream) -> None:
         """Send as much of a stream's buffered data as flow control allows."""
         self._stop_waiting(stream)
         while stream.unsent:
@@ -283,20 +288,20 @@ class Http2Connection:
         if stream.trailers is not None:
             self.send_last_fields(stream, stream.trailers)
         else:
-            stream.took_all()
+            stream.unsent_drained()
 
-    def _continue_ready(self) -> None:
+    def _resume_ready(self) -> None:
         """Resume the streams that were waiting for the connection's window, until that is used up again."""
         while self._ready and self._send_window > 0 and not self.finished:
-            self._continue(next(iter(self._ready.values())))
+            self._send_buffered(next(iter(self._ready.values())))
 
-    def _continue_blocked(self) -> None:
+    def _retry_blocked(self) -> None:
         if self._tries + len(self._blocked) > TRIES_MAX:
             return  # until the next check
         self._tries += len(self._blocked)
         self._window_grew = False
         for stream in list(self._blocked.values()):
-            self._continue(stream)
+            self._send_buffered(stream)
 
     def _stop_waiting(self, stream: Stream) -> None:
         self._blocked.pop(stream.number, None)
@@ -312,7 +317,7 @@ class Http2Connection:
             self._stop_waiting(stream)
         if not stream.client_ended:  # Tell the client to stop sending the request.
             self._send_reset(stream.number, ErrorCode.NO_ERROR)
-        if not self._takes_streams and not self.streams:
+        if not self._accepts_streams and not self.streams:
             self.finished = True
             if not self.output:  # the client has cancelled the last call
                 self._on_output()
@@ -346,7 +351,7 @@ class Http2Connection:
                 if self.finished:
                     return
             if self._window_grew:
-                self._continue_blocked()
+                self._retry_blocked()
         except Broken as broken:
             self._fail(broken.code, str(broken))
         if not was_greeted and self.greeted and not self.rights.has_rights:
@@ -373,7 +378,7 @@ class Http2Connection:
 
     def _take_fields(self, flags: int, number: int, fields: Fields | None) -> None:
         """Handle the headers of a stream. `fields` is None if the request is malformed."""
-        if number <= self._last_stream or not number & 1 or not self._takes_streams:
+        if number <= self._last_stream or not number & 1 or not self._accepts_streams:
             self._take_later_fields(flags, number, fields)
             return
         self._last_stream = number
@@ -400,7 +405,7 @@ class Http2Connection:
             self._take_data(END_STREAM, number, b"")
         elif not number & 1:
             raise Broken(ErrorCode.PROTOCOL_ERROR, f"stream {number} is not a client's")
-        elif self._takes_streams and fields and fields[0][0].startswith(b":"):  # not just late trailers
+        elif self._accepts_streams and fields and fields[0][0].startswith(b":"):  # not just late trailers
             raise Broken(ErrorCode.PROTOCOL_ERROR, f"a second call on stream {number}")
         else:
             self._take_late_frame(number)
@@ -440,14 +445,14 @@ class Http2Connection:
         self._receive_window = CONNECTION_WINDOW_BYTES
 
     def _take_window_update(self, number: int, body: bytes) -> None:
-        size = _number(body) & WINDOW_BYTES_MAX
+        size = _read_uint32(body) & WINDOW_BYTES_MAX  # without the reserved top bit
         if number == 0:
             self._send_window += size
             if size == 0:
                 raise Broken(ErrorCode.PROTOCOL_ERROR, "a window that grows by nothing")
             if self._send_window > WINDOW_BYTES_MAX:
                 raise Broken(ErrorCode.FLOW_CONTROL_ERROR, f"a window of {self._send_window} bytes")
-            self._continue_ready()
+            self._resume_ready()
             return
         stream = self.streams.get(number)
         if stream is None:
@@ -460,13 +465,15 @@ class Http2Connection:
         elif self._stream_window + stream.credit > WINDOW_BYTES_MAX:
             self.reset(stream, ErrorCode.FLOW_CONTROL_ERROR)
         elif stream.unsent:
-            self._continue(stream)
+            self._send_buffered(stream)
 
     def _take_settings(self, flags: int, body: bytes) -> None:
         settings = read_settings(flags, body)
         if flags & ACK:
             return
         window = settings.get(Setting.INITIAL_WINDOW_SIZE, self._stream_window)
+        # A new initial size must not overflow any stream's window (6.9.2). `_credit_max` is only an upper bound, so
+        # compute the exact maximum before failing. That visits every stream, and so counts towards TRIES_MAX.
         if window + self._credit_max > WINDOW_BYTES_MAX and self._tries <= TRIES_MAX:
             self._tries += len(self.streams)
             self._credit_max = max(map(attrgetter("credit"), self.streams.values()), default=0)
@@ -486,7 +493,7 @@ class Http2Connection:
             self._pong, self._bytes_until_pong = encode_frame(PING, ACK, 0, body), PONG_AFTER_BYTES
             if not may_wait:
                 self._send_pong()
-        elif body == _FAREWELL:
+        elif body == _GOAWAY_PING:
             self.refuse_streams()
 
     def _send_pong(self) -> None:
@@ -495,7 +502,7 @@ class Http2Connection:
             self.write(pong)
 
     def _take_reset(self, number: int, body: bytes) -> None:
-        _number(body)  # Only validate the size of the error code.
+        _read_uint32(body)  # Only validate the size of the error code.
         stream = self.streams.get(number)
         if stream is None:
             self._check_was_open(number)
@@ -509,17 +516,17 @@ class Http2Connection:
 
         After `refuse_streams`, frames for newer streams are tolerated, too.
         """
-        if not number & 1 or (number > self._last_stream and self._takes_streams):
+        if not number & 1 or (number > self._last_stream and self._accepts_streams):
             raise Broken(ErrorCode.PROTOCOL_ERROR, f"stream {number} is not open")
 
 
-def _in_http1(why: str) -> bytes:
+def _http1_error(why: str) -> bytes:
     """Return an HTTP/1.1 error response, for someone who tries the port with curl or a browser."""
     fields = f"content-type: text/plain\r\ncontent-length: {len(why) + 1}\r\nconnection: close"
     return f"HTTP/1.1 505 HTTP Version Not Supported\r\n{fields}\r\n\r\n{why}\n".encode()
 
 
-def _number(body: bytes) -> int:
+def _read_uint32(body: bytes) -> int:
     if len(body) != NUMBER.size:
         raise Broken(ErrorCode.FRAME_SIZE_ERROR, f"a number of {len(body)} bytes")
     return int.from_bytes(body, "big")

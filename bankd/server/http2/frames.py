@@ -9,7 +9,7 @@ from hpack import Encoder, NeverIndexedHeaderTuple
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"  # what a client sends first
 
-HEAD: Final = Struct(">HBBBL")  # the frame header: 24-bit length, type, flags, stream id
+HEAD: Final = Struct(">HBBBL")  # the frame header: 24-bit length (as 16 + 8 bits), type, flags, stream id
 HEAD_BYTES: Final = HEAD.size
 FRAME_BYTES_MAX: Final = 16_384  # the largest frame that this server accepts, which is the protocol's default
 WINDOW_BYTES_DEFAULT: Final = 65_535
@@ -28,14 +28,15 @@ GOAWAY: Final = 7
 WINDOW_UPDATE: Final = 8
 CONTINUATION: Final = 9
 
+# Frame flags.
 ACK: Final = 0x1
 END_STREAM: Final = 0x1
 END_HEADERS: Final = 0x4
 PADDED: Final = 0x8
 HAS_PRIORITY: Final = 0x20
 
-SETTING: Final = Struct(">HL")
-NUMBER: Final = Struct(">L")
+SETTING: Final = Struct(">HL")  # the id and the value of one setting
+NUMBER: Final = Struct(">L")  # a stream id, an error code or a window increment
 PING_BYTES: Final = 8
 PRIORITY_BYTES: Final = 5  # the size of a PRIORITY frame's body, and of the priority in a HEADERS frame
 GOAWAY_BYTES_MIN: Final = 8
@@ -70,7 +71,7 @@ class Broken(Exception):
         self.code = code
 
 
-_STREAM_AT: Final = HEAD_BYTES - NUMBER.size
+_STREAM_ID_OFFSET: Final = HEAD_BYTES - NUMBER.size
 _ENCODER: Final = Encoder()
 
 
@@ -95,12 +96,16 @@ class ResponseFrames:
             encode_frame(HEADERS, END_HEADERS, 0, fields),
             encode_frame(HEADERS, END_HEADERS | END_STREAM, 0, trailers),
         )
-        self._first, self._last = first[:_STREAM_AT], last[:_STREAM_AT]
+        # Keep both frame headers up to the stream id, which `encode` fills in.
+        self._first, self._last = first[:_STREAM_ID_OFFSET], last[:_STREAM_ID_OFFSET]
 
     def encode(self, stream: int, data: bytes) -> bytes:
-        number = NUMBER.pack(stream)
-        size = (len(data) << 16).to_bytes(_STREAM_AT)  # the kind DATA is 0, and it has no flags
-        return b"".join((self._first, number, self.fields, size, number, data, self._last, number, self.trailers))
+        stream_id = NUMBER.pack(stream)
+        # Three bytes of length, then two zero bytes: the type DATA, and no flags.
+        data_head = (len(data) << 16).to_bytes(_STREAM_ID_OFFSET)
+        return b"".join(
+            (self._first, stream_id, self.fields, data_head, stream_id, data, self._last, stream_id, self.trailers)
+        )
 
 
 def encode_settings(settings: dict[Setting, int]) -> bytes:

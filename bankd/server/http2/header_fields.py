@@ -3,6 +3,10 @@
 The static table and the Huffman decoder come from the library hpack. Its own header decoder takes longer than all other
 HTTP/2 work for a call. Nearly every block needs decoding, because clients that propagate a deadline send a new
 `grpc-timeout` each time.
+
+HPACK sends each header field either as an index into a table, or as a literal that may also be added to the table. The
+table has a static part, followed by a dynamic part with the newest entry first. Numbers such as (5.1) are sections of
+the RFC, and `at` is always an offset in the block.
 """
 
 import re
@@ -34,7 +38,8 @@ HUFFMAN: Final = 0x80  # the flag in the first length byte of a string
 # as the sum of two (5.1).
 LONG_INDEX: Final = 0xFF  # the first byte of a two-byte index
 FROM_TABLE: Final = re.compile(rb"[\x81-\xfe]|\xff[\x00-\x7f]")
-ALL_FROM_TABLE: Final = re.compile(rb"(?:%b){0,32}" % FROM_TABLE.pattern)  # each has at most TABLE_BYTES_MAX
+# The limit of 32 fields bounds the decoded size, because each has at most TABLE_BYTES_MAX.
+ALL_FROM_TABLE: Final = re.compile(rb"(?:%b){0,32}" % FROM_TABLE.pattern)
 
 NAME: Final = re.compile(rb":?[!#$%&'*+.^_`|~0-9a-z-]+")
 NOT_IN_VALUE: Final = re.compile(rb"[\0\r\n]")
@@ -44,7 +49,7 @@ BLANKS: Final = b" \t"
 MALFORMED: Final = (b"", b"")  # stands for a field that breaks these rules
 
 _STATIC_TABLE: Final[Fields] = (MALFORMED, *HeaderTable.STATIC_TABLE)  # indexes begin with 1
-_NEWEST: Final = len(_STATIC_TABLE)
+_DYNAMIC_START: Final = len(_STATIC_TABLE)
 _NUMBER_BITS_MAX: Final = 28
 
 # Short Huffman strings are cached, because the same timeout values recur. Tokens are longer, so they are never cached.
@@ -55,7 +60,8 @@ _decode_short: Final = lru_cache(maxsize=1024)(decode_huffman)
 class FieldDecoder:
     def __init__(self) -> None:
         self._table = [*_STATIC_TABLE]  # the static and the dynamic table, by index
-        # A copy of `_table` that is offset by INDEXED, and has MALFORMED in place of each invalid field.
+        # A copy of `_table` that is offset by INDEXED, and has MALFORMED in place of each invalid field. The offset
+        # lets the fast path use an encoded byte as the list index, without masking its top bit.
         self._checked = [MALFORMED] * INDEXED + self._table
         self._table_bytes = 0
         self._table_bytes_max = TABLE_BYTES_MAX
@@ -63,12 +69,14 @@ class FieldDecoder:
 
     def decode(self, block: bytes) -> Fields | None:
         """Decode a header block. Return None if a name or a value is malformed (RFC 9113, 8.2). Raises Broken."""
-        named = found[0] if (found := ALL_FROM_TABLE.match(block)) else b""
-        codes = map(sum, FROM_TABLE.findall(named)) if LONG_INDEX in named else named
+        # Fast path: look up the leading run of indexed fields without a Python loop. Iterating over the bytes gives
+        # their positions in `_checked`, unless there is a two-byte index, whose bytes must be added.
+        indexed = match[0] if (match := ALL_FROM_TABLE.match(block)) else b""
+        codes = map(sum, FROM_TABLE.findall(indexed)) if LONG_INDEX in indexed else indexed
         try:
             fields = tuple(map(self._checked.__getitem__, codes))
-            if len(named) < len(block):
-                fields = self._decode_rest(block, len(named), [*fields])
+            if len(indexed) < len(block):
+                fields = self._decode_rest(block, len(indexed), [*fields])
         except IndexError:
             raise _broken("header fields are cut off, or name one that the table does not have") from None
         return None if self._saw_malformed and MALFORMED in fields else fields
@@ -79,17 +87,17 @@ class FieldDecoder:
         while at < len(block):
             first = block[at]
             if first & INDEXED:
-                index, at = _number(block, at, INDEXED)
+                index, at = _read_integer(block, at, INDEXED)
                 if not index:
                     raise _broken("a field with index 0")
                 field, checked = self._table[index], self._checked[INDEXED + index]
-            elif first & NEW_ENTRY or not first & TABLE_SIZE:
-                field, at = self._written_out(block, at, first & NEW_ENTRY or NEVER_INDEXED)
+            elif first & NEW_ENTRY or not first & TABLE_SIZE:  # a literal field
+                field, at = self._read_literal(block, at, first & NEW_ENTRY or NEVER_INDEXED)
                 checked = self._check(field)
                 if first & NEW_ENTRY:
                     self._add(field, checked)
             else:
-                self._table_bytes_max, at = _number(block, at, TABLE_SIZE)
+                self._table_bytes_max, at = _read_integer(block, at, TABLE_SIZE)
                 if fields or self._table_bytes_max > TABLE_BYTES_MAX:
                     raise _broken(f"the size of the table changes after a field, or to more than {TABLE_BYTES_MAX}")
                 self._drop_oldest()
@@ -100,10 +108,11 @@ class FieldDecoder:
                 raise _broken(f"header fields of more than {BLOCK_BYTES_MAX} bytes")
         return tuple(fields)
 
-    def _written_out(self, block: bytes, at: int, flag: int) -> tuple[Field, int]:
-        index, at = _number(block, at, flag)
-        name, at = (self._table[index][0], at) if index else _text(block, at)
-        value, at = _text(block, at)
+    def _read_literal(self, block: bytes, at: int, flag: int) -> tuple[Field, int]:
+        """Return a literal field, and where it ends. Its name is a table index, or a string if that index is 0."""
+        index, at = _read_integer(block, at, flag)
+        name, at = (self._table[index][0], at) if index else _read_string(block, at)
+        value, at = _read_string(block, at)
         return (name, value), at
 
     def _check(self, field: Field) -> Field:
@@ -115,8 +124,8 @@ class FieldDecoder:
         return MALFORMED
 
     def _add(self, field: Field, checked: Field) -> None:
-        self._table.insert(_NEWEST, field)
-        self._checked.insert(INDEXED + _NEWEST, checked)
+        self._table.insert(_DYNAMIC_START, field)
+        self._checked.insert(INDEXED + _DYNAMIC_START, checked)
         self._table_bytes += _size(field)
         self._drop_oldest()
 
@@ -130,8 +139,9 @@ def _size(field: Field) -> int:
     return FIELD_EXTRA_BYTES + len(field[0]) + len(field[1])
 
 
-def _number(block: bytes, at: int, flag: int) -> tuple[int, int]:
+def _read_integer(block: bytes, at: int, flag: int) -> tuple[int, int]:
     """Return the number that begins in the bits below `flag`, and where it ends (5.1). Raises IndexError and Broken."""
+    # `flag - 1` masks the bits below the flag. If all of them are set, the number continues with 7 bits per byte.
     number = block[at] & flag - 1
     if number < flag - 1:
         return number, at + 1
@@ -143,9 +153,9 @@ def _number(block: bytes, at: int, flag: int) -> tuple[int, int]:
     raise _broken("a number in header fields is too long")
 
 
-def _text(block: bytes, at: int) -> tuple[bytes, int]:
+def _read_string(block: bytes, at: int) -> tuple[bytes, int]:
     """Return a name or a value, and where it ends (5.2). Raises IndexError and Broken."""
-    size, begin = _number(block, at, HUFFMAN)
+    size, begin = _read_integer(block, at, HUFFMAN)
     text = block[begin : begin + size]
     if len(text) < size:
         raise _broken("header fields are cut off")

@@ -1,4 +1,8 @@
-"""Split the bytes from a client into HTTP/2 frames (RFC 9113, 4), and validate padding, priorities and settings."""
+"""Split the bytes from a client into HTTP/2 frames (RFC 9113, 4), and validate padding, priorities and settings.
+
+`Http2Connection` feeds a `FrameReader` with each read from the socket. `number` is always a stream id, and `Broken` is
+a protocol error that ends the connection.
+"""
 
 from collections.abc import Iterator
 from typing import Final
@@ -45,15 +49,17 @@ class FrameReader:
         if self._incomplete:
             data = self._incomplete + data
         start, end = (0, len(data)) if self.greeted else self._take_preface(data)
-        while (begin := start + HEAD_BYTES) <= end:
+        while (body_start := start + HEAD_BYTES) <= end:
             high, low, kind, flags, number = HEAD.unpack_from(data, start)
             size = high << 8 | low
             if size > FRAME_BYTES_MAX:
                 raise Broken(ErrorCode.FRAME_SIZE_ERROR, f"a frame of {size} bytes")
-            if begin + size > end:
+            if body_start + size > end:
                 break
-            start = begin + size
-            frame = kind, flags, number & STREAM_MAX, data[begin:start]
+            start = body_start + size
+            frame = kind, flags, number & STREAM_MAX, data[body_start:start]
+            # Most frames need no further work. The exceptions are a HEADERS frame that is incomplete or has padding or
+            # a priority, a CONTINUATION, and any frame that arrives within a header block.
             if self._block is None and (flags & _LAYOUT == END_HEADERS if kind == HEADERS else kind != CONTINUATION):
                 yield frame
             elif (whole := self._take_headers(*frame)) is not None:
@@ -62,7 +68,7 @@ class FrameReader:
         self.held_bytes = len(self._incomplete) + (len(self._block[2]) if self._block else 0)
 
     def _take_preface(self, data: bytes) -> tuple[int, int]:
-        """Return where the frames in `data` begin and end."""
+        """Check the client's preface. Return where the frames in `data` begin and end, or (0, 0) to wait for more."""
         if not PREFACE.startswith(data[: len(PREFACE)]):
             raise Broken(ErrorCode.PROTOCOL_ERROR, "this port speaks gRPC, which needs HTTP/2")
         if len(data) < len(PREFACE) + HEAD_BYTES:
@@ -98,6 +104,7 @@ class FrameReader:
 
 
 def without_padding(body: bytes) -> bytes:
+    """Strip the padding from a frame's body, whose first byte is the length of the padding. Raises Broken."""
     if not body or body[0] >= len(body):
         raise Broken(ErrorCode.PROTOCOL_ERROR, "more padding than there is")
     return body[1 : len(body) - body[0]]

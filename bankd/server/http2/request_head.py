@@ -15,7 +15,7 @@ import attrs
 
 from bankd.server.http2.header_fields import FIELD_EXTRA_BYTES, FIELDS_BYTES_MAX, Fields
 
-HEADS_KEPT: Final = 128  # Go clients send slightly different values for the same configured timeout.
+HEADS_KEPT: Final = 128  # Go clients need many: they send slightly different values for the same timeout.
 TIMEOUT_CHARS_MAX: Final = 9
 
 # Seconds in a unit of grpc-timeout.
@@ -90,6 +90,7 @@ def _is_request(
 
     This has a cache of its own, because its arguments stay the same when each call has another timeout or trace.
     """
+    # Pseudo-headers must come first, and each only once. So every name after that many must be a regular one.
     pseudo_count = len(_PSEUDO_HEADERS.intersection(names))
     if not all(map(_is_regular, names[pseudo_count:])):
         return False  # a pseudo-header is unknown, repeated or late, or a field is connection-specific
@@ -132,6 +133,7 @@ def joined(listed: Fields) -> Mapping[bytes, bytes]:
 
 
 def _seconds(timeout: bytes) -> float | None:
+    """Parse a `grpc-timeout`, such as b"250m" for 250 ms. Return None if it is absent or invalid."""
     unit = _UNITS.get(timeout[-1:])
     if unit is None or not timeout[:-1].isdigit() or len(timeout) > TIMEOUT_CHARS_MAX:
         return None

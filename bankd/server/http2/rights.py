@@ -17,9 +17,11 @@ UNTRUSTED_SENT_BYTES_MAX: Final = 2**19  # response bytes per connection and sec
 
 
 class Standing(Enum):
-    HAS_RIGHTS = auto()
+    """The result of authenticating a caller."""
+
+    HAS_RIGHTS = auto()  # its token is valid, or none is required
     UNDECIDED = auto()  # an untrusted caller whose request may be large: its token is being checked
-    REFUSED = auto()
+    REFUSED = auto()  # its token is missing or invalid
 
 
 FindStanding = Callable[[bytes], Standing]  # by the value of `authorization`; b"" if a call has none
@@ -30,25 +32,26 @@ def allow_all(authorization: bytes) -> Standing:
 
 
 class ConnectionRights:
-    """The rights that the calls on one connection have proved."""
+    """The authentication state of one connection. An *authorization* is the value of that header in a call."""
 
     def __init__(self, find_standing: FindStanding) -> None:
         self.has_rights = False  # a caller with rights uses the connection
         self.accepted: bytes | None = None  # an authorization that needs no look-up until the next check
         self.sent_bytes = 0  # bytes sent to untrusted callers since the last check
         self._find_standing = find_standing
-        self._proof = b""  # the latest authorization with rights, or else the latest one
+        self._to_recheck = b""  # the latest authorization with rights, or else the latest one
 
     def find(self, authorization: bytes) -> Standing:
+        """Authenticate one call. A valid token also marks the whole connection as trusted."""
         standing = self._find_standing(authorization)
         if standing is Standing.HAS_RIGHTS:
-            self.has_rights, self.accepted, self._proof = True, authorization, authorization
+            self.has_rights, self.accepted, self._to_recheck = True, authorization, authorization
         elif not self.has_rights:
-            self._proof = authorization
+            self._to_recheck = authorization
         return standing
 
     def check(self) -> None:
         """Look the caller up again, once a second: its token may have been accepted or revoked since."""
         self.accepted, self.sent_bytes = None, 0
-        if self.find(self._proof) is Standing.REFUSED:
+        if self.find(self._to_recheck) is Standing.REFUSED:
             self.has_rights = False

@@ -42,7 +42,7 @@ UNTRUSTED_BYTES_MAX: Final = 512 * 2**20  # memory for connections without right
 # Above this part of the untrusted callers' memory, accepting may pause. The rest lets existing connections grow.
 NEARLY_FULL: Final = 3 / 4
 FLOOD_CLOSED_MIN: Final = 16  # A listener counts as flooded once its `closed_untrusted` reaches this.
-LOOKS_MAX: Final = 4  # the most polls of the selector in one pass
+POLLS_MAX: Final = 4  # the most polls of the selector in one pass
 ENOUGH_READY: Final = 64  # A pass stops polling once it has served this many sockets.
 CHECK_INTERVAL_S: Final = 1.0
 CHECKED_AT_ONCE: Final = 200  # connections that are checked, in a few milliseconds, before other tasks may run
@@ -61,7 +61,7 @@ class _Listener:
     socket: socket.socket
     tls_context: Callable[[], SSLContext] | None
     connections_max: int
-    untrusted: Holdings[Transport] = attrs.field(factory=Holdings)
+    untrusted: Holdings[Transport] = attrs.field(factory=Holdings)  # the memory of untrusted connections
     connections: dict[Transport, None] = attrs.field(factory=dict)
     by_host: Counter[str] = attrs.field(factory=Counter)
     refused: int = 0
@@ -69,9 +69,11 @@ class _Listener:
     closed_untrusted: int = 0
 
     def has_room(self, host: str) -> bool:
+        """Whether a host may connect once more. It may hold HOST_SHARE times the number of free slots."""
         return self.by_host[host] < HOST_SHARE * (self.connections_max - len(self.connections))
 
     def oldest_untrusted(self) -> Transport:
+        """Return the oldest untrusted connection of the host whose untrusted connections use the most memory."""
         return next(iter(self.untrusted.of_largest_host()))
 
     def is_nearly_full(self, bytes_max: int) -> bool:
@@ -114,11 +116,11 @@ class GrpcServer:
         self._selector = make_selector()
         self._on_ready: dict[int, Callable[[int], None]] = {}  # by descriptor; gets the events
         self._listeners: list[_Listener] = []
-        self._resting: list[_Listener] = []  # not accepting for now: paused, or out of file descriptors
+        self._paused_listeners: list[_Listener] = []  # not accepting for now: paused, or out of file descriptors
         self._connections: dict[Transport, float] = {}  # each with the time at which it reaches its maximum age
         self._held = Holdings[Transport]()  # the memory held by connections with rights
-        self._unsent: dict[Transport, None] = {}
-        self._is_gathering = False
+        self._unsent: dict[Transport, None] = {}  # an ordered set of the connections with output to flush
+        self._is_batching = False  # true within `together`
         self._has_late_output = trio.Event()
         self._all_closed: trio.Event | None = None  # created by `drain`
 
@@ -158,14 +160,14 @@ class GrpcServer:
 
     def together(self, work: Callable[[], None]) -> None:
         """Run `work`, and then flush the responses that it has produced, with one write for each connection."""
-        if self._is_gathering:
+        if self._is_batching:
             work()
             return
-        self._is_gathering = True
+        self._is_batching = True
         try:
             work()
         finally:
-            self._is_gathering = False
+            self._is_batching = False
             while self._unsent:
                 self._unsent.popitem()[0].flush()
 
@@ -184,7 +186,7 @@ class GrpcServer:
         """
         if self._all_closed is None:
             self._all_closed = trio.Event()
-            self._wake_listeners()
+            self._resume_listeners()
             for listener in self._listeners:
                 self._accept(listener, accepts_max=BACKLOG)  # otherwise the kernel resets those that wait
             self._close_listeners()
@@ -204,29 +206,31 @@ class GrpcServer:
         """
         self._scheduler.begin()
         served: set[int] = set()
-        for _ in range(LOOKS_MAX):
+        for _ in range(POLLS_MAX):
             before = len(served)
             for descriptor, events in self._selector.poll(0, len(self._on_ready) or 1):
                 if descriptor not in served and (on_ready := self._on_ready.get(descriptor)):  # it may be closed by now
                     served.add(descriptor)
                     on_ready(events)
+            # Poll again only if this poll found at least two new sockets, and the batch is still small.
             if not before + 1 < len(served) < ENOUGH_READY:
                 break
         self._on_received()
 
     def _accept(self, listener: _Listener, events: int = 0, *, accepts_max: int = ACCEPTS_AT_ONCE) -> None:
         for _ in range(accepts_max):
+            # A draining server never pauses, because it must empty the backlog.
             if self._all_closed is None and listener.should_pause(self._untrusted_bytes_each):
-                self._rest(listener)
+                self._pause_listener(listener)
                 return
             try:
-                accepted, place = listener.socket.accept()
+                accepted, sockaddr = listener.socket.accept()
             except BlockingIOError:
                 return
             except OSError:
-                self._rest(listener)
+                self._pause_listener(listener)
                 return
-            host = place[0].removeprefix("::ffff:")
+            host = sockaddr[0].removeprefix("::ffff:")
             if not listener.has_room(host) and listener.untrusted.sum_bytes:
                 listener.oldest_untrusted().close()
             if not listener.has_room(host):
@@ -241,20 +245,20 @@ class GrpcServer:
             else:
                 self._serve(listener, accepted, host)
 
-    def _rest(self, listener: _Listener) -> None:
+    def _pause_listener(self, listener: _Listener) -> None:
         self._selector.unregister(listener.socket.fileno())
-        self._resting.append(listener)
+        self._paused_listeners.append(listener)
 
-    def _wake_listeners(self) -> None:
-        while self._resting:
-            self._selector.register(self._resting.pop().socket.fileno(), READ)
+    def _resume_listeners(self) -> None:
+        while self._paused_listeners:
+            self._selector.register(self._paused_listeners.pop().socket.fileno(), READ)
 
     def _serve(self, listener: _Listener, accepted: socket.socket, host: str) -> None:
         tls = None if listener.tls_context is None else TlsSession(listener.tls_context(), dials=False)
         descriptor = accepted.fileno()
-        is_readable = tls is None and not is_loopback(join_address(host, 1))
+        is_remote_plaintext = tls is None and not is_loopback(join_address(host, 1))
         http2 = Http2Connection(
-            partial(Call, self._service, self._service.host_at(host), is_readable),
+            partial(Call, self._service, self._service.host_at(host), is_remote_plaintext),
             lambda: self._has_output(connection),
             self._service.find_standing,
         )
@@ -277,7 +281,7 @@ class GrpcServer:
 
     def _has_output(self, connection: Transport) -> None:
         self._unsent[connection] = None
-        if not self._is_gathering:
+        if not self._is_batching:
             self._has_late_output.set()
 
     async def _send_late_output(self) -> None:
@@ -297,19 +301,19 @@ class GrpcServer:
         before = listener.untrusted.sum_bytes
         self._held.set(connection.host, connection, 0 if is_untrusted else size)
         listener.untrusted.set(connection.host, connection, connection.base_bytes + size if is_untrusted else 0)
-        has_left = not is_untrusted and listener.untrusted.sum_bytes < before
-        if has_left:
-            self._wake_listeners()
+        left_untrusted = not is_untrusted and listener.untrusted.sum_bytes < before  # it has authenticated or closed
+        if left_untrusted:
+            self._resume_listeners()
         if connection.closed:
             return
-        if has_left:  # it has shown rights
+        if left_untrusted:  # it has shown rights
             listener.closed_untrusted = max(listener.closed_untrusted - 1, 0)
         while listener.untrusted.sum_bytes > self._untrusted_bytes_each:
             listener.closed_untrusted += 1
             listener.oldest_untrusted().close()
         while self._held.sum_bytes > self._held_bytes_max:
-            own = self._held.of_largest_host()
-            max(own, key=own.__getitem__).close()
+            sizes = self._held.of_largest_host()
+            max(sizes, key=sizes.__getitem__).close()
 
     def _closed(self, listener: _Listener, connection: Transport, descriptor: int) -> None:
         del self._on_ready[descriptor]
@@ -333,7 +337,7 @@ class GrpcServer:
                 self.together(partial(self._make_room, listener))
                 if not listener.is_nearly_full(self._untrusted_bytes_each):
                     listener.closed_untrusted = 0
-            self._wake_listeners()
+            self._resume_listeners()
 
     def _check(self, connections: Iterable[tuple[Transport, float]]) -> None:
         now = trio.current_time()
@@ -358,12 +362,12 @@ class GrpcServer:
 
     def _close_listeners(self) -> None:
         for listener in self._listeners:
-            if listener not in self._resting:
+            if listener not in self._paused_listeners:
                 self._selector.unregister(listener.socket.fileno())
             del self._on_ready[listener.socket.fileno()]
             listener.socket.close()
         self._listeners.clear()
-        self._resting.clear()
+        self._paused_listeners.clear()
 
 
 def _listen(address: str) -> list[socket.socket]:
@@ -372,12 +376,12 @@ def _listen(address: str) -> list[socket.socket]:
     Raises OSError.
     """
     host, _, port = address.rpartition(":")
-    places = socket.getaddrinfo(host.strip("[]"), int(port), type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    resolved = socket.getaddrinfo(host.strip("[]"), int(port), type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     listening: list[socket.socket] = []
     absent: OSError | None = None
-    for family, _, _, _, place in places:
+    for family, _, _, _, sockaddr in resolved:
         try:
-            listening.append(_listen_at(family, place))
+            listening.append(_listen_at(family, sockaddr))
         except OSError as error:
             if error.errno not in (EAFNOSUPPORT, EADDRNOTAVAIL):
                 for one in listening:
@@ -389,7 +393,7 @@ def _listen(address: str) -> list[socket.socket]:
     return listening
 
 
-def _listen_at(family: int, place: tuple[Any, ...]) -> socket.socket:
+def _listen_at(family: int, sockaddr: tuple[Any, ...]) -> socket.socket:
     """Open one listening socket. SO_REUSEPORT is not set, so a second process on the same port gets an error."""
     listening = socket.socket(family, socket.SOCK_STREAM)
     try:
@@ -398,7 +402,7 @@ def _listen_at(family: int, place: tuple[Any, ...]) -> socket.socket:
         if family == socket.AF_INET6:
             # "[::]" is every interface, for IPv4 as well.
             listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-        listening.bind(place)
+        listening.bind(sockaddr)
         listening.listen(BACKLOG)
     except BaseException:
         listening.close()

@@ -24,7 +24,7 @@ class Stream:
     )
 
     def __init__(self, number: int, began_s: int) -> None:
-        self.number = number
+        self.number = number  # the stream id
         self.began_s = began_s  # the age of the connection when the stream began
         self.client_ended = False  # The client has half-closed the stream.
         self.closed = False  # nothing can be sent any more
@@ -52,7 +52,7 @@ class Stream:
         """Called when the stream is reset or the connection is lost. Nothing more can be sent."""
         raise NotImplementedError
 
-    def took_all(self) -> None:
+    def unsent_drained(self) -> None:
         """Called when `unsent` has drained and the stream stays open."""
 
     def release(self) -> None:
@@ -63,10 +63,10 @@ class Stream:
         raise NotImplementedError
 
     @property
-    def goes_on(self) -> bool:
+    def is_long_lived(self) -> bool:
         """Whether this is a long-lived stream, such as a watch. A shutdown ends it instead of waiting for it."""
         raise NotImplementedError
 
     def leave(self) -> None:
-        """End a stream that `goes_on`."""
+        """End a long-lived stream gracefully, because the connection shuts down."""
         raise NotImplementedError

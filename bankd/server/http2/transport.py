@@ -1,6 +1,10 @@
 """Move bytes between one client's non-blocking socket and its `Http2Connection`.
 
 This layer handles TLS, the write buffer, keepalive pings and the connection's timeouts. No method blocks.
+
+server.py calls `on_ready` for socket events, `flush` to send, and `check` once a second. Timeouts are counted in these
+checks, so a number of checks is about that many seconds. A connection is *untrusted* until one of its callers has
+authenticated (rights.py).
 """
 
 import logging
@@ -86,7 +90,7 @@ class Transport:
         self.is_untrusted = True  # until a caller on this connection has authenticated
         self.base_bytes = BASE_BYTES  # the memory that an untrusted connection may take besides `held_bytes`
         self._handshake_bytes = 0  # the bytes of the handshake that this side has sent
-        self._untrusted_checks = 0
+        self._untrusted_checks = 0  # consecutive checks without an authenticated caller
         self._socket = connected
         self._tls = tls
         self._selector = selector
@@ -94,7 +98,7 @@ class Transport:
         self._on_closed = on_closed
         self.host = host
         self._scheduler = scheduler
-        self._waits = False  # A read is queued in the scheduler.
+        self._is_read_queued = False  # A read is queued in the scheduler.
         self._unsent = bytearray()  # what did not fit into the socket's send buffer
         self._lingers = False  # Our side is shut down, and we wait for the client to close.
         self._quiet_checks = 0  # since the client was heard last
@@ -104,10 +108,16 @@ class Transport:
 
     def on_ready(self, events: int) -> None:
         """Handle a selector event: the socket is readable or writable, or has failed."""
+        # The tests use `!=` instead of `&`, so that an error bit counts as both writable and readable.
         if events != READ and self._events & WRITE:
             self._continue_sending()
-        if events != WRITE and self._events & READ and not self._waits and not self._scheduler.do_now(self._read):
-            self._waits = True  # The selector is level-triggered, so avoid queueing the read twice.
+        if (
+            events != WRITE
+            and self._events & READ
+            and not self._is_read_queued
+            and not self._scheduler.do_now(self._read)
+        ):
+            self._is_read_queued = True  # The selector is level-triggered, so avoid queueing the read twice.
             self._scheduler.post(self.host, self._read)
 
     def flush(self) -> None:
@@ -137,7 +147,7 @@ class Transport:
             self.close()
             return
         if self._quiet_checks == QUIET_CHECKS_MAX:
-            self.http2.ask_alive()
+            self.http2.send_keepalive()
         if self._leaving_checks:
             self._leaving_checks += 1
             if self._leaving_checks > FAREWELL_CHECKS_MAX:
@@ -149,7 +159,9 @@ class Transport:
     @property
     def is_starting(self) -> bool:
         """Whether the connection is new and makes progress, or waits for a server that is busy."""
-        return self.http2.age_s <= HANDSHAKE_S_MAX and (self._waits or self._quiet_checks <= STARTING_CHECKS_MAX)
+        return self.http2.age_s <= HANDSHAKE_S_MAX and (
+            self._is_read_queued or self._quiet_checks <= STARTING_CHECKS_MAX
+        )
 
     @property
     def idle_s(self) -> int:
@@ -172,7 +184,7 @@ class Transport:
         on_closed()
         self.http2.lose()  # This comes last, because the calls' callbacks may raise.
 
-    def _end_by_bug(self) -> None:
+    def _close_after_bug(self) -> None:
         """Log an unexpected exception, and close only this connection."""
         _log.exception("connection_failed")
         self.close()
@@ -183,10 +195,10 @@ class Transport:
             self._write_unsent()
             self.flush()
         except Exception:
-            self._end_by_bug()
+            self._close_after_bug()
 
     def _read(self) -> None:
-        self._waits = False
+        self._is_read_queued = False
         if self.closed:
             return  # while it waited for the scheduler
         try:
@@ -210,7 +222,7 @@ class Transport:
                 self._wait_for(WRITE)
             self._count_held()
         except Exception:
-            self._end_by_bug()
+            self._close_after_bug()
 
     def _receive_encrypted(self, tls: TlsSession, data: bytes) -> None:
         try:
@@ -274,6 +286,7 @@ class Transport:
             self.close()
 
     def _count_held(self) -> None:
+        """Recompute the connection's memory use and trust, and tell the server if either has changed."""
         held_bytes = 0 if self.closed else len(self._unsent) + self.http2.held_bytes + self.http2.reader.held_bytes
         is_untrusted = not (self.closed or self.http2.rights.has_rights)
         base_bytes = self._estimate_base_bytes() if is_untrusted else BASE_BYTES
@@ -289,6 +302,7 @@ class Transport:
         tls = self._tls
         if tls is None or not tls.carried_bytes:
             return BASE_BYTES
+        # The server has not sent its certificate yet, so a large ClientHello may still arrive.
         if not tls.established and self._handshake_bytes <= RETRY_BYTES_MAX:
             return SESSION_BYTES_MAX
         return BASE_BYTES + min(2 * tls.carried_bytes, TLS_BUFFERS_BYTES_MAX)

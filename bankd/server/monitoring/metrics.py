@@ -19,7 +19,7 @@ PIECE_METRICS: Final = 5  # how many metrics are rendered in one step of 0.1 to 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
-class _Some(Collector):
+class _FixedCollector(Collector):
     """A collector that returns a fixed list of metrics."""
 
     def __init__(self, metrics: Iterable[Metric]) -> None:
@@ -35,9 +35,9 @@ def metrics_page(collect: Callable[[], Iterable[Metric]]) -> Page:
 
     def page(request: Request) -> Response:
         metrics = [*collect(), *process.collect()]
-        # All at once would take some 3 ms, and delay transfers.
+        # Render in chunks, between which other tasks run. All at once would block the event loop for some 3 ms.
         pieces = (metrics[start : start + PIECE_METRICS] for start in range(0, len(metrics), PIECE_METRICS))
-        return Response((generate_latest(_Some(piece)) for piece in pieces), CONTENT_TYPE)
+        return Response((generate_latest(_FixedCollector(piece)) for piece in pieces), CONTENT_TYPE)
 
     return page
 

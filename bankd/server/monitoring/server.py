@@ -37,7 +37,7 @@ T = TypeVar("T")
 STREAMS_MAX: Final = 16  # how many connections may stream a response, such as server-sent events
 ACCEPT_PAUSE_S: Final = 0.02  # a TLS handshake takes about 2 ms of processor time
 PAGE_PAUSE_S_MIN: Final = 0.005  # reading a request and writing its response takes some 0.3 ms, besides the page itself
-PAUSES: Final = 9  # the pause after rendering, as a multiple of the CPU time that it took
+PAUSE_FACTOR: Final = 9  # the pause after rendering, as a multiple of the CPU time that it took
 HANDSHAKE_S_MAX: Final = 5.0
 REQUEST_S_MAX: Final = 120.0  # a scraper keeps its connection between two scrapes, mostly a minute apart at most
 UNTRUSTED_S_MAX: Final = 10.0
@@ -92,13 +92,13 @@ class HttpServer:
         """Own one connection until it ends. Its errors end only this connection."""
         self._connections += 1
         try:
-            if self._connections <= CONNECTIONS_MAX or self._end_oldest():
-                with anyio.CancelScope() as place:
-                    self._untrusted[place] = None
+            if self._connections <= CONNECTIONS_MAX or self._evict_oldest():
+                with anyio.CancelScope() as eviction_scope:
+                    self._untrusted[eviction_scope] = None
                     try:
-                        await self._converse(stream, place)
+                        await self._serve_requests(stream, eviction_scope)
                     finally:
-                        self._untrusted.pop(place, None)
+                        self._untrusted.pop(eviction_scope, None)
         except (OSError, anyio.BrokenResourceError, anyio.ClosedResourceError, anyio.EndOfStream):
             pass  # connections end all the time
         except Exception:  # a fault of the pages must not end a node
@@ -107,12 +107,18 @@ class HttpServer:
             self._connections -= 1
             await anyio.aclose_forcefully(stream)
 
-    async def _converse(self, stream: ByteStream, place: anyio.CancelScope) -> None:
-        leaves_s = asks_by_s = anyio.current_time() + UNTRUSTED_S_MAX
-        context, owner = self._tls_context(), None
+    async def _serve_requests(self, stream: ByteStream, eviction_scope: anyio.CancelScope) -> None:
+        """Do the TLS handshake, if any, and then answer requests until the connection ends.
+
+        `eviction_scope` identifies the connection in `_untrusted`. Cancelling it closes the connection.
+        """
+        # Both times apply only while the connection is unauthenticated.
+        close_after_s = request_deadline_s = anyio.current_time() + UNTRUSTED_S_MAX
+        context = self._tls_context()
+        owner = None  # the name in the client's certificate, if it shows one
         host = str(stream.extra(SocketAttribute.remote_address, ("?", 0))[0])
         if context is not None:
-            with anyio.move_on_after(HANDSHAKE_S_MAX) as patience:
+            with anyio.move_on_after(HANDSHAKE_S_MAX) as handshake_scope:
                 try:
                     encrypted = await TLSStream.wrap(
                         stream, server_side=True, ssl_context=context, standard_compatible=False
@@ -121,7 +127,7 @@ class HttpServer:
                     if error.reason == "HTTP_REQUEST":
                         await HttpConnection(stream).send(refuse(HTTPS_NEEDED))
                     return
-            if patience.cancel_called:
+            if handshake_scope.cancel_called:
                 return
             stream = encrypted
             with suppress(ValueError):  # one of its names is no text
@@ -129,21 +135,25 @@ class HttpServer:
         connection = HttpConnection(stream)
         while True:
             request = None
-            with anyio.CancelScope(deadline=asks_by_s) if place in self._untrusted else self._wait(REQUEST_S_MAX):
+            with (
+                anyio.CancelScope(deadline=request_deadline_s)
+                if eviction_scope in self._untrusted
+                else self._idle(REQUEST_S_MAX)
+            ):
                 request = await connection.receive()
             if request is None:
                 return
             rights = await self._rights(request, owner)
             if rights is not None:
-                self._untrusted.pop(place, None)
+                self._untrusted.pop(eviction_scope, None)
             response = await self._answer(request, owner, self._check(request, rights, host))
-            if place in self._untrusted and anyio.current_time() >= leaves_s:
+            if eviction_scope in self._untrusted and anyio.current_time() >= close_after_s:
                 response = attrs.evolve(response, headers=(*response.headers, ("connection", "close")))
             await self._respond(connection, request, response)
-            asks_by_s = leaves_s + PROBE_S_MAX
+            request_deadline_s = close_after_s + PROBE_S_MAX
 
     @contextmanager
-    def _wait(self, timeout_s: float) -> Iterator[anyio.CancelScope]:
+    def _idle(self, timeout_s: float) -> Iterator[anyio.CancelScope]:
         """Apply a timeout to the block, and let new connections evict this one meanwhile."""
         with anyio.move_on_after(timeout_s) as scope:
             self._waiting[scope] = None
@@ -152,7 +162,7 @@ class HttpServer:
             finally:
                 self._waiting.pop(scope, None)
 
-    def _end_oldest(self) -> bool:
+    def _evict_oldest(self) -> bool:
         """End the oldest connection without rights, or else the one that has waited for a request the longest.
 
         Return False if there is no such connection.
@@ -180,11 +190,11 @@ class HttpServer:
 
     async def _answer(self, request: Request, owner: CertificateName | None, denial: Refusal | None) -> Response:
         async with self._page_lock:
-            response = await _work(lambda: answer(self._pages, request) if denial is None else refuse(denial))
+            response = await _run_throttled(lambda: answer(self._pages, request) if denial is None else refuse(denial))
             body = response.body
             if isinstance(body, Iterator):
                 pieces = []
-                while (piece := await _work(lambda: next(body, None))) is not None:
+                while (piece := await _run_throttled(lambda: next(body, None))) is not None:
                     pieces.append(piece)
                 response = attrs.evolve(response, body=b"".join(pieces))
             await anyio.sleep(PAGE_PAUSE_S_MIN)
@@ -193,6 +203,7 @@ class HttpServer:
         return response
 
     async def _rights(self, request: Request, owner: CertificateName | None) -> Rights | None:
+        """Authenticate a request. Return None for an unknown caller, and for a public or missing page."""
         return await self._find_rights(request.token, owner) if PAGES.get(request.path) else None
 
     async def _while_allowed(
@@ -220,9 +231,9 @@ class HttpServer:
                 self._streams -= 1
 
 
-async def _work(make: Callable[[], T]) -> T:
+async def _run_throttled(make: Callable[[], T]) -> T:
     """Render a page or a chunk, and then sleep in proportion to the CPU time that it took."""
     began_s = thread_time()  # CPU time, because on a busy machine wall time is mostly waiting
     made = make()
-    await anyio.sleep(PAUSES * (thread_time() - began_s))
+    await anyio.sleep(PAUSE_FACTOR * (thread_time() - began_s))
     return made

@@ -1,10 +1,11 @@
 """Configure a node that has a data directory and no configuration file: `bankd serve FOLDER`, and an embedded bank.
 
 The directory says which node of which cluster it is. An empty one becomes the only node of a new cluster, unless
-`cluster.join` is given. Every other key has its default. Given values win over all this, as they do over a file.
+`cluster.join` is given. Every other key has its default. Values from `--set`, the environment or the embedding program
+(`GivenValue`) override all this, as they override a file.
 
-Limits: the id of a cluster is derived from its first members, which only their configuration files name. So the first
-nodes of a cluster that began with several need these files.
+Limits: the id of a cluster is derived from its first members, which only their configuration files name. So if a
+cluster was bootstrapped with several nodes, those nodes cannot start without their files.
 """
 
 import os
@@ -56,6 +57,7 @@ def find_identity(disk: Disk, path: Path) -> Identity | None:
     require_no_import(path, names)
     # An interrupted start leaves a LOCK and some of our files. LOCK alone proves nothing: LevelDB has one, too.
     harmless = (".", *_OUR_NAMES) if LOCK in names else (".",)
+    # NOTHING has the names that even an empty directory may contain, such as lost+found.
     if others := [name for name in names if name not in NOTHING and not name.startswith(harmless)]:
         raise DataDirUnusable(
             f"{path} holds no bank, but other files such as {others[0]!r} "
@@ -76,18 +78,23 @@ def folder_config(path: Path, identity: Identity | None, given: Sequence[GivenVa
     cluster: dict[str, object] = {"name": CLUSTER if identity is None else identity.cluster}
     joins = identity is None and bool(values.get("cluster.join"))
     if not joins and "cluster.bootstrap" not in values:
-        _require_known_beginning(path, identity)
+        _require_derivable_cluster_id(path, identity)
         address = values.get("listen.advertise") or values.get("listen.address", ListenSection().address)
         cluster["bootstrap"] = [f"{node_id}={address}"]
     source = ParsedFile(str(path), {"node": {"id": node_id, "data_dir": str(path)}, "cluster": cluster}, {})
     try:
         return merge(source, given, [], Role.NODE).config
-    except ConfigInvalid as invalid:  # A wrong name or address would be reported again, for a key that was not given.
+    except ConfigInvalid as invalid:
+        # `cluster.bootstrap` was derived above from the id and the address, so its errors only repeat theirs.
         faults = [fault for fault in invalid.faults if not fault.startswith(f"{path} cluster.bootstrap:")]
         raise ConfigInvalid(faults or invalid.faults) from None
 
 
-def _require_known_beginning(path: Path, identity: Identity | None) -> None:
+def _require_derivable_cluster_id(path: Path, identity: Identity | None) -> None:
+    """Raise DataDirForeign if the cluster id depends on a `cluster.bootstrap` that lists other nodes, too.
+
+    A node that joined later got the id from the cluster (`id_given`), and needs no such list.
+    """
     if identity is None or identity.id_given:
         return
     if identity.cluster_id != restored_cluster_id(cluster_id_of(identity.cluster, [identity.node_id]), identity.origin):

@@ -27,7 +27,8 @@ from bankd.errors import Code, Refusal
 from bankd.types import LogIndex, NodeId
 from bankd.wire.tracing.spans import attributes_of, decode_trace, encode_trace, make_tracer, name_of, set_outcome
 
-# Per node, both in flight and done; few are needed, because a call looks up its entry as soon as it is applied.
+# How many `Store` records are kept for each node, in flight and finished each. Few are needed, because a call looks up
+# its entry as soon as it is applied.
 STORES_KEPT: Final = 256
 
 NODE_ID: Final = "bankd.node.id"
@@ -45,7 +46,7 @@ class Store:
     last_index: LogIndex
     number: int
     began_ns: int
-    ended_ns: int = 0
+    ended_ns: int = 0  # 0 until the entries are durable
     calls: list[tuple[Context, LogIndex]] = attrs.field(factory=list)  # calls answered before it was durable
 
 
@@ -58,7 +59,7 @@ class LogSpans:
         self._forget()
 
     def watch(self, events: Sequence[Event], effects: Effects) -> None:
-        """Record which writes of entries began or finished in this turn of the loop."""
+        """Record which writes of entries began or finished in one iteration of the replica's main loop."""
         now_ns = time_ns()
         if any(isinstance(event, RoleChanged) for event in effects.events):
             self._forget()
@@ -77,7 +78,7 @@ class LogSpans:
 
     def add_call(self, call: Context, index: LogIndex, began_ns: int) -> None:
         """Add the child spans for a call's entry. Skip writes that began before the call, which is then a retry."""
-        for node_id in self._under_way:
+        for node_id in self._in_flight:
             store = self._find(node_id, index)
             if store is None or store.began_ns < began_ns:
                 continue
@@ -89,7 +90,7 @@ class LogSpans:
     def _find(self, node_id: NodeId, index: LogIndex) -> Store | None:
         """Return the earliest write to this node that contains the entry."""
         found = None
-        for store in chain(reversed(self._under_way[node_id]), reversed(self._done[node_id])):
+        for store in chain(reversed(self._in_flight[node_id]), reversed(self._done[node_id])):
             if store.last_index < index:
                 break
             if store.first_index <= index:
@@ -97,12 +98,12 @@ class LogSpans:
         return found
 
     def _began(self, node_id: NodeId, entries: Sequence[Entry], number: int, now_ns: int) -> None:
-        self._under_way[node_id].append(Store(entries[0].index, entries[-1].index, number, now_ns))
+        self._in_flight[node_id].append(Store(entries[0].index, entries[-1].index, number, now_ns))
 
     def _ended(self, node_id: NodeId, number: int, now_ns: int) -> None:
-        under_way = self._under_way[node_id]
-        while under_way and under_way[0].number <= number:
-            store = under_way.popleft()
+        in_flight = self._in_flight[node_id]
+        while in_flight and in_flight[0].number <= number:
+            store = in_flight.popleft()
             store.ended_ns = now_ns
             self._done[node_id].append(store)
             for call, index in store.calls:
@@ -115,11 +116,11 @@ class LogSpans:
 
     def _forget(self) -> None:
         """Drop all tracked writes. After a role change, the log may be overwritten from an earlier index."""
-        self._under_way: defaultdict[NodeId, deque[Store]] = defaultdict(partial(deque, maxlen=STORES_KEPT))
+        self._in_flight: defaultdict[NodeId, deque[Store]] = defaultdict(partial(deque, maxlen=STORES_KEPT))
         self._done: defaultdict[NodeId, deque[Store]] = defaultdict(partial(deque, maxlen=STORES_KEPT))
 
 
-Note = Callable[[object], None]  # takes the answer to one call
+Note = Callable[[object], None]  # a callback that records the answer to one call, as for the audit log
 
 
 class NodeSpans:
@@ -130,7 +131,7 @@ class NodeSpans:
         self._node_id = node_id
         self.log = LogSpans(self._tracer, node_id)
 
-    def follow(self, method: int, trace: bytes, note: Note | None) -> tuple[Note | None, bytes]:
+    def start_call(self, method: int, trace: bytes, note: Note | None) -> tuple[Note | None, bytes]:
         """Begin the span of a call that came with a trace.
 
         Return the function that takes the answer, which calls `note` and ends the span, and the trace that goes with

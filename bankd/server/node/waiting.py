@@ -1,16 +1,17 @@
 """Decide whether a node with an empty data directory bootstraps ("begins") a new bank, joins one, or waits.
 
 The directory may be new, or may have replaced a lost one, in which case bootstrapping would create a second, empty
-bank. So a node in `cluster.bootstrap` first asks every address in its configuration file, and bootstraps only if no
-response reveals an earlier bank. That check cannot help while the other nodes are down. With `cluster.manual_begin`, a
-node therefore always waits until one of these happens:
+bank. So a *first member*, which is a node listed in `cluster.bootstrap`, first asks every address in its configuration
+file, and bootstraps only if no response reveals an earlier bank. That check cannot help while the other nodes are down.
+With `cluster.manual_begin`, a node therefore always waits until one of these happens:
 
     a node that knows a leader accepts it     it joins that bank, which can then add it
     a person runs `bankd begin` beside it     it begins the bank, if every address answers and none knows a bank
     another first member has just begun       the same, so the person acts on one node only
 
-A waiting node holds the lock of its directory, and writes nothing there. It listens, and refuses every Hello with a
-message that says what it is waiting for. So no client pins its cluster id to it, and no peer counts it.
+A waiting node holds the lock of its directory, and writes nothing there. It listens, and refuses every handshake
+(`Hello`) with a message that says what it is waiting for. So no client pins its cluster id to it, and no peer counts
+it.
 
 Limits:
 - A bank whose running members are at none of the addresses is noticed only if one of them dials this node.
@@ -66,18 +67,23 @@ class EmptyNode:
     """A node that has no data directory yet. After `decide`, it has an `admission`, or it `may_begin`."""
 
     def __init__(self, config: Config, environment: Environment, encryption: Encryption, health: Health) -> None:
-        self.admission: Admission | None = None
+        self.admission: Admission | None = None  # set if the node joins an existing bank: the ids to store
         self.may_begin = False
-        self._config, self._environment, self._encryption, self._health = config, environment, encryption, health
+        self._config = config
+        self._environment = environment
+        self._encryption = encryption
+        self._health = health
         self._path = Path(config.node.data_dir)
-        self._ours = hello_of_empty_node(config, environment)
+        self._our_hello = hello_of_empty_node(config, environment)
+        # The cluster id that bootstrapping would produce.
         self._new_bank_id = cluster_id_of(config.cluster.name, list(config.cluster.bootstrap))
         self._is_first_member = config.node.id in config.cluster.bootstrap
-        self._answers: dict[str, Answer] = {}  # of the last round, by address
+        # The last round's answers by address: a Hello, a refusal, or a string that says why the node was unreachable.
+        self._answers: dict[str, Answer] = {}
         self._connections = 0
         # These two outlast a round, because a bank does not end when its nodes stop answering.
-        self._sign_of_bank = ""
-        self._had_directory = False
+        self._evidence_of_bank = ""  # why a bank seems to exist, in words that follow "waits"; "" if none does
+        self._had_directory = False  # whether a peer knows this node's id with another data directory
 
     async def decide(self, shutdown: trio.Event) -> None:
         """Return when the node has an admission or may begin, or when `shutdown` is set.
@@ -106,12 +112,12 @@ class EmptyNode:
             self._health.waiting = None
 
     async def _wait(self) -> None:
-        has_listened_at_s = trio.current_time() + LISTEN_S_MIN
+        listen_until_s = trio.current_time() + LISTEN_S_MIN
         while True:
             self.admission = self._find_admission()
-            is_told = self._take_marker() and trio.current_time() >= has_listened_at_s
-            is_following = any(map(_has_just_begun, self._answers.values()))
-            self.may_begin = (is_told or is_following) and self._is_first_member and not self._obstacle()
+            operator_asked = self._take_marker() and trio.current_time() >= listen_until_s
+            peer_has_begun = any(map(_has_just_begun, self._answers.values()))
+            self.may_begin = (operator_asked or peer_has_begun) and self._is_first_member and not self._obstacle()
             if self.admission is not None or self.may_begin:
                 return
             self._report()
@@ -131,11 +137,11 @@ class EmptyNode:
 
     async def _ask_all(self, limit_s: float) -> None:
         async def ask_one(address: str) -> None:
-            self._answers[address] = answer = await ask(address, self._ours, self._environment, limit_s)
+            self._answers[address] = answer = await ask(address, self._our_hello, self._environment, limit_s)
             if isinstance(answer, Hello):
                 self._note_hello(answer)
             elif isinstance(answer, Refusal) and answer.reason in REFUSALS_OF_A_BANK and not self._had_directory:
-                self._sign_of_bank = f"because another node refuses it: {answer.message[:QUOTED_CHARS_MAX]}"
+                self._evidence_of_bank = f"because another node refuses it: {answer.message[:QUOTED_CHARS_MAX]}"
                 self._had_directory = answer.reason == NODE_ID_REUSED
 
         async with trio.open_nursery() as nursery:
@@ -147,7 +153,7 @@ class EmptyNode:
         """Record evidence of an existing bank: the other node's cluster is already in use, or has a different id."""
         is_in_use = theirs.leader_id or theirs.refilling or theirs.configuration_index > FIRST_CONFIGURATION
         if theirs.cluster_id and (is_in_use or theirs.cluster_id != self._new_bank_id):
-            self._sign_of_bank = self._sign_of_bank or (
+            self._evidence_of_bank = self._evidence_of_bank or (
                 f"to be added by a leader of the bank that {theirs.node_id[:QUOTED_CHARS_MAX]!r} has "
                 "(cluster.bootstrap or cluster.join must name a running member)"
             )
@@ -161,23 +167,26 @@ class EmptyNode:
             return answer.reason in REFUSALS_OF_A_BANK | WAITING_REASONS
         if isinstance(answer, str):
             return False
-        is_unlisted = answer.configuration_index > 0 and not answer.address_of(self._ours.node_id)
+        is_unlisted = answer.configuration_index > 0 and not answer.address_of(self._our_hello.node_id)
         return is_unlisted or answer.cluster_id != self._new_bank_id
 
     def _find_admission(self) -> Admission | None:
+        """Return the admission to an existing bank, if one of the last answers makes it safe to join, or else None."""
         for address, answer in sorted(self._answers.items()):
             # Without a leader, a member with an old log could be elected by the votes of empty nodes that it never met.
             if not isinstance(answer, Hello) or not answer.leader_id:
                 continue
-            # A leader that never met the lost directory would count this one in its place, with its votes forgotten.
-            if not (self._had_directory and answer.address_of(self._ours.node_id)):
-                return admission_by(address, self._ours, answer)
+            # If this node has lost a directory and is still listed as a member, it must be removed first. Otherwise a
+            # leader that never met the lost directory would count this node as the old voter, which has forgotten its
+            # votes.
+            if not (self._had_directory and answer.address_of(self._our_hello.node_id)):
+                return admission_by(address, self._our_hello, answer)
         return None
 
     def _obstacle(self) -> str:
         """Return why no bank may begin now, in words that follow "waits", or ""."""
-        if self._sign_of_bank:
-            return self._sign_of_bank
+        if self._evidence_of_bank:
+            return self._evidence_of_bank
         for address, answer in sorted(self._answers.items()):
             if isinstance(answer, str):
                 return f"for {address}, which may have the bank and does not answer: {answer}"
@@ -191,14 +200,14 @@ class EmptyNode:
 
     def _report(self) -> None:
         """Say what the node waits for: in its health, to those who connect, and in the log if it has changed."""
-        person = "for `bankd begin` if the bank is new, or else for a restore"
-        what = self._obstacle() or (person if self._is_first_member else "for a leader that can add it")
-        reason = WAITS_TO_JOIN if self._sign_of_bank else WAITS_TO_BEGIN
+        for_operator = "for `bankd begin` if the bank is new, or else for a restore"
+        what = self._obstacle() or (for_operator if self._is_first_member else "for a leader that can add it")
+        reason = WAITS_TO_JOIN if self._evidence_of_bank else WAITS_TO_BEGIN
         waiting = Refusal(
-            Code.UNAVAILABLE, reason, f"{self._ours.node_id} has no data, and waits {what}", retryable=True
+            Code.UNAVAILABLE, reason, f"{self._our_hello.node_id} has no data, and waits {what}", retryable=True
         )
         if waiting != self._health.waiting:
-            log.warning("waits_without_data node=%s why=%r", self._ours.node_id, waiting.message)
+            log.warning("waits_without_data node=%s why=%r", self._our_hello.node_id, waiting.message)
         self._health.waiting = waiting
 
     async def _refuse(self, stream: Transport) -> None:
@@ -220,7 +229,7 @@ class EmptyNode:
             return
         theirs = decode_hello(frames[0])
         refusal = self._encryption.check_hello(accepted.stream, theirs)
-        if refusal is None and theirs.role is not PeerRole.CLIENT and theirs.cluster == self._ours.cluster:
+        if refusal is None and theirs.role is not PeerRole.CLIENT and theirs.cluster == self._our_hello.cluster:
             self._note_hello(theirs)
             self._report()
         refusal = refusal or self._health.absence

@@ -15,7 +15,8 @@ from typing import Final
 
 from bankd.server.process.logging_setup import LINES_PER_SECOND_MAX, RateLimitedLog, quoted
 
-# An import opens many accounts at once. Each also takes room on the disk, so these lines cannot fill it much sooner.
+# The limit for opening balances is high, because an import creates many accounts at once. Each account takes disk space
+# anyway, so its log line does not fill the disk much sooner.
 OPENINGS_PER_SECOND_MAX: Final = 1000
 
 

@@ -2,7 +2,7 @@
 
 A node stops when its log cannot open the next segment, so connections must never use up the descriptors. Some are
 reserved for the node itself, and some for its peers. The rest is divided between clients, gossip, and connections that
-have not sent a Hello yet (tests/FAULTS.md, N09).
+have not sent their handshake message (Hello) yet (tests/FAULTS.md, N09).
 """
 
 from typing import ClassVar, Final
@@ -19,9 +19,11 @@ FILES_PER_PEER: Final = 4  # one connection in each direction, and the old one t
 PEERS_MIN: Final = 4  # a cluster may grow to five while the process runs
 CLIENTS_MAX: Final = 1024
 HANDSHAKING_MAX: Final = 256
-MESH_MAX: Final = 32  # in each direction; a member probes only one other per period, so a larger mesh redials
+# Gossip connections in each direction. A member probes only one other per period, so a larger cluster can reconnect as
+# needed.
+MESH_MAX: Final = 32
 CONNECTIONS_MIN: Final = 32  # with fewer, a node would refuse clients all the time
-FILES_WANTED: Final = 2048  # room for CLIENTS_MAX, and for the pages of `listen.http`
+FILES_WANTED: Final = 2048  # the recommended ulimit -n: enough for CLIENTS_MAX and the monitoring server
 GRPC_CONNECTIONS_MAX: Final = 10_000
 
 
@@ -59,5 +61,6 @@ def connection_limits(open_files_max: int, *, peers: int) -> ConnectionLimits:
     if free < CONNECTIONS_MIN:
         needed = open_files_max - free + CONNECTIONS_MIN
         raise OpenFilesLimited(f"{open_files_max} open files are allowed, a node needs {needed} (raise ulimit -n)")
-    handshaking, mesh = min(HANDSHAKING_MAX, free // 4), min(MESH_MAX, free // 8)
+    handshaking = min(HANDSHAKING_MAX, free // 4)
+    mesh = min(MESH_MAX, free // 8)
     return ConnectionLimits(clients=min(CLIENTS_MAX, free - handshaking - 2 * mesh), handshaking=handshaking, mesh=mesh)

@@ -1,7 +1,7 @@
 """Tune how a node frees memory: Python's cyclic garbage collector, and the allocator of the C library.
 
-The state is large, lives long and has no cycles, but a full collection would pause the node while it visits every
-object. So the state is frozen: the collector never visits a frozen object.
+The ledger's in-memory state is large, lives long and has no cycles, but a full collection would pause the node while it
+visits every object. So the state is frozen with `gc.freeze`: the collector never visits a frozen object.
 
 glibc maps each large block separately, and returns it to the system when it is freed. But its threshold for "large"
 rises with the size of the freed blocks, up to 32 MiB (mallopt(3)). The buffers of a history file then leave about 20 MB
@@ -20,8 +20,9 @@ GC_THRESHOLDS: Final = (50_000, 50, 100)
 
 M_TRIM_THRESHOLD: Final = -1  # from malloc.h
 M_MMAP_THRESHOLD: Final = -3
-MAPPED_BYTES_MIN: Final = 1 << 20  # above the buffers of a turn: each mapping costs system calls and page faults
-KEPT_FREE_BYTES_MAX: Final = 4 << 20  # at the end of the heap
+# Larger than the main loop's usual buffers, because each mapping costs system calls and page faults.
+MAPPED_BYTES_MIN: Final = 1 << 20
+KEPT_FREE_BYTES_MAX: Final = 4 << 20  # more free memory at the end of the heap is returned to the system
 
 
 def tune_heap() -> None:

@@ -24,7 +24,8 @@ from bankd.server.process.stderr_stream import unblock_stderr
 
 log = logging.getLogger("bankd.node.logging_setup")
 
-# Operators configure these names, so a logger keeps its name when its module moves.
+# The known loggers: each parent, with the names of its children separated by spaces. Operators configure these names,
+# so a logger keeps its name when its module moves.
 LOGGERS: Final = {
     "bankd.client": "outages",
     "bankd.gateway": "audit certificate health node_server pages serve server service",
@@ -87,17 +88,17 @@ class RateLimitedLog:
         """Log at the level of `info`, and count repeats as `warning` does."""
         self._write_or_count(logging.INFO, message % arguments)
 
-    def _write_or_count(self, level: int, words: str) -> None:
+    def _write_or_count(self, level: int, text: str) -> None:
         if not self._log.isEnabledFor(level):
             return
         now_s = self._now_s()
-        line = self._written.get(words)
+        line = self._written.get(text)
         if line is not None and now_s - line.written_s < REPEATED_EVERY_S:
             line.held_back += 1
         elif self._has_room(int(now_s)):
-            self._remember(words, now_s)
+            self._remember(text, now_s)
             count = "" if line is None else f" again={line.held_back + 1}"
-            self._log.log(level, "%s%s", words, count)
+            self._log.log(level, "%s%s", text, count)
 
     def info(self, message: str, *arguments: object) -> None:
         if self._log.isEnabledFor(logging.INFO) and self._has_room(int(self._now_s())):
@@ -109,25 +110,27 @@ class RateLimitedLog:
 
     def flush(self) -> None:
         """Report the lines that were suppressed in an earlier second now, and not only before the next line."""
-        self._begin(int(self._now_s()))
+        self._roll_over(int(self._now_s()))
 
     def _has_room(self, second: int) -> bool:
-        self._begin(second)
+        """Count one line, and return whether it is within this second's limit."""
+        self._roll_over(second)
         self._lines += 1
         return self._lines <= self._lines_max
 
-    def _begin(self, second: int) -> None:
+    def _roll_over(self, second: int) -> None:
+        """If a new second has begun, reset the count, and report how many lines were suppressed before."""
         if second != self._second:
             held_back = max(self._lines - self._lines_max, 0)
             self._second, self._lines = second, 0
             if held_back:
                 self._log.warning("lines_held_back count=%d%s", held_back, self._about)
 
-    def _remember(self, words: str, now_s: float) -> None:
-        self._written.pop(words, None)
+    def _remember(self, text: str, now_s: float) -> None:
+        self._written.pop(text, None)
         if len(self._written) >= REMEMBERED_LINES_MAX:
             del self._written[next(iter(self._written))]
-        self._written[words] = _Line(now_s)
+        self._written[text] = _Line(now_s)
 
 
 class JsonFormatter(logging.Formatter):
@@ -231,8 +234,8 @@ def keep_stderr_from_blocking() -> None:
     """Keep a server process running even if its stderr is no longer read (see stderr_stream.py)."""
 
     def lost_line(count: int) -> str:
-        words = "log_lines_lost count=%d why='stderr was not read, or could not be written'"
-        record = log.makeRecord(log.name, logging.WARNING, __file__, 0, words, (count,), None)
+        template = "log_lines_lost count=%d why='stderr was not read, or could not be written'"
+        record = log.makeRecord(log.name, logging.WARNING, __file__, 0, template, (count,), None)
         formatters = [handler.formatter for handler in logging.getLogger().handlers if handler.formatter is not None]
         return f"{(formatters or [TextFormatter()])[0].format(record)}\n"
 

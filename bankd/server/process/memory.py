@@ -4,10 +4,11 @@ Several limits may apply, and the tightest one counts: the machine's available m
 cgroup and of all cgroups above it (a container, a systemd unit), and ulimit. The page cache counts as free,
 because the kernel reclaims it.
 
-The buffers of connections are limited in *shares* of this memory (`share_bytes`). An *untrusted* caller has not
+The buffers of connections are limited in *shares*. One share is 1/32 of this memory, but from 8 to 256 MiB
+(`share_bytes`). Other modules enforce the limits, and the lists below are an overview. An *untrusted* caller has not
 shown a valid token or certificate. The limits of gRPC are fixed when the process starts.
 
-At listen.address:
+At listen.address, the port for bankd's own protocol, where a Hello is the handshake message:
 - Handshakes and untrusted connections get 1 share each, at 256 KiB for one, and there are at most 256 handshakes.
   Beyond that, the host with the most loses its oldest one. An untrusted caller has 5 seconds for TLS and a Hello of 4
   KiB, and is closed 12 seconds later. It may send frames of 16 KiB, and leave 16 KiB of answers unread.
@@ -58,7 +59,7 @@ class Memory:
 
 
 @attrs.frozen
-class _Files:
+class _CgroupFiles:
     """The files in which one version of cgroups reports its limits and usage."""
 
     mount: str
@@ -67,14 +68,16 @@ class _Files:
     cache: tuple[str, ...]  # in memory.stat
 
 
-_V1: Final = _Files(
+_V1: Final = _CgroupFiles(
     "sys/fs/cgroup/memory",
     ("memory.limit_in_bytes",),
     "memory.usage_in_bytes",
     ("total_active_file", "total_inactive_file"),
 )
 # Above memory.high the kernel throttles a process so much that it could not lead a cluster.
-_V2: Final = _Files("sys/fs/cgroup", ("memory.max", "memory.high"), "memory.current", ("active_file", "inactive_file"))
+_V2: Final = _CgroupFiles(
+    "sys/fs/cgroup", ("memory.max", "memory.high"), "memory.current", ("active_file", "inactive_file")
+)
 
 
 def read_memory(limit_bytes: int | None = None, root: Path = Path("/")) -> Memory | None:
@@ -111,7 +114,7 @@ def _left_in_cgroups(root: Path) -> Iterator[int]:
         for line in (root / "proc/self/cgroup").read_text().splitlines():
             _, controllers, path = line.split(":", 2)
             if not controllers or "memory" in controllers.split(","):
-                files = _V1 if controllers else _V2
+                files = _V1 if controllers else _V2  # The line for cgroups v2 lists no controllers.
                 folder = root / files.mount
                 yield from _left_in(folder, files)
                 for name in filter(None, path.split("/")):
@@ -119,7 +122,7 @@ def _left_in_cgroups(root: Path) -> Iterator[int]:
                     yield from _left_in(folder, files)
 
 
-def _left_in(folder: Path, files: _Files) -> Iterator[int]:
+def _left_in(folder: Path, files: _CgroupFiles) -> Iterator[int]:
     for name in files.limits:
         with suppress(OSError, ValueError):  # no such cgroup, or its limit is "max"
             if (limit := int((folder / name).read_text())) < NO_LIMIT:

@@ -26,15 +26,17 @@ class Selector(Protocol):
 
 
 class PortableSelector:
+    """Gives the standard `selectors` module the interface of `select.epoll`."""
+
     def __init__(self) -> None:
         self._selector = selectors.DefaultSelector()
         self.fileno, self.close = self._selector.fileno, self._selector.close
 
     def register(self, descriptor: int, events: int) -> None:
-        self._selector.register(descriptor, _PORTABLE[events])
+        self._selector.register(descriptor, _TO_SELECTORS[events])
 
     def modify(self, descriptor: int, events: int) -> None:
-        self._selector.modify(descriptor, _PORTABLE[events])
+        self._selector.modify(descriptor, _TO_SELECTORS[events])
 
     def unregister(self, descriptor: int) -> None:
         self._selector.unregister(descriptor)
@@ -42,16 +44,16 @@ class PortableSelector:
     def poll(self, timeout_s: float, _count_max: int) -> list[tuple[int, int]]:
         ready: dict[int, int] = {}
         for key, events in self._selector.select(timeout_s):  # kqueue reports reading and writing separately.
-            ready[key.fd] = ready.get(key.fd, 0) | _OURS[events]
+            ready[key.fd] = ready.get(key.fd, 0) | _FROM_SELECTORS[events]
         return list(ready.items())
 
 
-_PORTABLE: Final = {
+_TO_SELECTORS: Final = {
     READ: selectors.EVENT_READ,
     WRITE: selectors.EVENT_WRITE,
     READ | WRITE: selectors.EVENT_READ | selectors.EVENT_WRITE,
 }
-_OURS: Final = {portable: ours for ours, portable in _PORTABLE.items()}
+_FROM_SELECTORS: Final = {portable: ours for ours, portable in _TO_SELECTORS.items()}
 
 
 def make_selector() -> Selector:

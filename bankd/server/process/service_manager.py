@@ -14,7 +14,7 @@ import attrs
 STARTED: Final = "READY=1"
 STOPPING: Final = "STOPPING=1"
 WORKS: Final = "WATCHDOG=1"
-SIGNS_PER_WATCHDOG: Final = 2  # as sd_watchdog_enabled(3) recommends
+PINGS_PER_WATCHDOG: Final = 2  # how often WORKS is sent per watchdog timeout, as sd_watchdog_enabled(3) recommends
 
 
 @attrs.frozen
@@ -41,7 +41,8 @@ class ServiceManager:
         """
         if not self.address:
             return
-        place = f"\0{self.address[1:]}" if self.address.startswith("@") else self.address
+        # A leading @ stands for a socket in Linux's abstract namespace, whose name begins with a NUL.
+        sockaddr = f"\0{self.address[1:]}" if self.address.startswith("@") else self.address
         with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as to_systemd:
             to_systemd.setblocking(False)
-            to_systemd.sendto(state.encode(), place)
+            to_systemd.sendto(state.encode(), sockaddr)

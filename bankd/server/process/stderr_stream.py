@@ -47,7 +47,7 @@ class LogStream(io.TextIOBase):
         self._waiting_bytes = 0
         self._lost = 0  # lines that were dropped before those now waiting
         self._writing = False
-        self._cut = False  # the last line was written in part
+        self._is_mid_line = False  # the last line was written in part
         Thread(target=self._run, name="stderr", daemon=True).start()
 
     def fileno(self) -> int:
@@ -63,13 +63,13 @@ class LogStream(io.TextIOBase):
         """Queue all complete lines. An incomplete line is kept until its newline arrives or `flush` is called."""
         with self._changed:
             lines, newline, self._line = (self._line + text).rpartition("\n")
-            self._hand_over(lines + newline)
+            self._enqueue(lines + newline)
         return len(text)
 
     def flush(self) -> None:
         with self._changed:
             line, self._line = self._line, ""
-            self._hand_over(line)
+            self._enqueue(line)
 
     def finish(self) -> bool:
         """Wait at most LAST_LINES_S_MAX for everything to be written, and return whether it was."""
@@ -77,7 +77,7 @@ class LogStream(io.TextIOBase):
         with self._changed:
             return self._changed.wait_for(lambda: not self._waiting and not self._writing, LAST_LINES_S_MAX)
 
-    def _hand_over(self, text: str) -> None:
+    def _enqueue(self, text: str) -> None:
         if not text:
             return
         data = text.encode("utf-8", "backslashreplace")
@@ -96,10 +96,11 @@ class LogStream(io.TextIOBase):
         while True:
             waiting, lost_before = self._take()
             lost += lost_before
-            for data in in_writes(waiting):
+            for data in join_into_writes(waiting):
                 lost = self._write(data, lost)
 
     def _take(self) -> tuple[Iterable[bytes], int]:
+        """Wait for queued text. Remove and return all of it, with the number of lines that were dropped before it."""
         with self._changed:
             self._writing = False
             self._changed.notify_all()
@@ -111,20 +112,21 @@ class LogStream(io.TextIOBase):
 
     def _write(self, data: bytes, lost: int) -> int:
         """Report the `lost` lines, then write `data`. Return the number of lost lines that are still unreported."""
+        # `_write_all` returns what is unwritten. If even the report fails, `data` is dropped, too.
         if lost and self._write_all(self._lost_line(lost).encode()):
             return lost + lines_in(data)
         return lines_in(self._write_all(data))
 
     def _write_all(self, data: bytes) -> bytes:
         """Write `data`, and return the part that could not be written."""
-        rest = b"\n" + data if self._cut else data
+        rest = b"\n" + data if self._is_mid_line else data
         try:
             while rest:
                 rest = rest[self._write_part(rest) :]
-                self._cut = bool(rest)
+                self._is_mid_line = bool(rest)
         except OSError:
             pass  # no other place to report it; the next line that can be written says how many are missing
-        return rest[-len(data) :]
+        return rest[-len(data) :]  # without the newline that may have been put in front
 
     def _write_part(self, data: bytes) -> int:
         try:
@@ -134,7 +136,7 @@ class LogStream(io.TextIOBase):
             return 0
 
 
-def in_writes(texts: Iterable[bytes]) -> Iterator[bytes]:
+def join_into_writes(texts: Iterable[bytes]) -> Iterator[bytes]:
     """Join texts into writes of up to PIPE_BUF bytes, which are atomic, so that lines of several processes do not mix.
 
     One write per text would be too slow, because after each write the thread competes with a busy event loop for

@@ -2,6 +2,8 @@
 
 Each forwarded call is answered exactly once. It gets the leader's answer, or "outcome unknown" if the connection breaks
 or its deadline passes first. The node must not report a failure then, because the leader may have accepted the call.
+
+This module does no I/O. Its *driver*, a node's `PeerLink` or the simulator, sends the calls and delivers the answers.
 """
 
 from typing import Final, Generic, Protocol, TypeVar
@@ -29,7 +31,7 @@ LEADERSHIP_UNKNOWN: Final = Refusal(
 def check_forwarding(
     replica: Replica, leader: Hello | None, method: int, body: bytes, *, was_forwarded: bool
 ) -> Refusal | None:
-    """Return why a call cannot be forwarded, or None. `leader` is the leader's Hello, if this node has received it.
+    """Return why a call cannot be forwarded, or None. `leader` is the leader's handshake message, if known.
 
     A call is forwarded at most once. After that, the refusal tells the client which node leads.
     """
@@ -38,7 +40,8 @@ def check_forwarding(
     newest = replica.versions.newest
     if leader.cluster_version_max >= newest:
         return None
-    # The leader runs an older program. It would ignore a field that it does not know, and report success.
+    # The leader runs an older release. It would ignore a field that it does not know, and report success. So decode the
+    # write as the leader's version, which refuses such fields.
     if method == Method.UPGRADE_CLUSTER:
         return refusals.program_too_old([leader.node_id], newest)
     request = decode_request(method, body, Versions(leader.cluster_version_max, newest)) if method in WRITES else None
@@ -51,7 +54,7 @@ class Forwarded(Protocol):
     @property
     def caller(self) -> str: ...
     @property
-    def calls(self) -> int: ...  # more than one for a bundle
+    def calls(self) -> int: ...  # more than 1 if several client calls were batched into this request
     @property
     def method(self) -> int: ...
     @property

@@ -2,7 +2,8 @@
 
 In a cluster of three, the leader and one follower commit an entry. The other follower would still wake, write, sync and
 answer, and its answer would wake the leader once more. So while appends follow each other closely, it gets several of
-them as one message. Each time such a message leaves, the members compete again, and the slower ones become spare.
+them as one message. Each time such a message leaves, all followers have been sent the same entries, and those that
+acknowledge last become the spare ones.
 
 To Raft this looks like a network that delays messages and keeps their order. No entry is committed before a quorum has
 it on disk.
@@ -24,7 +25,8 @@ GATHER_NS: Final = 40_000_000  # A spare member gets one message for the small a
 PAUSE_NS: Final = 7_000_000  # An append that comes this long after the last one would wait alone, so it is not held.
 # Held appends leave after this time, unless further appends show that entries are committed without them.
 HOLD_NS_MAX: Final = 10_000_000
-# Moving a timer takes time. This is just often enough that it never fires while a caller writes steadily.
+# The release timer is postponed at most once in this time, because that costs CPU. This is just often enough that the
+# timer never fires while a caller writes steadily.
 RENEW_NS: Final = HOLD_NS_MAX - PAUSE_NS
 HELD_ENTRIES_MAX: Final = 32  # Raft stops sending to a member that has not answered 64 appends.
 HELD_BYTES_MAX: Final = 16 * 1024  # Entries that are larger together are worth a write of their own.
@@ -46,15 +48,16 @@ class SpareAppends:
         self._is_spare = is_spare
         self._send = send
         self._release_at = release_at
-        self._held: dict[NodeId, AppendRequest] = {}
-        self._gathers_until_ns: dict[NodeId, int] = {}
+        self._held: dict[NodeId, AppendRequest] = {}  # by follower: its delayed appends, merged into one
+        self._gathers_until_ns: dict[NodeId, int] = {}  # by follower: until when its appends may be held
         self._last_append_ns = 0
         self._commit_index = 0  # of the last append that was held
-        self._timer_set_ns = 0
+        self._timer_set_ns = 0  # when the release timer was last set
 
     def send(self, messages: Sequence[PeerMessage], now_ns: int) -> None:
         """Send the messages, but hold appends that can wait. These leave before any other message to their member."""
-        was_holding, commit_index = bool(self._held), self._commit_index
+        was_holding = bool(self._held)
+        old_commit_index = self._commit_index
         due: list[PeerMessage] = []
         for message in messages:
             if isinstance(message, AppendRequest):
@@ -64,10 +67,12 @@ class SpareAppends:
             else:
                 due.append(message)
         self._send(due)
+        # Start the timer with the first held append. Postpone it only while the commit index advances, which proves
+        # that the quorum works without the spare followers.
         if not self._held:
             if was_holding:
                 self._release_at(NEVER_NS)
-        elif not was_holding or (self._commit_index > commit_index and now_ns >= self._timer_set_ns + RENEW_NS):
+        elif not was_holding or (self._commit_index > old_commit_index and now_ns >= self._timer_set_ns + RENEW_NS):
             self._timer_set_ns = now_ns
             self._release_at(now_ns + HOLD_NS_MAX)
 
@@ -77,9 +82,11 @@ class SpareAppends:
         self._send([*held.values()])
 
     def _take_append(self, append: AppendRequest, due: list[PeerMessage], now_ns: int) -> None:
+        """Merge an append with the one that is held for its follower. Then hold the result, or add it to `due`."""
         if now_ns >= self._last_append_ns + PAUSE_NS:
             self._gathers_until_ns.clear()
-        peer, self._last_append_ns = append.to, now_ns
+        peer = append.to
+        self._last_append_ns = now_ns
         if (held := self._held.pop(peer, None)) is not None:
             if (both := _joined(held, append)) is None:
                 due.append(held)

@@ -77,7 +77,7 @@ class Turns:
 
         Raises:
           MustRefill: the node has lost entries that it acknowledged, or its state is wrong.
-          UnknownEntryVersion: a committed entry is newer than this program.
+          UnknownEntryVersion: a committed entry is newer than this release can read.
         """
         replica, ticks = self._replica, self.ticks
         events, self.events = self.events, []
@@ -101,6 +101,7 @@ class Turns:
             if effects.persists:
                 self._driver.write(effects)
         # A timer that is set for one of the next two ticks is soon enough for everything.
+        # A negative difference means that the timer's tick has passed, so it must be set again.
         if not 0 <= ticks.wakes_ns - ticks.next_ns <= ticks.period_ns:
             ticks.set_timer(self._ticks_until_due())
         return effects.more
@@ -116,7 +117,10 @@ class Turns:
         return self._replica.raft.persisted(write_seq)
 
     def _pass_ticks(self, now_ns: int) -> list[Event]:
-        """Pass the ticks since the last turn to the replica. Return an event for each that did more than count."""
+        """Pass the ticks since the last turn to the replica. Return an event for each that did more than count.
+
+        A *quiet* tick is one at which nothing is due. Runs of quiet ticks are passed in one call.
+        """
         replica = self._replica
         stepped: list[Event] = []
         left = self.ticks.take(now_ns)
@@ -139,6 +143,7 @@ class Turns:
         return min(due, self._quiet_ticks_max)
 
     def _stop_after_data_loss(self, effects: Effects) -> None:
+        """Raise MustRefill if this node's state or log is wrong. It then restarts, and gets the leader's data."""
         if effects.diverged is not None:
             self._handler.reply(effects.replies)  # None of these depends on the diverged state.
             index = effects.diverged.index

@@ -11,7 +11,7 @@ from bankd.core.ledger.state import transfers
 from bankd.errors import IdConflict, Refusal
 from bankd.pb import dry_run_pb2
 from bankd.server.auth.roles import Rights, Role
-from bankd.server.node.admission.writes import with_rights
+from bankd.server.node.admission.writes import authorize_dry_run
 from bankd.types import LINEARIZABLE
 from bankd.wire import client_codec
 from bankd.wire.dry_run import METHODS
@@ -47,7 +47,7 @@ def answer(ledger, body, meanwhile=lambda: None, clock_ns=None, caller=""):
     request = decode_request(Method.DRY_RUN, body)
     if isinstance(request, Refusal):
         return request
-    request = with_rights(request, Rights(Role.ADMIN, caller=caller))
+    request = authorize_dry_run(request, Rights(Role.ADMIN, caller=caller))
     while not ledger.prepare(request.query, clock_ns):
         meanwhile()
     return encode_response(Method.DRY_RUN, request, ledger.read(request.query))

@@ -53,7 +53,7 @@ def test_a_read_a_field_or_an_answer_that_is_not_listed_is_denied(monkeypatch):
     assert narrow(WITHIN, queries.ReadBlocks(True, 0)) == WHOLE_BANK_DENIED
     assert answer_as_seen(WITHIN, queries.ListCurrencies(), queries.BlocksFound(None, 0)) == WHOLE_BANK_DENIED
     listing = queries.ListTransfers("a:1")
-    monkeypatch.setitem(tenants.OPEN_FIELDS, type(listing), tenants.OPEN_FIELDS[type(listing)] - {"text"})
+    monkeypatch.setitem(tenants.TENANT_FIELDS, type(listing), tenants.TENANT_FIELDS[type(listing)] - {"text"})
     assert narrow(WITHIN, listing).account == "a:1"
     assert narrow(WITHIN, attrs.evolve(listing, text="x")).reason == "PERMISSION_DENIED"
 

@@ -13,7 +13,7 @@ from bankd.client.drivers.aio_driver import AioDriver
 from bankd.client.toolkit.options import ClientOptions
 from bankd.server.auth.roles import UNAUTHENTICATED
 from bankd.server.gateway.probe import find_failure
-from bankd.server.grpc.health import SERVICE_NAME, TOLD_AT_ONCE, HealthService
+from bankd.server.grpc.health import NOTIFIED_AT_ONCE, SERVICE_NAME, HealthService
 from tests.client.fake_server import FakeServer, Refuse
 from tests.server.gateway.harness.calls import DEADLINE_S
 from tests.server.gateway.harness.process import GatewayProcess
@@ -66,7 +66,7 @@ def watched(*services):
 
 @pytest.mark.slow
 async def test_other_work_goes_on_while_many_watchers_are_told():
-    health, client = watched(*["bank"] * (3 * TOLD_AT_ONCE))
+    health, client = watched(*["bank"] * (3 * NOTIFIED_AT_ONCE))
     told = []
 
     async def work():
@@ -79,7 +79,7 @@ async def test_other_work_goes_on_while_many_watchers_are_told():
         await health.set_serving(True)
         nursery.cancel_scope.cancel()
     # trio varies which task runs first.
-    assert max(after - before for before, after in pairwise([0, *told])) <= 2 * TOLD_AT_ONCE
+    assert max(after - before for before, after in pairwise([0, *told])) <= 2 * NOTIFIED_AT_ONCE
     client.take()
     assert {bytes(answer.data[-1:]) for answer in client.answers.values()} == {bytes([SERVING])}
 

@@ -38,9 +38,9 @@ class FakeBank:
 class FakeCall:
     """One that a client made, and what it got: a message, or a status."""
 
-    def __init__(self, token="", *, is_readable=False):
+    def __init__(self, token="", *, is_remote_plaintext=False):
         self.fields = {b"authorization": f"Bearer {token}".encode()} if token else {}
-        self.is_readable = is_readable
+        self.is_remote_plaintext = is_remote_plaintext
         self.host = Host("127.0.0.1")
         self.timeout_s = None
         self.on_cancel = None
@@ -123,7 +123,7 @@ def test_requests_that_wait_hold_a_bounded_number_of_bytes(bank):  # B1
 @pytest.mark.slow
 def test_token_that_others_could_read_on_its_way_is_refused(bank):
     handlers = RpcHandlers(bank, in_flight_max=1)
-    refused = make(handlers, Method.TRANSFER, token="bank_secret", is_readable=True).got
+    refused = make(handlers, Method.TRANSFER, token="bank_secret", is_remote_plaintext=True).got
     assert refused.code is Code.UNAUTHENTICATED
     assert "replace it" in refused.message
     assert make(handlers, Method.TRANSFER, token="bank_secret").got is None

@@ -275,7 +275,7 @@ async def connected(made, count):
 
 async def test_calls_that_come_during_a_pass_are_sent_on_with_it_and_a_pass_ends(client):
     """Two clients call, and while the server handles a call, one more does."""
-    passes, clients = [0], 4 * server.LOOKS_MAX
+    passes, clients = [0], 4 * server.POLLS_MAX
 
     def call_from_next():
         if silent:
@@ -294,7 +294,7 @@ async def test_calls_that_come_during_a_pass_are_sent_on_with_it_and_a_pass_ends
         call_from_next()
         while sum(passes) < clients:
             await trio.lowlevel.checkpoint()
-    assert max(passes) == 2 * server.LOOKS_MAX
+    assert max(passes) == 2 * server.POLLS_MAX
 
 
 async def test_clients_that_close_their_side_after_a_call_get_an_answer_that_is_ready(client):

@@ -186,7 +186,7 @@ async def test_no_client_waits_behind_a_flood_of_untrusted_callers(client, monke
         while not made._connections:
             await trio.lowlevel.checkpoint()
         next(iter(made._connections)).http2.age_s = HANDSHAKE_S_MAX + 1
-        made._wake_listeners()
+        made._resume_listeners()
         others = [await streams.enter_async_context(await trio.open_tcp_stream(HOST, made.port)) for _ in range(4)]
         await others[-1].send_all(GREETING + client.call(1, ECHO, b"", authorization="good"))
         with trio.fail_after(10):

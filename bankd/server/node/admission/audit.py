@@ -1,10 +1,13 @@
 """Log administrative actions, opening balances and denied calls, on the node that the caller is connected to.
 
-`bankd/server/process/audit_log.py` writes the lines. A forwarded call is logged here, and not by the leader.
+Each client has an `AuditTrail`. An audit line includes the result of its call, so logging takes two steps. When a call
+arrives, the client's `Session` gets a callback from `logger_for`. The node later invokes that callback with the answer.
+`bankd/server/process/audit_log.py` formats and rate-limits the lines. A call that a follower forwards is logged by the
+follower, and not by the leader.
 
-A client repeats a membership change until it is complete, and reads a snapshot or the log in many parts. Such calls add
-a line only if it differs from the last one. So a line says that the action began, and `configuration_changed` lines say
-how it went on.
+Some actions take many calls: a client polls a membership change by resending it, and downloads a snapshot or the Raft
+log in chunks. Such a *continuation* is logged only if its line differs from the client's previous line. So the audit
+log shows when the action began. The progress of a membership change is in the node's `configuration_changed` lines.
 """
 
 import logging
@@ -28,52 +31,58 @@ from bankd.wire.requests import Write, decode_request
 
 log = logging.getLogger("bankd.node.audit")
 
-FOLLOWED: Final = ADMINISTRATIVE | {Method.CREATE_ACCOUNT}  # the log needs the answers to these calls
-DECODED_BYTES_MAX: Final = 4096  # larger requests are not decoded for the log: any client can send one
+# Calls of these methods are logged with their result. Other calls are logged only if they are denied.
+AUDITED_METHODS: Final = ADMINISTRATIVE | {Method.CREATE_ACCOUNT}
+# A larger request is logged only by its size, because even an unauthorized client could make the node decode it.
+DECODED_BYTES_MAX: Final = 4096
 
-Note = Callable[[object], None]  # takes the answer to one call: a Refusal, or anything else
+# A callback that records the answer to one call. The answer is a `Refusal`, this node's result object, or the leader's
+# response `Frame` if the call was forwarded.
+Note = Callable[[object], None]
 
 
 class AuditTrail:
-    """Logs the calls of one client."""
+    """Logs the calls of one client. `name` is its authenticated name, or "" if it is anonymous."""
 
     def __init__(self, name: str, host: str, audit: AuditLog) -> None:
         self._who = name_for_log(name, has_token=False)
         self._host = host
         self._audit = audit
-        self._last = ("", "", "")
+        self._last_line = ("", "", "")  # method, description and result of the last administrative call
 
-    def follow(self, method: int, body: bytes) -> Note:
-        """Return the function that logs a call in FOLLOWED, given its answer."""
+    def logger_for(self, method: int, body: bytes) -> Note:
+        """Return the callback that logs this call once it is answered. `method` must be in AUDITED_METHODS."""
         if method == Method.CREATE_ACCOUNT:
-            return partial(self._opened, body)
-        return partial(self._answered, Method(method).name.lower(), *_describe(method, body))
+            return partial(self._log_opening_balance, body)
+        return partial(self._log_admin_call, Method(method).name.lower(), *_describe(method, body))
 
     def note_refusal(self, method: int, refusal: Refusal) -> None:
-        """Log a refusal if it is a denial. An administrative call has its line already."""
+        """Log a call that failed authentication or authorization, unless `_log_admin_call` logs it anyway."""
         if refusal.code in (Code.UNAUTHENTICATED, Code.PERMISSION_DENIED) and method not in ADMINISTRATIVE:
-            call = Method(method).name.lower() if method in METHODS else "unknown"
-            self._audit.denial(self._who, self._host, call, refusal.message, refusal.reason)
+            method_name = Method(method).name.lower() if method in METHODS else "unknown"
+            self._audit.denial(self._who, self._host, method_name, refusal.message, refusal.reason)
 
-    def _answered(self, call: str, what: str, continues: bool, answer: object) -> None:
-        line = call, what, answer.reason if isinstance(answer, Refusal) else "OK"
-        if not (continues and line == self._last):
-            self._last = line
+    def _log_admin_call(self, method_name: str, description: str, is_continuation: bool, answer: object) -> None:
+        line = method_name, description, answer.reason if isinstance(answer, Refusal) else "OK"
+        if not (is_continuation and line == self._last_line):
+            self._last_line = line
             self._audit.action(self._who, self._host, *line)
 
-    def _opened(self, body: bytes, answer: object) -> None:
-        if result := _result_of_opening(answer):
+    def _log_opening_balance(self, body: bytes, answer: object) -> None:
+        """Log a CreateAccount with a nonzero opening balance, if it has or may have taken effect."""
+        if result := _create_account_result(answer):
             match decode_request(Method.CREATE_ACCOUNT, body):
                 case Write(command=CreateAccount(account, balance)) if balance:
                     self._audit.opening(self._who, self._host, f"opening balance {balance} for {account}", result)
 
 
-def _result_of_opening(answer: object) -> str:
+def _create_account_result(answer: object) -> str:
     """Return what the log says about this answer to CreateAccount, or "" if the call certainly opened no account.
 
-    A repeat is logged too, because the node that took the first request may have ended before it wrote its line.
+    An idempotent retry is logged too, because the node that took the first request may have crashed before it wrote its
+    line.
     """
-    if isinstance(answer, Frame):
+    if isinstance(answer, Frame):  # the leader's response to a forwarded call
         try:
             answer = decode_create_account(answer.body)
         except ProtocolError:
@@ -84,12 +93,12 @@ def _result_of_opening(answer: object) -> str:
 
 
 def forwarded_answer(frame: Frame) -> object:
-    """Return another node's answer to a call, as a `Note` takes it."""
+    """Convert the leader's answer for a `Note`: decode an error to a `Refusal`, and leave a response as it is."""
     return decode_refusal(frame.body) if frame.kind is FrameKind.ERROR else frame
 
 
 def _describe(method: int, body: bytes) -> tuple[str, bool]:
-    """Return what a call asks for, and whether it may continue the call before it."""
+    """Return (description, is_continuation) for the audit line of an administrative request."""
     if len(body) > DECODED_BYTES_MAX:
         return f"a request of {len(body)} bytes", False
     match decode_request(method, body):

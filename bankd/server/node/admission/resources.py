@@ -19,7 +19,8 @@ A snapshot, the node's own or a leader's, must leave half of storage.min_free (s
 that needs entries which the leader's log no longer has catches up only when there is room for the snapshot and for that
 half.
 
-The members tell each other by gossip that they are short.
+tasks/resource_watch.py measures the resources and applies these decisions. The members tell each other by gossip that
+they are short.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -44,13 +45,14 @@ DISK_LOW: Final = 2.0
 DISK_USED_UP: Final = 0.25
 MEMORY_LOW: Final = 1.5  # half of the memory is used
 MEMORY_USED_UP: Final = 0.75  # a quarter of the memory is left
-CATCH_UP_SHARE: Final = 0.8  # a fifth of storage.min_free, or of the memory
-RELIEF: Final = 1.1  # Hysteresis: a shortage ends only at this multiple of its limit, so that it does not flap.
+CATCH_UP_SHARE: Final = 0.8  # of the "used up" limit; this makes a fifth of storage.min_free, or of the memory
+HYSTERESIS: Final = 1.1  # A shortage ends only at this multiple of its limit, so that it does not flap.
 # A third of the memory must stay free: the next start was measured to use 1.2 times the memory of the running node.
 MEMORY_LEFT_SHARE: Final = 3
-CLIENTS_LOW_SHARE: Final = 8  # the node warns when less than an eighth of the places is free
+CLIENTS_LOW_SHARE: Final = 8  # the node warns when less than an eighth of its client slots is free
 
-# The memory of one row. A million transfers were measured to take 200 to 250 MB, with ids of 32 letters.
+# The memory of one ledger row, such as a transfer. A million transfers were measured to take 200 to 250 MB, with ids of
+# 32 letters.
 ROW_BYTES: Final = 250
 PROGRAM_BYTES: Final = 48 << 20  # the memory of a node without any data
 
@@ -62,26 +64,22 @@ REFUSALS: Final[Mapping[str, Callable[[Iterable[NodeId]], Refusal]]] = {
 
 @attrs.define
 class Resource:
-    """Disk space or memory, with its three limits.
+    """Disk space or memory, with its three limits: low, short and used up."""
 
-    `name` is a key of REFUSALS. `place`, `least` and `reserve` are parts of the sentences in `text`. `low` and
-    `used_up` are the first and the third limit, as multiples of `min_bytes`, which is the second.
-    """
-
-    name: str
-    place: str
-    least: str
-    reserve: str
-    low: float
-    used_up: float
+    name: str  # a key of REFUSALS
+    place: str  # for messages: the words after the free amount, such as "left on its disk"
+    least: str  # for messages: the name of the "short" limit
+    reserve: str  # for messages: the name of the "used up" limit
+    low: float  # the "low" limit, as a multiple of `min_bytes`
+    used_up: float  # the "used up" limit, as a multiple of `min_bytes`
     left_bytes: int = 0  # as of the last update
-    min_bytes: int = 0
+    min_bytes: int = 0  # the "short" limit; for memory, 0 until it has been measured
     is_low: bool = False
     is_short: bool = False
     is_used_up: bool = False
 
     def update(self, left_bytes: int, min_bytes: int) -> bool:
-        """Return whether the node passed a limit, in either direction."""
+        """Record a measurement. Return whether the node crossed a limit, in either direction."""
         before = self.is_low, self.is_short, self.is_used_up
         self.left_bytes, self.min_bytes = left_bytes, min_bytes
         self.is_used_up = self._is_below(self.used_up, self.is_used_up)
@@ -90,11 +88,11 @@ class Resource:
         return before != (self.is_low, self.is_short, self.is_used_up)
 
     def _is_below(self, limit: float, was_below: bool) -> bool:
-        return self.left_bytes < limit * self.min_bytes * (RELIEF if was_below else 1)
+        return self.left_bytes < limit * self.min_bytes * (HYSTERESIS if was_below else 1)
 
     @property
     def text(self) -> str:
-        """A sentence about this resource, which follows the node's name."""
+        """The state of this resource as a message without a subject, such as "has 1.0 GiB left on its disk, ..."."""
         has = f"has {byte_size(self.left_bytes)} {self.place}"
         if self.is_used_up:
             return f"{has}, less than {self.reserve}: it stores no more writes"
@@ -132,11 +130,12 @@ class Resources:
         return all(one.left_bytes >= CATCH_UP_SHARE * one.used_up * one.min_bytes for one in resources)
 
     def fit(self, rows: int) -> Fit:
-        """Return whether a state of `rows` rows fits into memory beside the current one, or only instead of it.
+        """Return whether a snapshot of `rows` rows fits into memory beside the current state, or only instead of it.
 
         The reserve for the next start must stay free.
         """
-        memory, needed_bytes = self.memory, rows * ROW_BYTES
+        memory = self.memory
+        needed_bytes = rows * ROW_BYTES
         reserve_bytes = int(memory.used_up * memory.min_bytes)
         if not memory.min_bytes or needed_bytes <= memory.left_bytes - reserve_bytes:
             return Fit.BESIDE
@@ -151,14 +150,15 @@ class Resources:
     def update_disk(self, free_bytes: int, history_bytes: int = 0) -> bool:
         """Return whether the node passed a limit, in either direction. So does `update_memory`.
 
-        `history_bytes` is the size of the history file that is due. While that does not fit, further transfers would
-        only fill the memory.
+        `history_bytes` is the size of the next history file, which moves old transfers from memory to disk. While that
+        file does not fit, further transfers would only fill the memory.
         """
         self._set_disk_limit(history_bytes)
         return self.disk.update(free_bytes, self.disk.min_bytes)
 
     def _set_disk_limit(self, history_bytes: int) -> None:
-        disk, for_history = self.disk, history_bytes + int(self._min_free_bytes * LOG_SHARE)
+        disk = self.disk
+        for_history = history_bytes + int(self._min_free_bytes * LOG_SHARE)
         disk.min_bytes = max(self._min_free_bytes, for_history)
         disk.least = "storage.min_free" if for_history <= self._min_free_bytes else "what its next history file needs"
         disk.reserve = f"a quarter of {disk.least}"

@@ -1,5 +1,8 @@
 """Enforce tenant isolation on a node: apply server/auth/tenants.py to the calls of a caller with read prefixes.
 
+Such a caller, a *tenant*, may see only the accounts whose ids begin with one of its prefixes. The parameter `within` is
+the tuple of these prefixes. `authorize_read` restricts a request, and the `*_as_seen` functions redact a response.
+
 The node that the caller is connected to does all of this. So it also filters what the leader answers to a forwarded
 write, and a leader needs to know nothing about tenants.
 """
@@ -58,7 +61,8 @@ def authorize_read(rights: Rights, request: Request | Refusal) -> Request | Refu
 
 def result_as_seen(within: Within, request: Request, result: CallResult | Refusal) -> CallResult | Refusal:
     """Filter a result from this node down to what the tenant may see."""
-    if isinstance(result, Refusal):  # The ledger's refusals are still results here.
+    # This is an error of the node, such as "no leader". A refusal by the ledger is an `Outcome`, and is filtered below.
+    if isinstance(result, Refusal):
         return result
     if isinstance(request, Write) and isinstance(result, Outcome):
         return outcome_as_seen(within, request.command, result)
@@ -90,6 +94,8 @@ def _decode_outcome(write: Write, answer: Frame) -> Outcome | Refusal:
     if answer.kind is not RESPONSE:
         if (refusal := decode_refusal(answer.body)).reason != ID_CONFLICT:
             return refusal
+        # An id conflict names the fields in which the recorded write differs, and that write may be another tenant's.
+        # Turn the error back into an outcome, so that `outcome_as_seen` can redact it.
         differs = tuple(refusal.metadata.get("differs", "").split(","))
         if isinstance(command, CreateAccount):
             return RequestConflict(differs)

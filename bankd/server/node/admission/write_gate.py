@@ -1,8 +1,9 @@
 """Make the replica refuse writes when disk or memory is short, or when another copy has replaced this bank.
 
-A replaced bank has a marker file, the "note" (storage/files/replaced_note.py). The node reads it at startup, and when
-the backup's shipper, which may be in another process, asks it to. That request is answered only after the note has
-taken effect.
+A bank is *replaced* when another copy, such as one restored from its backup, has taken over. Further writes here would
+be missing from that copy. The data directory of a replaced bank has a marker file, the "note"
+(storage/files/replaced_note.py). The node reads it at startup, and when the backup's shipper, which may be in another
+process, asks it to. That request is answered only after the note has taken effect.
 """
 
 import logging
@@ -33,11 +34,12 @@ class WriteGate:
     """Combines the reasons to refuse writes. `post` passes an event to the replica."""
 
     def __init__(self, environment: Environment, folder: Path, post: Callable[[RoomForWrites], None]) -> None:
-        self.replaced: Refusal | None = None
-        self._folder = folder if isinstance(environment.disk, OsDisk) else None
+        self.replaced: Refusal | None = None  # the error for all writes while the bank is replaced
+        self._folder = folder if isinstance(environment.disk, OsDisk) else None  # None for an in-memory disk
         # A program that embeds the node gets the error from its own call.
         self._level = logging.WARNING if environment.owns_process else logging.INFO
         self._post = post
+        # The latest verdict on disk and memory, and the last event sent to the replica. Both begin without a refusal.
         self._room = self._posted = RoomForWrites(None)
 
     @property
@@ -46,6 +48,7 @@ class WriteGate:
         return None if self.replaced is None else FOLDER_REPLACED
 
     def set_room(self, room: RoomForWrites) -> None:
+        """Record whether disk space and memory allow writes. tasks/resource_watch.py calls this once a second."""
         self._room = room
         self._tell_replica()
 

@@ -24,6 +24,7 @@ def authorize_write(
 ) -> tuple[Request | Refusal | None, bytes]:
     """Return (result, origin). The result is a refusal, the decoded request, or None if allowed without decoding."""
     origin = origin_of(rights.caller)
+    # The role alone decides for callers that may not write at all, and for an admin without prefixes.
     if rights.role not in (TELLERS if rights.is_tenant else WITH_ACCOUNTS):
         return check_call(rights, method) or _check_size(len(body)), origin
     request = decode_request(method, body, versions, origin)
@@ -31,13 +32,15 @@ def authorize_write(
         return request, origin
     if (refusal := check_call(rights, method, request.command)) is not None:
         return refusal, origin
+    # A manager's `force` may skip the rules of its own accounts only. The origin lists the other accounts, so that
+    # every replica still enforces their rules. The request is decoded again to include the new origin.
     if unforced := unforced_accounts(rights, request.command):
         origin = encode_origin(rights.caller, unforced)
         return _check_size(len(body) + len(origin)) or decode_request(method, body, versions, origin), origin
     return request, origin
 
 
-def with_rights(request: Request, rights: Rights | None) -> Request:
+def authorize_dry_run(request: Request, rights: Rights | None) -> Request:
     """Apply the caller's permissions to a dry run: deny it, or add its name and the accounts it cannot force."""
     assert isinstance(request, Read), f"{request} is no read"
     query = request.query

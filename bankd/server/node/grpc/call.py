@@ -13,7 +13,7 @@ from bankd.client.core.call_errors import ErrorFor, deadline_error
 from bankd.client.core.retry_state import RetryState
 from bankd.core.ledger.commands import CreateAccount, SubmitTransactions, SubmitTransfers
 from bankd.errors import BankError, OutcomeUnknown, Refusal
-from bankd.server.grpc.backend import Answer, opening_unknown, request_id_field
+from bankd.server.grpc.backend import Answer, create_account_unknown, request_id_field
 from bankd.server.grpc.errors import to_refusal
 from bankd.wire.methods import WRITES, Method
 from bankd.wire.requests import Write, decode_request
@@ -36,9 +36,9 @@ class RetriedCall(RetryState):
     method: Method
     body: bytes
     deadline_s: float
-    answer: Answer
+    answer: Answer  # the callback that sends the response or the error to the gRPC client
     caller: tuple[str, str, bool] = attrs.field(repr=False)  # token, host, and whether it writes
-    trace: bytes
+    trace: bytes  # the encoded trace context, or b"" if the call is not traced
     opening: CreateAccount | None = None  # the original command, if this is a CreateAccount
     number: int = 0  # identifies the current attempt
     is_counted: bool = False  # whether the next attempt has already counted towards the caller's rate limit
@@ -48,7 +48,7 @@ class RetriedCall(RetryState):
     def is_write(self) -> bool:
         return self.method in WRITES
 
-    def name_opening(self, make_id: Callable[[], str], id_prefix: str) -> None:
+    def ensure_request_id(self, make_id: Callable[[], str], id_prefix: str) -> None:
         """Give a CreateAccount a request_id if it has none. Otherwise a retry would find that the account exists."""
         match decode_request(self.method, self.body):
             case Write(command=CreateAccount() as command):
@@ -57,10 +57,13 @@ class RetriedCall(RetryState):
                     self.body += request_id_field(id_prefix + make_id())
 
     def explain(self, error_for: ErrorFor) -> Refusal:
-        """Return the gRPC error for a call that ends without a result."""
+        """Return the gRPC error for a call that ends without a result.
+
+        `error_for` builds the error from the retry state and the idempotency key, as `late_error` does.
+        """
         error = error_for(self, self._find_id() if self.outcome_unknown else "")
         if self.opening is not None and isinstance(error, OutcomeUnknown):
-            error = OutcomeUnknown(opening_unknown(self.opening, error.refusal))
+            error = OutcomeUnknown(create_account_unknown(self.opening, error.refusal))
         return to_refusal(error)
 
     def _find_id(self) -> str:
@@ -74,6 +77,7 @@ class RetriedCall(RetryState):
 
 
 def late_error(request: RetryState, idempotency_key: str) -> BankError:
+    """Return the error for a call whose deadline has passed."""
     return deadline_error(request, None, idempotency_key)
 
 
@@ -85,8 +89,8 @@ class WriteGroups:
     """
 
     def __init__(self) -> None:
-        self.next = Group()  # the node gets it with the next submit
-        self.held: OrderedDict[RetriedCall, None] = OrderedDict()  # the oldest first
+        self.next = Group()  # the group that is being filled, and has not been submitted yet
+        self.held: OrderedDict[RetriedCall, None] = OrderedDict()  # writes that are in no group yet, the oldest first
         self._waiting = 0  # groups that wait for answers
         self.waiting_max = GROUPS_MAX
 
@@ -105,7 +109,7 @@ class WriteGroups:
         self.next.count += 1
 
     def close_next(self) -> None:
-        """Note that the node gets the next group now. That group must not be empty."""
+        """Mark the next group as submitted, and start a new one. The submitted group must not be empty."""
         self._waiting += 1
         self.next = Group()
 

@@ -1,7 +1,7 @@
 """Adapt one gRPC caller to a node `Session`: submit its calls, singly or in batches, and collect the responses.
 
 A *caller* is a token and a client host. `NodeCalls` (calls.py) keeps one `Caller` for its reads and one for its writes.
-The session applies the same permissions and limits as on a connection of the framed protocol.
+The session applies the same permissions and limits as on a connection of bankd's own protocol.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -10,7 +10,7 @@ import trio
 
 from bankd.core.replica import refusals
 from bankd.errors import ProtocolError, Refusal
-from bankd.server.node.admission.access import PresentRights
+from bankd.server.node.admission.access import RightsLookup
 from bankd.server.node.admission.audit import AuditTrail
 from bankd.server.node.grpc.call import RetriedCall
 from bankd.server.node.io.replies import Replies
@@ -28,7 +28,7 @@ Take = Callable[[Iterable[NodeAnswer]], None]  # the callback that receives a ba
 class Caller:
     """The session of one gRPC caller. It has no queue: the node refuses excess calls, and `NodeCalls` retries them."""
 
-    def __init__(self, node: Node, name: str, host: str, rights: PresentRights | None, take: Take) -> None:
+    def __init__(self, node: Node, name: str, host: str, rights: RightsLookup | None, take: Take) -> None:
         """Open the session. `take` is called with each batch of responses.
 
         Denied calls are logged by the gRPC server, because it also sees the calls that never reach the node.

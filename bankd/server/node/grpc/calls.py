@@ -1,6 +1,6 @@
 """The node's backend for the gRPC services, which submits calls to the local node and retries them during failover.
 
-A call enters the node through a `Session` (server/node/tasks/session.py), as calls of the framed protocol do. So the
+A call enters the node through a `Session` (server/node/tasks/session.py), as calls of bankd's own protocol do. So the
 same permissions, limits and responses apply, and a follower forwards writes to the leader.
 
 gRPC clients know nothing about leaders. So if there is no leader, or its response was lost, the call is retried here
@@ -8,7 +8,8 @@ with the same idempotency key until its deadline. The Python client's `RetryStat
 and whether a failed call is reported as "not done" or as "unknown". This module only schedules the attempts.
 
 Writes reach the node in groups (`WriteGroups`). The transfers, transactions or balances that one caller asks for
-together are one request (tasks/bundles.py). Retries are not batched.
+together are merged into one request, a *bundle* (tasks/bundles.py). While too many groups are in flight, new writes are
+*held* in a queue. Retries are not batched.
 
 A write is not retried while there is no leader. Once a leader exists, the waiting calls are retried in short time
 slices, and all other tasks of the node run between two slices. After a failure there may be thousands of calls, and the
@@ -30,7 +31,7 @@ from bankd.client.core.ids import IdSource
 from bankd.client.retry import Backoff, RetryPolicy
 from bankd.core.replica import refusals
 from bankd.errors import Refusal
-from bankd.server.grpc.backend import Answer, Forget, nothing, our_fault
+from bankd.server.grpc.backend import Answer, Forget, internal_error, nothing
 from bankd.server.grpc.errors import TOKEN_NEEDED
 from bankd.server.node.grpc.call import GROUPS_MAX, RetriedCall, WriteGroups, late_error
 from bankd.server.node.grpc.caller import Caller, NodeAnswer
@@ -65,20 +66,20 @@ class NodeCalls:
         self._health = health
         self._together = together
         self._node: Node | None = None
-        self._callers: dict[tuple[str, str, bool], Caller] = {}
+        self._callers: dict[tuple[str, str, bool], Caller] = {}  # by token, host, and whether it is for writes
         self._calls: dict[int, RetriedCall] = {}  # by number
         self._last_number = 0
         self._make_id = IdSource(urandom, time_ns).make
         self._backoff = Backoff(RetryPolicy(), urandom)
         self._due_s = inf  # when the next call must be tried or ended
-        self._wake_s = inf
+        self._wake_s = inf  # when `run` wakes next; earlier than `_due_s` if `flush` has put off a submit
         self._lost_leader = False  # the leader was lost, and no write was answered since
         self._groups = WriteGroups()
         self._unbundled: defaultdict[Caller, list[RetriedCall]] = defaultdict(list)  # first tries since the last flush
         self._woken = AutoResetEvent()
-        self._is_answering = False
+        self._is_answering = False  # true while the node is delivering responses
         self._closed = False
-        self._traces = is_on()
+        self._is_tracing = is_on()
         self._clock = trio.lowlevel.current_clock().current_time
 
     def begin(
@@ -89,10 +90,10 @@ class NodeCalls:
         `answer` gets the response's bytes or a refusal, now or later. Return the function to call when the caller stops
         waiting. A write that the node already has may still take effect then, at most once.
         """
-        self.follow_node()
+        self.notice_restart()
         now_s = self._clock()
         is_write = method in WRITES
-        trace = _present_trace() if self._traces else b""
+        trace = _present_trace() if self._is_tracing else b""
         call = RetriedCall(method, body, now_s + timeout_s, answer, (token, host, is_write), trace)
         if self._closed:
             self._fail(call, closed_error)
@@ -100,10 +101,10 @@ class NodeCalls:
         if is_write and self._groups.must_hold:
             self._hold(call)
         else:
-            self._attempt(self._try, call, now_s)
+            self._run_guarded(self._start_attempt, call, now_s)
         if call.deadline_s < self._due_s:
             self._due_by(call.deadline_s)
-        return partial(self._end, call)
+        return partial(self._unregister, call)
 
     def flush(self) -> None:
         """Let the node handle the calls that have arrived together.
@@ -114,8 +115,8 @@ class NodeCalls:
         if self._is_answering:
             self._woken.set()
         elif node is not None and node.replica.reads_wait_for_round and not self._groups.next.count:
-            # These reads would only wait for the next read round. The message that ends the present round arrives soon,
-            # and they are submitted together with it.
+            # These reads would only wait for the next ReadIndex round. The message that ends the present round arrives
+            # soon, and they are submitted together with it.
             self._send_bundles()
             self._wake_by(self._clock() + TIMER_S)
         else:
@@ -126,6 +127,7 @@ class NodeCalls:
         if self._groups.next.count:
             self._groups.close_next()
         if self._node is not None:
+            # More groups may be in flight if the round trip between the nodes is long.
             self._groups.waiting_max = self._node.replica.distance.in_flight_max(GROUPS_MAX)
             self._node.receiver.submit()
 
@@ -152,7 +154,7 @@ class NodeCalls:
             if self._groups.can_release:
                 self._woken.set()
 
-    def _attempt(self, work: Callable[[RetriedCall, T], None], call: RetriedCall, argument: T) -> None:
+    def _run_guarded(self, work: Callable[[RetriedCall, T], None], call: RetriedCall, argument: T) -> None:
         """Do some work for a call. An exception ends only that call; the node and all other calls continue.
 
         The call's error says whether it may have taken effect.
@@ -160,15 +162,15 @@ class NodeCalls:
         try:
             work(call, argument)
         except Exception:
-            self._end(call)
-            self._fail(call, final_error(our_fault()))
+            self._unregister(call)
+            self._fail(call, final_error(internal_error()))
 
     # Tries
 
     def _hold(self, call: RetriedCall) -> None:
         """Queue a write until `_release` adds it to a group."""
-        self._number(call)
-        call.not_before = inf
+        self._renumber(call)
+        call.not_before = inf  # no retry is scheduled
         self._groups.held[call] = None
 
     def _release(self, slice_: "_Slice") -> None:
@@ -177,9 +179,9 @@ class NodeCalls:
         while self._groups.can_release and slice_.has_time:
             call, _ = self._groups.held.popitem(last=False)
             if why_not is None:
-                self._attempt(self._try, call, slice_.now_s)
+                self._run_guarded(self._start_attempt, call, slice_.now_s)
             else:
-                self._refused(call, why_not, slice_.now_s)
+                self._retry_or_fail(call, why_not, slice_.now_s)
 
     def _why_no_write(self) -> Refusal | None:
         """Return why a write would not reach a leader now, or None."""
@@ -188,31 +190,31 @@ class NodeCalls:
         has_leader = self._node.replica.leads or ((link := self._node.leader_link) is not None and link.connected)
         return None if has_leader else refusals.not_leader(None)
 
-    def _number(self, call: RetriedCall) -> None:
+    def _renumber(self, call: RetriedCall) -> None:
         """Give the next try a new number, so that a late answer to an earlier try is not taken for its answer."""
         self._calls.pop(call.number, None)
         self._last_number += 1
         call.number = self._last_number
         self._calls[call.number] = call
 
-    def _try(self, call: RetriedCall, now_s: float) -> None:
+    def _start_attempt(self, call: RetriedCall, now_s: float) -> None:
         """Start one attempt of a call. It is sent at once, or by `_send_bundles` if it can be batched."""
         if call.deadline_s <= now_s:  # if it were sent now, a write could take effect after its deadline
-            self._end(call)
+            self._unregister(call)
             self._fail(call, late_error)
             return
-        self._number(call)
+        self._renumber(call)
         call.not_before = inf
         node = self._node
         caller = None if node is None else self._callers.get(call.caller) or self._make_caller(node, *call.caller)
         call.begin_try()
         if caller is None:
-            self._refused(call, self._health.absence if node is None else TOKEN_NEEDED, now_s)
+            self._retry_or_fail(call, self._health.absence if node is None else TOKEN_NEEDED, now_s)
             return
         if call.method in WRITES:
             self._groups.join(call)
             if call.method is Method.CREATE_ACCOUNT and call.opening is None:
-                call.name_opening(self._make_id, caller.id_prefix)
+                call.ensure_request_id(self._make_id, caller.id_prefix)
         if call.tries == 1 and call.method in BUNDLED and len(call.body) <= BUNDLED_BYTES_MAX and not call.trace:
             self._unbundled[caller].append(call)
         else:
@@ -223,16 +225,16 @@ class NodeCalls:
             caller, tried = self._unbundled.popitem()
             calls = [call for call in tried if call.number in self._calls]  # the others have ended meanwhile
             if len(calls) == 1:
-                self._attempt(_send_on, calls[0], caller)
+                self._run_guarded(_send_on, calls[0], caller)
                 continue
             try:
                 caller.send_together(calls)
             except Exception:  # the calls are retried alone, so only the one that causes this fails
-                our_fault()
+                internal_error()
                 for call in calls:
-                    self._refused(call, refusals.outcome_unknown(None), self._clock())
+                    self._retry_or_fail(call, refusals.outcome_unknown(None), self._clock())
 
-    def follow_node(self) -> None:
+    def notice_restart(self) -> None:
         """Notice if the node has restarted within its process. It loses its calls then, like a connection that breaks.
 
         This is also called while there are no calls, because the old node's memory is freed only afterwards.
@@ -244,7 +246,7 @@ class NodeCalls:
             for call in list(self._calls.values()):
                 if call.is_sent:
                     call.lose_try()
-                    self._refused(call, self._health.absence, self._clock())
+                    self._retry_or_fail(call, self._health.absence, self._clock())
 
     def _make_caller(self, node: Node, token: str, host: str, writes: bool) -> Caller | None:
         """Create and cache a caller. Return None for an unknown token, so that made-up tokens cannot fill the cache.
@@ -253,6 +255,7 @@ class NodeCalls:
         with long answers.
         """
         name, rights = node.access.find_caller(token)
+        # `rights` is None if the node checks no calls, and returns None for an unknown token.
         if token and rights is not None and rights() is None:
             return None
         if len(self._callers) >= CALLERS_MAX:
@@ -273,35 +276,36 @@ class NodeCalls:
         for number, answer in answers:
             call = self._calls.get(number)
             if call is not None:  # otherwise its caller has stopped waiting, or it was sent again
-                self._attempt(self._take_answer, call, answer)
+                self._run_guarded(self._take_answer, call, answer)
 
     def _take_answer(self, call: RetriedCall, answer: bytes | Refusal | None) -> None:
         if isinstance(answer, bytes):
             self._lost_leader = self._lost_leader and call.method not in WRITES
+            # If a lost attempt of this same call recorded the write, the caller must not see it flagged as a repeat.
             response = without_repeats(call.method, answer) if call.in_doubt else answer
-            self._end(call)
+            self._unregister(call)
             call.answer(response)
         elif answer is not None:
-            self._refused(call, answer, self._clock())
+            self._retry_or_fail(call, answer, self._clock())
         else:  # The call had no effect as part of its bundle, so resubmit it on its own.
             self._leave_group(call)
             call.is_sent, call.is_counted = False, True
-            self._try(call, self._clock())
+            self._start_attempt(call, self._clock())
             self._woken.set()
 
-    def _refused(self, call: RetriedCall, refusal: Refusal, now_s: float) -> None:
+    def _retry_or_fail(self, call: RetriedCall, refusal: Refusal, now_s: float) -> None:
         """Schedule a retry of a refused call, or fail the call if it cannot be retried."""
         self._leave_group(call)
         if call.refuse_try(refusal):
             call.not_before = now_s + call.pause_s(self._backoff)
             self._due_by(call.not_before)
         else:
-            self._end(call)
+            self._unregister(call)
             self._fail(call, final_error(refusal))
 
     # Endings
 
-    def _end(self, call: RetriedCall) -> None:
+    def _unregister(self, call: RetriedCall) -> None:
         self._calls.pop(call.number, None)
         if self._groups.held:
             self._groups.held.pop(call, None)
@@ -317,8 +321,8 @@ class NodeCalls:
 
     def _fail_all(self, error_for: ErrorFor) -> None:
         for call in list(self._calls.values()):
-            self._end(call)
-            self._attempt(self._fail, call, error_for)
+            self._unregister(call)
+            self._run_guarded(self._fail, call, error_for)
 
     # Time
 
@@ -333,7 +337,7 @@ class NodeCalls:
 
     def _do_slice(self) -> None:
         """Handle timeouts, retries and queued writes for at most one time slice."""
-        self.follow_node()
+        self.notice_restart()
         slice_ = _Slice()
         if slice_.now_s >= self._due_s:
             self._due_s = self._do_due(slice_)
@@ -347,8 +351,8 @@ class NodeCalls:
         why_not = self._why_no_write()
         for call in list(self._calls.values()):
             if call.deadline_s <= now_s:
-                self._end(call)
-                self._attempt(self._fail, call, late_error)
+                self._unregister(call)
+                self._run_guarded(self._fail, call, late_error)
             elif call.not_before > now_s:
                 continue
             elif why_not is not None and _should_wait_for_leader(why_not, call):
@@ -357,7 +361,7 @@ class NodeCalls:
             elif call.method in WRITES:
                 self._hold(call)
             else:
-                self._attempt(self._try, call, now_s)
+                self._run_guarded(self._start_attempt, call, now_s)
             if not slice_.has_time:
                 return now_s
         due_s = min([min(call.deadline_s, call.not_before) for call in self._calls.values()], default=inf)

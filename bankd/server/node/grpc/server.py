@@ -55,7 +55,7 @@ _log = logging.getLogger("bankd.gateway.node_server")
 class GrpcFairQueue(FairQueue):
     """The round-robin scheduler for reading from gRPC clients.
 
-    Its time slice is longer than that of the framed protocol, because a gRPC call takes several times as long.
+    Its time slice is longer than that of bankd's own protocol, because a gRPC call takes several times as long.
 
     The slice is short while writes wait for a leader: an election takes many passes of all tasks, and thousands of
     calls may arrive meanwhile.
@@ -104,6 +104,11 @@ async def serve_with_grpc(
 
 
 class _NodeServer:
+    """The gRPC side of a node's process. It outlives restarts of the node within the process.
+
+    `node_health.node` is the running node, or None while it starts. `_health` is the gRPC health service.
+    """
+
     def __init__(self, config: Config, environment: Environment) -> None:
         self.node_health = Health(config)
         self._config = config
@@ -114,7 +119,7 @@ class _NodeServer:
         )
         self._calls = NodeCalls(self.node_health, lambda work: self._server.together(work))
         self._fair_queue = GrpcFairQueue(self._calls.flush, self._calls.awaits_leader)
-        share_bytes = read_share_bytes(config.limits.memory_bytes)
+        share_bytes = read_share_bytes(config.limits.memory_bytes)  # a fixed fraction of the process's memory
         held_bytes_max = min(share_bytes, HELD_BYTES_MAX)
         self._handlers = RpcHandlers(
             self._calls, in_flight_max=config.limits.max_in_flight, held_bytes_max=held_bytes_max
@@ -137,7 +142,9 @@ class _NodeServer:
         )
 
     def _find_standing(self, token: str) -> Standing:
-        auth, node = self._config.auth, self.node_health.node
+        """Return whether a token ("" for none) is accepted. That may be undecided until the node has started."""
+        auth = self._config.auth
+        node = self.node_health.node
         if not auth.tokens or not (token or auth.required):
             return Standing.HAS_RIGHTS
         if node is None:
@@ -175,7 +182,7 @@ class _NodeServer:
             tasks.start_soon(self._server.run)
             tasks.start_soon(self._fair_queue.run)
             tasks.start_soon(self._calls.run)
-            tasks.start_soon(self._follow_node)
+            tasks.start_soon(self._update_health)
 
     async def drain(self, shutdown: trio.Event, drained: trio.Event) -> None:
         """Wait for `shutdown`, answer all calls, and set `drained`."""
@@ -204,14 +211,14 @@ class _NodeServer:
             if self._certificate is not None:
                 await trio.to_thread.run_sync(self._certificate.refresh, abandon_on_cancel=True)
 
-    async def _follow_node(self) -> None:
+    async def _update_health(self) -> None:
         """Pass the node's health on to the health service.
 
         Most elections take less than a second, so a failure counts only if two checks in a row find it.
         """
         previous_failure = ""
         async for _ in periodic(PROBE_INTERVAL_S):
-            self._calls.follow_node()
+            self._calls.notice_restart()
             self._audit.flush()
             failure = self.node_health.why_not_ready()
             if not failure or previous_failure or not self._health.is_serving:

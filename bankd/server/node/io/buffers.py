@@ -1,4 +1,4 @@
-"""Limit the total buffer memory of the connections on a node's main port, which speaks the framed protocol.
+"""Limit the total buffer memory of the connections on a node's main port, which speaks bankd's own protocol.
 
 The limit is a fraction of the process's memory (server/process/memory.py). `Buffers` checks it whenever a buffer grows.
 Above it, large requests are discarded and connections are closed.
@@ -10,15 +10,15 @@ from typing import Final, Protocol
 from bankd.server.node.io.sender import UNCOUNTED_BYTES, FrameSender
 from bankd.wire.frames import FrameDecoder
 
-RELIEVED: Final = 7 / 8  # the low-water mark: `Buffers` frees memory down to this part of its limit
+LOW_WATER_MARK: Final = 7 / 8  # `Buffers` frees memory down to this part of its limit
 
 
 class Buffered(Protocol):
-    """A connection of the framed port."""
+    """What `Buffers` needs to know about a connection."""
 
     sender: FrameSender
     decoder: FrameDecoder
-    idle_checks: int
+    idle_checks: int  # for how many of the once-a-second checks nothing has arrived
 
     @property
     def is_client(self) -> bool: ...
@@ -27,7 +27,7 @@ class Buffered(Protocol):
     def has_rights(self) -> bool: ...  # False for a client whose calls are all refused as UNAUTHENTICATED
 
     @property
-    def request_bytes(self) -> int: ...  # the size of the complete requests that wait in the fair queue
+    def request_bytes(self) -> int: ...  # the size of the complete requests that wait to be handled
 
 
 class Buffers:
@@ -66,16 +66,18 @@ class Buffers:
             by_caller[connection.sender.caller] += _held_bytes(connection)
         sizes = {connection: size for connection in self._counted if (size := _held_bytes(connection))}
         self._counted, self._sum_bytes = sizes, sum(sizes.values())
-        order = sorted(
+        victims = sorted(
             sizes,
             key=lambda candidate: (candidate.idle_checks > 0, by_caller[candidate.sender.caller], sizes[candidate]),
         )
-        while order and self._sum_bytes > RELIEVED * self.bytes_max:
-            connection = order[-1]
+        while victims and self._sum_bytes > LOW_WATER_MARK * self.bytes_max:
+            # Prefer discarding a client's partly received request, which is then refused, to closing its connection. If
+            # the connection still holds much after that, it stays in the list for the next iteration.
+            connection = victims[-1]
             if not (connection.is_client and connection.decoder.skip_request()):
-                order.pop().sender.close()
+                victims.pop().sender.close()
             elif _held_bytes(connection) <= UNCOUNTED_BYTES:
-                order.pop()
+                victims.pop()
             self._sum_bytes += _held_bytes(connection) - sizes[connection]
             sizes[connection] = _held_bytes(connection)
 

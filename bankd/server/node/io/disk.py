@@ -1,8 +1,8 @@
 """Pass writes to the log's thread, and report them to the event loop when they are durable.
 
-Each write has a sequence number. The thread reports its completion through trio's token, and only then are the messages
-sent that waited for it. Writes complete in order, so number n covers every write up to n. While the disk is idle and
-fast enough, a small write is synced at once in the event loop instead (`Committer.commit_now`).
+Each write has a sequence number. The thread reports its completion with `TrioToken.run_sync_soon`, and only then are
+the messages sent that waited for it. Writes complete in order, so number n covers every write up to n. While the disk
+is idle and fast enough, a small write is synced at once in the event loop instead (`Committer.commit_now`).
 
 A failure in the thread, or while its result is handled, goes to the replica's loop, which ends the node.
 """
@@ -29,14 +29,19 @@ RECENT_WRITES: Final = 3
 
 
 class Committer(Protocol):
-    """Writes the log. In the program it is a thread over real files, in tests a fake that runs in the event loop."""
+    """Writes the log. In the program it is a thread over real files, in tests a fake that runs in the event loop.
+
+    `submit` queues a write. `commit_now` writes and syncs in the calling thread, and returns the duration in seconds.
+    It returns None, and writes nothing, if the write must be queued instead, as when the disk is busy or recent writes
+    took longer than `wait_s_max`.
+    """
 
     def submit(self, persist: Persist) -> None: ...
     def commit_now(self, persist: Persist, wait_s_max: float) -> float | None: ...
     def close(self) -> None: ...
 
 
-OnDurable = Callable[[int, float], None]
+OnDurable = Callable[[int, float], None]  # takes the write's sequence number, and its duration in seconds
 OnFailed = Callable[[Exception], None]
 
 
@@ -53,6 +58,7 @@ class DiskWriter:
         self.writes = Histogram()  # durations, including the sync; one sync may cover many writes
         self._durable = durable
         self._failed = failed
+        # Sequence number and messages of each pending write.
         self._held: deque[tuple[int, tuple[Message, ...]]] = deque()
         self._token = trio.lowlevel.current_trio_token()
         self._durations_s: deque[float] = deque(maxlen=DURATIONS_KEPT)
@@ -73,7 +79,7 @@ class DiskWriter:
         duration_s = self._committer.commit_now(persist, wait_s_max)
         if duration_s is not None and not self._held:
             self._durable(persist.write_seq, persist.then_send)
-            self._count(duration_s)
+            self._record_duration(duration_s)
             return
         self._held.append((persist.write_seq, persist.then_send))
         if duration_s is None:
@@ -104,12 +110,12 @@ class DiskWriter:
         return committer
 
     def _on_durable_in_thread(self, write_seq: int, duration_s: float) -> None:
-        self._soon(self._on_durable_soon, write_seq, duration_s)
+        self._call_in_event_loop(self._on_durable_soon, write_seq, duration_s)
 
     def _on_failed_in_thread(self, error: Exception) -> None:
-        self._soon(self._failed, error)
+        self._call_in_event_loop(self._failed, error)
 
-    def _soon(self, callback: Callable[[*Ts], None], *arguments: *Ts) -> None:
+    def _call_in_event_loop(self, callback: Callable[[*Ts], None], *arguments: *Ts) -> None:
         try:
             self._token.run_sync_soon(callback, *arguments)
         except trio.RunFinishedError:
@@ -122,13 +128,13 @@ class DiskWriter:
             self._failed(error)
 
     def _on_durable(self, write_seq: int, duration_s: float) -> None:
-        self._count(duration_s)
+        self._record_duration(duration_s)
         messages: list[Message] = []
         while self._held and self._held[0][0] <= write_seq:
             messages += self._held.popleft()[1]
         self._durable(write_seq, messages)
 
-    def _count(self, duration_s: float) -> None:
+    def _record_duration(self, duration_s: float) -> None:
         if duration_s:  # It is 0 if there was nothing to write, and messages only waited for earlier writes.
             self._durations_s.append(duration_s)
             self.writes.add(duration_s)

@@ -7,8 +7,8 @@
 | dial | TLS | both |
 | require | TLS | TLS |
 
-A cluster goes through these modes in this order, one node after the other. No connection falls back to plain text by
-itself.
+To turn TLS on without downtime, a cluster goes through these modes in this order, one node after the other. No
+connection falls back to plain text by itself.
 """
 
 import logging
@@ -47,7 +47,7 @@ TLS_NOT_SET_UP: Final = Refusal(
 
 @attrs.frozen
 class AcceptedStream:
-    """A connection that is ready for a Hello. `received` are its first bytes, if there are any yet."""
+    """A connection that is ready for bankd's own handshake (the Hello). `received` was already read from it."""
 
     stream: Transport | TlsStream
     received: bytes
@@ -66,6 +66,8 @@ def load_credentials(config: Config) -> Credentials | None:
 
 
 class Encryption:
+    """Holds a node's certificates, and wraps its incoming and outgoing connections in TLS."""
+
     def __init__(self, config: Config, connect: Callable[[str], Awaitable[Transport | TlsStream]]) -> None:
         """Load the node's certificates. `connect` makes the plain connections. Raises CertificateUnusable."""
         self._credentials = load_credentials(config)
@@ -108,7 +110,7 @@ class Encryption:
     async def accept(self, stream: Transport, do: DoWork) -> AcceptedStream:
         """Read the first bytes of a connection, and encrypt it if they are TLS.
 
-        `do` decides when the work of the handshake is done.
+        `do` runs each CPU-heavy step of the TLS handshake, and may queue it behind other work first.
 
         Raises:
           TlsFailed: the other side's certificate is not accepted, or this node's.

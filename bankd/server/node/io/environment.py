@@ -66,21 +66,23 @@ class Environment:
 
     `new_u64` draws numbers that must never repeat, and `random` those that only have to differ between nodes.
     `cluster_version_max` is the newest cluster version that the node reads (`core.versions`). Without
-    `owns_process` the node is a guest in another program, and leaves the garbage collector alone
+    `owns_process` the node is embedded in another program, and leaves the garbage collector alone
     (server/process/heap.py). With `is_shared`, other processes take over the data directory when the node ends, so it
     must stay the only member.
     """
 
     listen: Callable[[str], Awaitable[list[trio.abc.Listener[Transport]]]]
     connect: Callable[[str], Awaitable[Transport | TlsStream]]
-    poller: Callable[[], Poller]
+    poller: Callable[[], Poller]  # creates the object that waits for readable connections
     disk: Disk
+    # Runs the function that loads the data directory at startup. Returns None if the event (shutdown) is set first.
     read_disk: Callable[[Callable[[], Opened], trio.Event], Awaitable[Opened | None]]
-    commit: Callable[[Wal, OnDurable, OnFailed], Committer]
+    commit: Callable[[Wal, OnDurable, OnFailed], Committer]  # starts the writer of the write-ahead log
     worker_thread: Callable[[], WorkerThread]
-    close: Callable[[Committer], Awaitable[None]]
+    close: Callable[[Committer], Awaitable[None]]  # stops that writer after its pending writes
+    # Takes the data directory and the configured memory limit. Returns the free disk space and the memory.
     read_resources: Callable[[str, int | None], Awaitable[tuple[int, Memory | None]]]
-    wall_ns: Callable[[], int]
+    wall_ns: Callable[[], int]  # the wall clock, in nanoseconds since 1970
     random: Random
     new_u64: Callable[[], int]
     open_files_max: Callable[[], int]
@@ -158,10 +160,10 @@ class TrioWorkerThread:
 
     async def close(self) -> None:
         """Wait for an abandoned call to finish. This is shielded from cancellation, for CLOSE_S_MAX at most."""
-        with trio.move_on_after(CLOSE_S_MAX, shield=True) as patience:
+        with trio.move_on_after(CLOSE_S_MAX, shield=True) as timeout:
             async with self._limiter:
                 pass
-        if patience.cancelled_caught:
+        if timeout.cancelled_caught:
             raise DiskFailed(f"the disk did not finish with a snapshot within {CLOSE_S_MAX:.0f} s (is it hung?)")
 
 
@@ -173,9 +175,9 @@ async def close_in_thread(committer: Committer) -> None:
     Raises:
       DiskFailed: the last write did not become durable in time; nothing that waited for it was acknowledged.
     """
-    with trio.move_on_after(CLOSE_S_MAX, shield=True) as patience:
+    with trio.move_on_after(CLOSE_S_MAX, shield=True) as timeout:
         await trio.to_thread.run_sync(committer.close, abandon_on_cancel=True)
-    if patience.cancelled_caught:
+    if timeout.cancelled_caught:
         raise DiskFailed(f"the disk did not finish its last write within {CLOSE_S_MAX:.0f} s (is it hung?)")
 
 

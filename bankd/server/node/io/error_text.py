@@ -1,4 +1,4 @@
-"""Describe an error in one line for the log: the first cause in a group, cut to a bounded length.
+"""Describe an error in one line for the log: the first cause in an exception group, cut to a bounded length.
 
 Text from the other side of a connection is logged as a quoted Python string, so it can neither start a line of its own
 nor fill the log.
@@ -43,12 +43,12 @@ def only_error(failure: BaseException, *kinds: type[E]) -> E | None:
 def describe_error(error: BaseException) -> str:
     """Describe an error, or the first error in a group, as quoted text for the log."""
     cause = innermost(error)
-    name, words = type(cause).__name__, str(cause)
+    name, message = type(cause).__name__, str(cause)
     if isinstance(cause, OSError):
         return quoted(os_error_text(cause))
     if isinstance(cause, trio.TooSlowError):
         return quoted("no answer in time")
-    return quoted(f"{name}: {words}" if words else name)
+    return quoted(f"{name}: {message}" if message else name)
 
 
 def os_error_text(error: OSError) -> str:

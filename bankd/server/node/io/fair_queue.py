@@ -1,8 +1,9 @@
 """Share the event loop fairly between callers, so that a flood of calls delays neither Raft nor other callers.
 
-The work for callers is done at once, as long as it takes no more than SLICE_S in one pass of the receiver. Further work
-waits in a queue. It serves the callers round-robin, however many connections each of them has. After each slice all
-other tasks of the node run: heartbeats, the messages of peers, and the ledger.
+The work for callers is done at once, as long as it takes no more than SLICE_S (a *slice*) in one *pass*, which is one
+round of reading all ready sockets (receiver.py). Further work waits in a queue. It serves the callers round-robin,
+however many connections each of them has. After each slice all other tasks of the node run: heartbeats, the messages of
+peers, and the ledger.
 
 Limits: a piece of work is never interrupted. Most take less than a millisecond, but a large batch takes many.
 """
@@ -26,21 +27,21 @@ class FairQueue:
         self._end_slice = end_slice
         self._slice_s = slice_s
         self.now_s = 0.0  # when the present slice began
-        self._ends_s = 0.0
-        self._is_new = False  # nothing was done in this pass yet
+        self._ends_s = 0.0  # when it ends
+        self._is_new_pass = False  # nothing was done in this pass yet
         self._clock = trio.lowlevel.current_clock().current_time
         self._waiting: dict[str, deque[QueuedCall]] = {}  # by caller; the first one is served next
         self._wake = AutoResetEvent()
 
     def begin(self) -> None:
         """Mark the start of a pass of the receiver. The first piece of work in it begins a new slice."""
-        self._is_new = True
+        self._is_new_pass = True
 
     def do_now(self, work: QueuedCall) -> bool:
         """Do `work` if nothing else waits and there is time left. Returns whether it is done."""
         if self._waiting:
             return False
-        if self._is_new:
+        if self._is_new_pass:
             self._begin_slice()
         elif self._clock() >= self._ends_s:
             return False
@@ -49,7 +50,7 @@ class FairQueue:
 
     def _begin_slice(self) -> None:
         self.now_s = self._clock()
-        self._ends_s, self._is_new = self.now_s + self._slice_s, False
+        self._ends_s, self._is_new_pass = self.now_s + self._slice_s, False
 
     def post(self, caller: str, work: QueuedCall) -> None:
         """Queue `work` behind the caller's other work. If it raises an error, `run` raises it."""
@@ -89,8 +90,8 @@ class FairQueue:
 
     def _do_next(self) -> None:
         caller = next(iter(self._waiting))
-        works = self._waiting.pop(caller)
-        work = works.popleft()
-        if works:
-            self._waiting[caller] = works  # behind the others
+        pending = self._waiting.pop(caller)
+        work = pending.popleft()
+        if pending:
+            self._waiting[caller] = pending  # Reinserting moves the caller to the end of the round.
         work()

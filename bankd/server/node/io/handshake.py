@@ -1,4 +1,8 @@
-"""Exchange Hellos, the first frames of a connection."""
+"""Exchange Hellos, the first frames of a connection.
+
+In a Hello, each side states its role, its cluster and its versions (wire/hello.py). The side that connects sends first,
+with `exchange_hellos`. The side that accepts reads that Hello with `receive_first_frames`.
+"""
 
 import trio
 

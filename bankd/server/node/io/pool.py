@@ -1,16 +1,17 @@
 """Keep track of accepted connections, and close some when there are too many.
 
 Each kind has a limit of its own (bankd/server/process/descriptors.py), so that no kind takes the room of another:
-- Connections without a Hello: a new one replaces the oldest from the host that has the most. A Hello takes one round
-  trip, so the oldest is the least likely to send one. Connections that wait for this node have no deadline, and stay.
-  If there are no others, the new one is closed.
+- Connections that have not sent their handshake message (Hello): a new one replaces the oldest from the host that has
+  the most. A Hello takes one round trip, so the oldest is the least likely to send one. Connections whose TLS handshake
+  is queued on this node are never evicted (`timeout_paused`). If all older ones are queued, the new one is closed.
 - Clients: a new one replaces an idle one of the caller that has the most (bankd/server/auth/limits.py). If none is
   idle, it replaces one of a caller that has more connections than its own caller, or else it is refused.
-- Clients without rights: each gives way to any new client, and is asked to leave after UNTRUSTED_CHECKS_MAX seconds.
+- Unauthenticated ("untrusted") clients, which have no rights: each gives way to any new client, and is asked to leave
+  after UNTRUSTED_CHECKS_MAX seconds.
 - Peers: each has one connection, and a new one replaces the old one. Peers that are in no configuration known here have
   a limit (tasks/acceptor.py).
-- Nodes that send gossip: each has one connection. Beyond the limit, a new one replaces the one that has been idle the
-  longest.
+- Nodes that send gossip (the role MESH): each has one connection. Beyond the limit, a new one replaces the one that has
+  been idle the longest.
 
 Once a second, `close_dead` closes connections that do not read what is sent to them, peers that have stopped sending
 pings, and connections that have been idle for long.
@@ -38,7 +39,7 @@ from bankd.wire.methods import Method
 from bankd.wire.tls.session import SESSION_BYTES_MAX, TlsSession
 
 CHECK_INTERVAL_S: Final = 1.0  # the interval between calls of `close_dead`
-STALLED_CHECKS_MAX: Final = 10
+STALLED_CHECKS_MAX: Final = 10  # a connection that reads nothing of its pending data for this many checks is closed
 MESH_IDLE_CHECKS_MAX: Final = 60  # the other node dials again when it has a message
 CLIENT_IDLE_CHECKS_MAX: Final = 600  # then an idle client is closed; it reconnects for its next call
 LINGER_S: Final = 1.0  # how long a dismissed client has to read what was sent to it
@@ -96,7 +97,7 @@ class Connections:
         return len(self._clients), self._limits.clients
 
     def fit_memory(self, share_bytes: int) -> None:
-        """Set the limits that follow the node's memory."""
+        """Scale the limits to the node's memory, of which `share_bytes` is a fixed fraction (process/memory.py)."""
         self._buffers.bytes_max = BUFFERS_SHARES * share_bytes
         self._untrusted_max = max(share_bytes // SESSION_BYTES_MAX, 1)
 
@@ -106,9 +107,11 @@ class Connections:
         with trio.CancelScope(deadline=trio.current_time() + timeout_s) as scope:
             self._handshaking[scope] = host
             if len(self._handshaking) > min(self._limits.handshaking, self._untrusted_max):
-                late = {other: its_host for other, its_host in self._handshaking.items() if other.deadline < math.inf}
-                [(most, _)] = Counter(late.values()).most_common(1)
-                oldest = next(other for other, its_host in late.items() if its_host == most)
+                evictable = {
+                    other: its_host for other, its_host in self._handshaking.items() if other.deadline < math.inf
+                }
+                [(busiest_host, _)] = Counter(evictable.values()).most_common(1)
+                oldest = next(other for other, its_host in evictable.items() if its_host == busiest_host)
                 del self._handshaking[oldest]
                 oldest.cancel()
             try:
@@ -129,6 +132,7 @@ class Connections:
             self._clients,
             key=lambda client: (not client.is_busy, counts[client.sender.caller], client.idle_checks),
         )
+        # Evict a busy client only if the new caller is authenticated, and has at least two connections fewer.
         if replaced.is_busy and (not has_rights or counts[replaced.sender.caller] <= counts[caller] + 1):
             return False
         self._dismiss(replaced)
@@ -136,8 +140,8 @@ class Connections:
 
     def _close_oldest_untrusted(self) -> None:
         """Close the oldest client without rights of the host that has the most, at once: its memory is needed."""
-        [(most, _)] = Counter(client.sender.caller for client in self._untrusted).most_common(1)
-        oldest = next(client for client in self._untrusted if client.sender.caller == most)
+        [(busiest_host, _)] = Counter(client.sender.caller for client in self._untrusted).most_common(1)
+        oldest = next(client for client in self._untrusted if client.sender.caller == busiest_host)
         send_goaway(oldest.sender)
         oldest.sender.close()
         self._unlist(oldest)
@@ -201,7 +205,7 @@ class Connections:
             elif is_idle:
                 connection.sender.close()
             elif (tls := connection.sender.tls) is not None and tls.needs_new_keys:
-                _replace(connection, tls)
+                _renew_tls_keys(connection, tls)
         self._check_untrusted()
 
     def _check_untrusted(self) -> None:
@@ -216,7 +220,7 @@ class Connections:
 
 
 @contextmanager
-def own_time(handshake_scope: trio.CancelScope) -> Iterator[None]:
+def timeout_paused(handshake_scope: trio.CancelScope) -> Iterator[None]:
     """Stop the timeout of a handshake during the block, in which this node does its own part.
 
     All clients may connect at the same moment. If those that wait for this node were closed, they would only come
@@ -230,7 +234,7 @@ def own_time(handshake_scope: trio.CancelScope) -> Iterator[None]:
         handshake_scope.deadline = trio.current_time() + left_s
 
 
-def _replace(connection: AcceptedConnection, tls: TlsSession) -> None:
+def _renew_tls_keys(connection: AcceptedConnection, tls: TlsSession) -> None:
     """Make a client reconnect, because its TLS keys have carried much data. Nodes do so by themselves (links.py)."""
     if tls.worn_out:
         connection.sender.close()

@@ -1,15 +1,15 @@
 """Receive from all connections of a node in one task.
 
-The task waits for all connections at once, reads what has arrived on each, and submits all of it to the loop together.
-So the calls of many connections share one turn, one log entry and one write, and the answers on each connection leave
-in one send. Single writes may even share one request (tasks/bundles.py).
+The task waits for all connections at once, reads what has arrived on each, and submits all of it to the replica's main
+loop together. So the calls of many connections share one *turn* (iteration) of that loop, one log entry and one write,
+and the answers on each connection leave in one send. Single writes may even share one request (tasks/bundles.py).
 
 Other nodes are read immediately. Clients are read while the time slice lasts, and after that round-robin
 (fair_queue.py). Until then their data waits in the kernel, which slows them down.
 
-While a leader gathers writes for its next entry, clients are *hushed*: they do not wake this task, and are read when a
-follower's answer does, or after HUSHED_S_MAX. Handling calls back to back costs far less CPU time than waking for each
-with cold caches.
+While a leader gathers writes for its next entry, reads from clients are *deferred*: clients do not wake this task, and
+are read when a follower's answer does, or after DEFERRED_S_MAX. Handling calls back to back costs far less CPU time
+than waking for each with cold caches.
 
 If the other side breaks the protocol, only its connection ends: the error is raised in the task that owns it.
 """
@@ -30,16 +30,20 @@ from bankd.wire.frames import HEADER_BYTES, Frame, FrameDecoder
 CLIENT_BYTES: Final = 16 * 1024  # the size of one read from a client: enough small calls for one turn
 NODE_BYTES: Final = 64 * 1024
 LARGE_FRAME_BYTES: Final = 256 * 1024  # of one read in the middle of a large frame
-HUSHED_S_MAX: Final = 0.005  # the longest time that a client stays unread if no follower responds
+DEFERRED_S_MAX: Final = 0.005  # the longest time that a client stays unread if no follower responds
 
 Take = Callable[[list[Frame]], None]
 
 
 class Outbox(Protocol):
+    """Buffers outgoing data, such as the responses on one connection, until it is flushed."""
+
     def flush(self) -> None: ...
 
 
 class Bundle(Protocol):
+    """Small calls that were collected to enter the node as one request, which `admit` does."""
+
     def admit(self) -> None: ...
 
 
@@ -50,23 +54,23 @@ class Receiver:
         """Start without any connection. `submit` passes messages and calls to the loop."""
         self.poller = poller
         self.fair_queue = FairQueue(self.submit)
-        self.messages: list[Event] = []
+        self.messages: list[Event] = []  # from peers
         self.calls: list[ReplicaCall] = []
         self.unsent: dict[Outbox, None] = {}  # outboxes that the next `submit` flushes
         self.bundles: dict[Hashable, Bundle] = {}  # calls that the next `submit` admits together (tasks/bundles.py)
         self.bundled_bytes = 0  # the size of their requests
         self._submit = submit
-        self._is_hushed = False
-        self._hushed_wait = trio.CancelScope()
+        self._defers_clients = False
+        self._deferred_wait = trio.CancelScope()
 
     async def run(self) -> None:
         """Receive until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.fair_queue.run)
             while True:
-                if self._is_hushed:
-                    with trio.move_on_after(HUSHED_S_MAX) as self._hushed_wait:
-                        await self.poller.wait_urgent()
+                if self._defers_clients:
+                    with trio.move_on_after(DEFERRED_S_MAX) as self._deferred_wait:
+                        await self.poller.wait_urgent()  # only for the connections of other nodes
                 else:
                     await self.poller.wait()
                 self.fair_queue.begin()
@@ -74,11 +78,11 @@ class Receiver:
                     receive()
                 self.submit()
 
-    def hush(self, is_hushed: bool) -> None:
+    def defer_clients(self, is_deferred: bool) -> None:
         """Set whether client sockets are kept from waking the receiver. Turning this off wakes it at once."""
-        self._is_hushed = is_hushed
-        if not is_hushed:
-            self._hushed_wait.cancel()
+        self._defers_clients = is_deferred
+        if not is_deferred:
+            self._deferred_wait.cancel()
 
     def admit_bundles(self) -> None:
         """Admit the batches of calls that have been collected so far."""
@@ -111,7 +115,7 @@ class Reader:
         self._decoder = decoder
         self._is_client = is_client
         self._bytes_min = CLIENT_BYTES if is_client else NODE_BYTES
-        self._waits = False  # it waits in the fair queue to be read
+        self._is_read_queued = False  # it waits in the fair queue to be read
         self._take: Take = _drop
         self._error: Exception | None = None
 
@@ -138,7 +142,7 @@ class Reader:
     @property
     def is_waiting(self) -> bool:
         """Whether the reader is paused, or has unread data that waits in the fair queue."""
-        return self.paused or self._waits
+        return self.paused or self._is_read_queued
 
     def pause(self) -> None:
         if not self.paused:
@@ -154,22 +158,23 @@ class Reader:
 
     def post(self, work: QueuedCall) -> None:
         """Put `work` into the fair queue. It is dropped if the connection ends first. `run` raises its errors."""
-        self._receiver.fair_queue.post(self._sender.caller, partial(self._attempt, work))
+        self._receiver.fair_queue.post(self._sender.caller, partial(self._run_guarded, work))
 
     def _receive_now(self) -> None:
-        self._attempt(self._receive)
+        self._run_guarded(self._receive)
 
     def _receive_fairly(self) -> None:
         """Read now, or queue one read. The poller reports the connection in every pass until it is read."""
-        if not (self._waits or self._receiver.fair_queue.do_now(self._receive_now)):
-            self._waits = True
-            self.post(self._receive_at_last)
+        if not (self._is_read_queued or self._receiver.fair_queue.do_now(self._receive_now)):
+            self._is_read_queued = True
+            self.post(self._receive_queued)
 
-    def _receive_at_last(self) -> None:
-        self._waits = False
+    def _receive_queued(self) -> None:
+        self._is_read_queued = False
         self._receive()
 
-    def _attempt(self, work: QueuedCall) -> None:
+    def _run_guarded(self, work: QueuedCall) -> None:
+        """Run `work` unless the connection is closed. On a connection error, close it, so that `run` raises."""
         if self._sender.closed:
             return
         try:

@@ -1,7 +1,7 @@
 """`Replies`, the protocol-independent outbox for a node's responses to one caller.
 
-The framed protocol, gRPC and embedded calls each have a subclass. The base class tracks the size of the outstanding
-responses, for backpressure.
+bankd's own framed protocol, gRPC and embedded calls each have a subclass. The base class tracks the size of the
+outstanding responses, for backpressure.
 """
 
 from abc import ABC, abstractmethod
@@ -31,7 +31,7 @@ class Replies(ABC):
         `caller` names who gets the answers, for the limits per caller (bankd/server/auth/limits.py).
         """
         self.caller = caller
-        self.calls = 1  # how many calls one answer is for; only a bundle has more (tasks/bundles.py)
+        self.calls = 1  # how many calls one answer is for; more than 1 if calls were batched (tasks/bundles.py)
         self.note_refusal: Callable[[int, Refusal], None] | None = None  # gets each refusal and its method, for the log
         self.closed = False
         self.expected_bytes = 0  # estimated size of the answers still due

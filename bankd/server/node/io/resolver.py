@@ -23,11 +23,13 @@ LOOKUPS_MAX: Final = 64
 ANSWER_KEPT_S: Final = 10.0  # how long an unclaimed answer waits for the next attempt
 
 LookUp = Callable[..., list[Any]]  # as socket.getaddrinfo
-Question = tuple[object, ...]  # its arguments
+Query = tuple[object, ...]  # its arguments
 
 
 @attrs.define(eq=False)
 class _Lookup:
+    """One call of getaddrinfo. Once `ended` is set, it has either `addresses` or a `failure`."""
+
     ended: trio.Event = attrs.field(factory=trio.Event)
     ended_s: float = 0.0
     addresses: list[Any] = attrs.field(factory=list)
@@ -39,7 +41,7 @@ class Resolver(trio.abc.HostnameResolver):
 
     def __init__(self, look_up: LookUp) -> None:
         self._look_up = look_up
-        self._lookups: dict[Question, _Lookup] = {}  # in progress, or answered and not taken yet
+        self._lookups: dict[Query, _Lookup] = {}  # in progress, or answered and not taken yet
         self._token = trio.lowlevel.current_trio_token()
 
     async def getaddrinfo(
@@ -58,12 +60,12 @@ class Resolver(trio.abc.HostnameResolver):
         Raises:
           OSError: there is no such name, or too many others are being looked up.
         """
-        question = (host, port, family, type, proto, flags)
+        query = (host, port, family, type, proto, flags)
         self._forget_old_answers()
-        lookup = self._lookups.get(question) or self._begin(question)
+        lookup = self._lookups.get(query) or self._begin(query)
         await lookup.ended.wait()
-        if self._lookups.get(question) is lookup:
-            del self._lookups[question]  # the next caller starts a new look-up
+        if self._lookups.get(query) is lookup:
+            del self._lookups[query]  # the next caller starts a new look-up
         if lookup.failure is not None:
             raise lookup.failure
         return lookup.addresses
@@ -71,17 +73,17 @@ class Resolver(trio.abc.HostnameResolver):
     async def getnameinfo(self, sockaddr: object, flags: int) -> tuple[str, str]:
         raise NotImplementedError("a node asks for no names of addresses")
 
-    def _begin(self, question: Question) -> _Lookup:
+    def _begin(self, query: Query) -> _Lookup:
         if len(self._lookups) >= LOOKUPS_MAX:
             raise OSError(f"{LOOKUPS_MAX} other names are being looked up (does the DNS server answer?)")
-        lookup = self._lookups[question] = _Lookup()
-        trio.lowlevel.start_thread_soon(partial(self._run, question, lookup), lambda _: None, name="resolver")
+        lookup = self._lookups[query] = _Lookup()
+        trio.lowlevel.start_thread_soon(partial(self._run, query, lookup), lambda _: None, name="resolver")
         return lookup
 
-    def _run(self, question: Question, lookup: _Lookup) -> None:
+    def _run(self, query: Query, lookup: _Lookup) -> None:
         """Do the look-up. This runs in a thread."""
         try:
-            lookup.addresses = self._look_up(*question)
+            lookup.addresses = self._look_up(*query)
         except Exception as error:
             lookup.failure = error
         with suppress(trio.RunFinishedError):
@@ -93,6 +95,6 @@ class Resolver(trio.abc.HostnameResolver):
 
     def _forget_old_answers(self) -> None:
         now_s = trio.current_time()
-        for question, lookup in list(self._lookups.items()):
+        for query, lookup in list(self._lookups.items()):
             if lookup.ended.is_set() and now_s - lookup.ended_s > ANSWER_KEPT_S:
-                del self._lookups[question]
+                del self._lookups[query]

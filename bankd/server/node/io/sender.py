@@ -31,7 +31,7 @@ from bankd.wire.refusal_codec import encode_refusal
 # The size of one send by the task. A connection that reads that much between two checks is not stalled.
 PIECE_BYTES: Final = 64 * 1024
 UNCOUNTED_BYTES: Final = 16 * 1024  # smaller buffers are not counted, which keeps most pushes cheap
-_WOKEN: Final = trio.lowlevel.Abort.SUCCEEDED
+_ABORT_SUCCEEDED: Final = trio.lowlevel.Abort.SUCCEEDED
 
 
 class AutoResetEvent:
@@ -73,7 +73,7 @@ class AutoResetEvent:
 
         def abort(_raise_cancel: object) -> trio.lowlevel.Abort:
             self._sleeper = None
-            return _WOKEN
+            return _ABORT_SUCCEEDED
 
         await trio.lowlevel.wait_task_rescheduled(abort)
         self._set = False
@@ -84,6 +84,8 @@ def no_limit() -> None:
 
 
 class FrameSender(Replies):
+    """The outgoing buffer of one connection. The inherited `_bytes` counts what the kernel has not accepted yet."""
+
     def __init__(self, stream: Transport | TlsStream, *, bytes_max: int, caller: str = "") -> None:
         super().__init__(caller)
         self.scope = trio.CancelScope()  # cancelling it closes the connection
@@ -97,10 +99,10 @@ class FrameSender(Replies):
         self._left_over = b""  # what a flush could not write, ready for the stream; it leaves before the frames
         self._wake = AutoResetEvent()
         self._sending = False  # the task is in the middle of a chunk
-        self._finishing = False
+        self._finishing = False  # close the connection once everything is sent
         self._uncongested = AutoResetEvent()
         self._uncongested_wanted = False  # a task waits in `wait_uncongested`
-        self._taken = False  # the other side has read a piece from the task since the last check
+        self._made_progress = False  # the other side has read a piece from the task since the last check
         self._stalled_checks = 0
 
     @property
@@ -122,7 +124,7 @@ class FrameSender(Replies):
             return False
         self._frames.append(frame)
         self._bytes += len(frame)
-        return self._bytes <= self._uncounted_bytes or self._relieve()
+        return self._bytes <= self._uncounted_bytes or self._enforce_limits()
 
     def push_response(self, method: int, call_id: int, body: bytes) -> None:
         self.push(encode_frame(RESPONSE, method, call_id, body))
@@ -137,7 +139,7 @@ class FrameSender(Replies):
     def flush(self) -> None:
         """Send what is queued, now or as soon as the kernel has room. Never waits."""
         if self._frames and not self._left_over and not self._sending and not self.closed:
-            chunk = self._take()
+            chunk = self._take_chunk()
             written = self.transport.send_now(chunk)
             self._bytes -= written
             if written < len(chunk):
@@ -157,8 +159,8 @@ class FrameSender(Replies):
 
     def count_stalled_checks(self) -> int:
         """Return for how many checks in a row the other side has read none of its data. Called once a second."""
-        stalled = self._sending and not self._taken
-        self._taken = False
+        stalled = self._sending and not self._made_progress
+        self._made_progress = False
         self._stalled_checks = self._stalled_checks + 1 if stalled else 0
         return self._stalled_checks
 
@@ -185,7 +187,7 @@ class FrameSender(Replies):
         try:
             while True:
                 while self._left_over or self._frames:
-                    chunk, self._left_over = self._left_over or self._take(), b""
+                    chunk, self._left_over = self._left_over or self._take_chunk(), b""
                     await self._send(memoryview(chunk))
                     del chunk  # otherwise it stays in memory until the next one
                 if self._finishing:
@@ -202,11 +204,11 @@ class FrameSender(Replies):
             await self.transport.send_all(piece)
             self._bytes -= len(piece)
             self._sent_bytes += len(piece)
-            self._taken = True
+            self._made_progress = True
             self._signal_uncongested()
         self._sending, self._sent_bytes = False, 0
 
-    def _take(self) -> bytes:
+    def _take_chunk(self) -> bytes:
         """Remove all frames, and return them as one chunk, encrypted if the connection uses TLS."""
         chunk, self._frames = b"".join(self._frames), []  # a single one is not copied
         if self.tls is None:
@@ -215,7 +217,7 @@ class FrameSender(Replies):
         self._bytes += len(encrypted) - len(chunk)
         return encrypted
 
-    def _relieve(self) -> bool:
+    def _enforce_limits(self) -> bool:
         """Close the connection if it exceeds its limit even after a flush. Otherwise report that it has grown."""
         if self._bytes > self._bytes_max:
             self.flush()

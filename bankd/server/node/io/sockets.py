@@ -21,7 +21,8 @@ KEEPALIVE_OPTIONS: Final = {"TCP_KEEPIDLE": 60, "TCP_KEEPINTVL": 10, "TCP_KEEPCN
 MakeSocket = Callable[[int, int, int], socket.socket]
 AddressInfo = tuple[Any, ...]  # an item of what socket.getaddrinfo returns
 
-ABSENT: Final = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL})  # "localhost" names ::1 even without IPv6
+# The errors for an address that this machine lacks. For example, "localhost" resolves to ::1 even without IPv6.
+ABSENT: Final = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL})
 
 
 async def listen_tcp(address: str, make_socket: MakeSocket = socket.socket) -> list[trio.abc.Listener[Transport]]:
@@ -65,6 +66,7 @@ async def connect_tcp(address: str) -> TcpTransport:
 
 def is_refused(error: OSError) -> bool:
     """Whether the dialled machine runs but no process listens there: each of its IP addresses refused."""
+    # If trio has tried several IP addresses, the cause is a group with one error for each.
     group = error.__cause__
     errors = group.exceptions if isinstance(group, ExceptionGroup) else (error,)
     numbers = {cause.errno for cause in errors if isinstance(cause, OSError)} - ABSENT

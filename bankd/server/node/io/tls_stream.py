@@ -17,7 +17,7 @@ from bankd.wire.hello import Hello, PeerRole
 from bankd.wire.tls.names import check_owner
 from bankd.wire.tls.session import TlsSession
 
-DoWork = Callable[[Callable[[], None]], Awaitable[None]]
+DoWork = Callable[[Callable[[], None]], Awaitable[None]]  # runs a CPU-heavy step, at once or after waiting in a queue
 
 LINGER_S: Final = 1.0  # for the other side to read the alert
 
@@ -39,7 +39,8 @@ class TlsStream(trio.abc.Stream):
           TlsFailed: one side does not accept the other. Close the connection.
           trio.BrokenResourceError: the connection broke.
         """
-        session, rest = self.session, [b""]
+        session = self.session
+        decrypted = [b""]  # `do` returns nothing, so each step appends its plain text here
         try:
             while not session.established:
                 if session.has_output:
@@ -47,12 +48,12 @@ class TlsStream(trio.abc.Stream):
                 data = data or await self._receive()
                 if not data:
                     raise TlsFailed("it closed the connection in the TLS handshake (does it expect plain text?)")
-                await do(partial(_decrypt, session, data, rest))
+                await do(partial(_decrypt, session, data, decrypted))
                 data = b""
         except TlsFailed:
             await self._send_alert()
             raise
-        return rest[-1]
+        return decrypted[-1]
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         await self.transport.send_all(self.session.send(bytes(data)))
@@ -100,7 +101,7 @@ def _decrypt(session: TlsSession, data: bytes, received: list[bytes]) -> None:
 
 
 def check_certificate(stream: trio.abc.AsyncResource, theirs: Hello) -> Refusal | None:
-    """Return why a node's certificate does not match its Hello, or None if it does or there is no TLS."""
+    """Return why a node's certificate is not for the node id that it claims, or None if it is or TLS is off."""
     if not isinstance(stream, TlsStream) or theirs.role is PeerRole.CLIENT:
         return None
     return check_owner(stream.session.peer, theirs.cluster, theirs.node_id)

@@ -14,7 +14,7 @@ import trio
 from bankd.base.system.os_sockets import read_socket, write_socket
 from bankd.server.process.selector import READ, make_selector
 
-Receive = Callable[[], None]
+Receive = Callable[[], None]  # called when its transport is readable
 
 
 class Transport(trio.abc.Stream):
@@ -35,7 +35,10 @@ class Transport(trio.abc.Stream):
 
 
 class Poller(Protocol):
-    """Finds the transports that can be read or have ended. A transport with unread data is reported again."""
+    """Finds the transports that can be read or have ended. A transport with unread data is reported again.
+
+    An *urgent* transport is a connection to another node. The receiver waits only for these while it defers clients.
+    """
 
     def add(self, transport: Transport, receive: Receive, *, is_urgent: bool) -> None: ...
     def remove(self, transport: Transport) -> None: ...  # call it before closing: the descriptor may be reused
@@ -89,6 +92,8 @@ class TcpListener(trio.abc.Listener[TcpTransport]):
 
 
 class TcpPoller:
+    """The poller for epoll and kqueue. One selector has all sockets, and a second one has only the urgent ones."""
+
     def __init__(self) -> None:
         self._selector = make_selector()
         self._descriptor = self._selector.fileno()

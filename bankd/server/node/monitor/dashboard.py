@@ -4,7 +4,7 @@ The page and its two files hold no data. The data comes from `/events` as server
 
     cluster   the present state: the checks of `bankctl cluster health`, and /status of each node that answers
     samples   [time in ms, leader, transfers per second, p50 and p99 of the commit time in us], one every 5 seconds
-    events    [time in ms, kind, sentence]
+    events    [time in ms, kind, message]
 
 The first event has all samples and events that the node remembers, and each later one has only the new ones. To take
 the samples, the node asks the others for their status every 5 seconds, even while no page is open: an operator who
@@ -82,39 +82,39 @@ class Dashboard:
     def __init__(self, health: Health, wall_ns: Callable[[], int]) -> None:
         self._health = health
         self._wall_ns = wall_ns
-        self._readers = 0
-        self._wanted = trio.Event()  # set when a reader arrives
-        self._looked = trio.Event()  # set and replaced after each poll
+        self._readers = 0  # the open streams of /events
+        self._reader_arrived = trio.Event()
+        self._polled = trio.Event()  # set and replaced after each poll
         self._cluster = b""  # the JSON of `cluster`, as of the last poll that had a reader
         self._samples: deque[Sample] = deque(maxlen=SAMPLES_MAX)
-        self._counts: deque[tuple[float, int]] = deque()  # time and transfers, over the last RATE_S_MAX
+        self._transfer_counts: deque[tuple[float, int]] = deque()  # time and transfers, over the last RATE_S_MAX
 
     async def run(self) -> None:
         """Poll the cluster until cancelled. An error in here must neither end the node nor fill its log."""
         last_error = ""
         while True:
             try:
-                await self._look()
+                await self._poll()
                 last_error = ""
-                self._looked.set()
-                self._looked = trio.Event()
+                self._polled.set()
+                self._polled = trio.Event()
             except Exception as error:
                 if repr(error) != last_error:
                     log.exception("dashboard_failed")
                 last_error = repr(error)
             with trio.move_on_after(LIVE_S if self._readers else SAMPLE_S):
-                await self._wanted.wait()
-            self._wanted = trio.Event()
+                await self._reader_arrived.wait()
+            self._reader_arrived = trio.Event()
 
-    async def follow(self) -> AsyncGenerator[bytes, None]:
+    async def stream_events(self) -> AsyncGenerator[bytes, None]:
         """Yield the server-sent events for one reader, until the node ends."""
         self._readers += 1
-        self._wanted.set()
+        self._reader_arrived.set()
         sample: Sample | None = None  # the last one that the reader has
         event: TimelineEvent | None = None
         try:
             while True:
-                await self._looked.wait()
+                await self._polled.wait()
                 node = self._health.node
                 if node is None:
                     return
@@ -128,10 +128,10 @@ class Dashboard:
         finally:
             self._readers -= 1
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         node = self._health.node
         if node is None:
-            self._counts.clear()
+            self._transfer_counts.clear()
             return
         view = view_of_node(node_status(node), await peer_statuses(node))
         sample = self._measure(view)
@@ -142,7 +142,8 @@ class Dashboard:
 
     def _measure(self, view: ClusterView) -> Sample:
         now_s, now_ms = trio.current_time(), self._wall_ns() // NS_PER_MS
-        leader, counts = view.leader, self._counts
+        leader = view.leader
+        counts = self._transfer_counts
         # What the others did while this node was cut off must not look like a peak.
         while counts and now_s - counts[0][0] > RATE_S_MAX:
             counts.popleft()
@@ -171,7 +172,7 @@ def cluster_object(node_id: str, view: ClusterView, mesh: MeshStatus, sample: Sa
 
     `checks` has the keys of `bankctl cluster health -o json`, and `views` has those of /status.
     """
-    checks = [*_without_nodes(view), *_warnings(view)]
+    checks = [*_cluster_checks_first(view), *_warnings(view)]
     return {
         "node": node_id,
         "cluster": view.latest_status.cluster,
@@ -189,7 +190,7 @@ def cluster_object(node_id: str, view: ClusterView, mesh: MeshStatus, sample: Sa
     }
 
 
-def _without_nodes(view: ClusterView) -> list[Check]:
+def _cluster_checks_first(view: ClusterView) -> list[Check]:
     """Return the checks, with those of the whole cluster before those of single nodes."""
     names = {node.name for node in view.nodes}
     return sorted(checks_of(view), key=lambda check: check.name in names)
@@ -198,15 +199,15 @@ def _without_nodes(view: ClusterView) -> list[Check]:
 def _warnings(view: ClusterView) -> Iterator[Check]:
     if view.leader is not None:
         for member in view.leader.members:
-            behind = view.leader.last_index - member.match_index
+            lag = view.leader.last_index - member.match_index
             if (
                 member.connected
                 and not member.stalled  # That is reported as a failure.
                 and member.match_index
                 and member.node_id != view.leader.node_id
-                and behind > LAG_ENTRIES_MAX
+                and lag > LAG_ENTRIES_MAX
             ):
-                yield Check(member.node_id, True, f"has not stored the last {behind} log entries", warns=True)
+                yield Check(member.node_id, True, f"has not stored the last {lag} log entries", warns=True)
     if change := unfinished_change(view.latest_status):
         yield Check("members", True, change, warns=True)
 

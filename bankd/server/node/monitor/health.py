@@ -16,13 +16,15 @@ from bankd.errors import Code, Refusal
 from bankd.server.node.replica_driver.loop import monotonic_ns
 from bankd.server.node.replica_driver.node import Node
 from bankd.server.node.tasks.progress import LongSteps
-from bankd.server.process.service_manager import SIGNS_PER_WATCHDOG, WORKS, ServiceManager
+from bankd.server.process.service_manager import PINGS_PER_WATCHDOG, WORKS, ServiceManager
 from bankd.storage.replica.start import tick_s
 from bankd.wire.tls.chain import why_expired
 
 STARTING: Final = Refusal(Code.UNAVAILABLE, "STARTING", "the node reads its data (try again later)", retryable=True)
 
-TURN_S_MAX: Final = 5.0  # the replica takes at least two turns per election timeout, and mostly several per second
+# The main loop counts as stuck after this long without an iteration ("turn"). It normally takes at least two turns per
+# election timeout, and mostly several per second.
+TURN_S_MAX: Final = 5.0
 WRITE_S_MAX: Final = 30.0  # far beyond any fsync of a disk that works
 
 
@@ -37,7 +39,7 @@ class Health:
     _config: Config
     node: Node | None = None
     is_stopping: bool = False
-    long_steps: LongSteps = attrs.field(factory=LongSteps)
+    long_steps: LongSteps = attrs.field(factory=LongSteps)  # the progress of slow work, such as loading a snapshot
     waiting: Refusal | None = None
 
     @property
@@ -62,7 +64,8 @@ class Health:
         node = self.node
         if node is None:
             return "the node reads its data" if self.waiting is None else self.waiting.message
-        raft, link = node.replica.raft, node.leader_link
+        raft = node.replica.raft
+        link = node.leader_link
         if node.draining or self.is_stopping:
             return "the node shuts down"
         if expired := why_expired(node.encryption.first_expiry()):
@@ -83,7 +86,7 @@ class Health:
             return "the node applies its log"
         if not node.resources.takes_writes and node.stalls.leader_applied_index > node.replica.ledger.applied_index:
             return "the node has no room for new writes, so its data is old"
-        stall = node.stalls.own
+        stall = node.stalls.own  # set if this node has stopped storing the log
         return self.why_stuck() or ("" if stall is None else f"the node {stall.text}")
 
 
@@ -94,7 +97,7 @@ async def reporting_health(health: Health, to: ServiceManager) -> AsyncIterator[
         yield
         return
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(_report, health, to, to.watchdog_s / SIGNS_PER_WATCHDOG)
+        nursery.start_soon(_report, health, to, to.watchdog_s / PINGS_PER_WATCHDOG)
         yield
         nursery.cancel_scope.cancel()
 

@@ -28,8 +28,10 @@ MS_PER_S: Final = 1e3
 US_PER_S: Final = 1e6
 NS_PER_S: Final = 1e9
 
+# The reasons for which the ledger refuses a write. OTHER_LEG_REFUSED only follows from another leg's reason.
 CAUSES: Final = tuple(reason for reason in Reason if reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED))
 
+# The gauges that come straight from the status: name, help text, and the function that reads the value.
 GAUGES: Final[tuple[tuple[str, str, Callable[[NodeStatus], float]], ...]] = (
     ("bank_raft_term", "Term that this node is in.", lambda status: status.term),
     ("bank_raft_has_leader", "Whether this node knows a leader.", lambda status: status.leader_id is not None),
@@ -70,7 +72,7 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     yield GaugeMetricFamily(
         "bank_disk_free_min_bytes", "With less free room than this, writes are refused.", node.resources.disk.min_bytes
     )
-    if (memory := node.resources.memory).min_bytes:
+    if (memory := node.resources.memory).min_bytes:  # 0 if the memory has not been measured
         yield GaugeMetricFamily(
             "bank_memory_available_bytes", "Memory that this process can still get.", memory.left_bytes
         )
@@ -101,7 +103,7 @@ def node_metrics(node: Node, first_expiry: Certificate | None = None) -> Iterato
     yield _members(mesh)
     yield _stalls(status)
     yield _refused_copies(status, node.copy_guard.alarms)
-    yield from _counted(node.counters)
+    yield from _counter_metrics(node.counters)
     yield histogram_family(
         "bank_log_write_seconds", "Duration of writes to the log, with fsync.", node.loop.disk.writes
     )
@@ -128,9 +130,9 @@ def _currency_imbalances(status: NodeStatus) -> Metric:
         "Sum of the balances of one currency in its minor units, which must be 0.",
         labels=["currency"],
     )
-    for one in status.sums or ():
+    for total in status.sums or ():
         # "default" cannot collide with a code, because codes have no lower-case letters.
-        family.add_metric([one.currency or "default"], one.imbalance)
+        family.add_metric([total.currency or "default"], total.imbalance)
     return family
 
 
@@ -222,16 +224,16 @@ def _members(mesh: MeshStatus) -> Metric:
     return family
 
 
-def _counted(counters: Counters) -> Iterator[Metric]:
+def _counter_metrics(counters: Counters) -> Iterator[Metric]:
     calls = CounterMetricFamily(
         "bank_calls",
         "Calls answered by this node. The result is ok, or the reason of a refusal.",
         labels=["method", "result"],
     )
     for method, count in counters.answered.items():
-        calls.add_metric([_name(method), "ok"], count)
+        calls.add_metric([_method_label(method), "ok"], count)
     for (method, reason), count in counters.refused.items():
-        calls.add_metric([_name(method), reason], count)
+        calls.add_metric([_method_label(method), reason], count)
     snapshots = CounterMetricFamily("bank_snapshots", "Snapshots that this node took, or gave up.", labels=["result"])
     snapshots.add_metric(["ok"], counters.snapshots_taken)
     snapshots.add_metric(["failed"], counters.snapshots_failed)
@@ -251,5 +253,5 @@ def _counted(counters: Counters) -> Iterator[Metric]:
     yield GaugeMetricFamily("bank_snapshot_duration_seconds", "Duration of the last snapshot.", counters.snapshot_s)
 
 
-def _name(method: int) -> str:
+def _method_label(method: int) -> str:
     return "unknown" if method == Method.NONE else Method(method).name.lower()

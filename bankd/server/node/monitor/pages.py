@@ -1,6 +1,9 @@
-"""The pages of a node, and the HTTP server that serves them from the start of the process.
+"""The monitoring endpoints ("pages") of a node, and the HTTP server that serves them from the process's start.
 
 bankd/server/monitoring/pages.py explains how to add a page.
+
+The server runs before the node has loaded its data. Until then `health.node` is None, and the pages that need the node
+respond with the error in `health.absence`.
 """
 
 import logging
@@ -44,7 +47,9 @@ def node_pages(
         return json_response(status_object(node_status(health.node), mesh_status(health.node)))
 
     def events(request: Request) -> Response:
-        return refuse(health.absence) if health.node is None else Response(dashboard.follow(), "text/event-stream")
+        return (
+            refuse(health.absence) if health.node is None else Response(dashboard.stream_events(), "text/event-stream")
+        )
 
     def metrics() -> Iterable[Metric]:
         node = health.node
@@ -53,14 +58,14 @@ def node_pages(
     return {
         **static_pages(),
         "/events": events,
-        "/livez": lambda request: _verdict(health.why_stuck()),
-        "/readyz": lambda request: _verdict(health.why_not_ready()),
+        "/livez": lambda request: _probe_response(health.why_stuck()),
+        "/readyz": lambda request: _probe_response(health.why_not_ready()),
         "/status": status,
         "/metrics": metrics_page(metrics),
     }
 
 
-def _verdict(why_not: str) -> Response:
+def _probe_response(why_not: str) -> Response:
     return text_response(why_not, 503) if why_not else text_response("ok")
 
 
@@ -77,7 +82,7 @@ async def serving_pages(
     """Serve the pages while the block runs. If `listen` returns None, the process is about to end.
 
     Raises:
-      AddressUnusable: `listen` cannot have its address.
+      AddressUnusable: `listen.http` is taken, or is not an address of this machine.
     """
     address = section.http
     listeners = await listen(address) or []
@@ -86,7 +91,8 @@ async def serving_pages(
         return access.rights_by(token, owner)
 
     dashboard = Dashboard(health, wall_ns)
-    pages, hosts = node_pages(health, dashboard, more_metrics), AllowedHosts(section.http_hosts, address)
+    pages = node_pages(health, dashboard, more_metrics)
+    hosts = AllowedHosts(section.http_hosts, address)
     server = HttpServer(pages, find_rights, encryption.accepting_context, hosts, access.audit.denial)
     log.info("pages_served address=%s", address)
     async with trio.open_nursery() as nursery:

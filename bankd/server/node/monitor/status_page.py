@@ -12,11 +12,12 @@ from bankd.values.json_result import Json
 
 
 def status_object(status: NodeStatus, mesh: MeshStatus) -> Json:
+    """Return the JSON of /status. `mesh` is the gossip view, which supplies the other members' software versions."""
     versions = {member.node_id: member.version for member in mesh.members}
     return {
         "cluster": status.cluster,
         "cluster_id": f"{status.cluster_id:016x}",
-        **_known(leader=status.leader_id),
+        **_nonempty(leader=status.leader_id),
         "term": str(status.term),
         "commit_index": str(status.commit_index),
         "voters": str(sum(member.voter for member in status.members)),
@@ -39,9 +40,9 @@ def _holds(holds: HoldsStatus) -> Json:
     }
 
 
-def _sum(one: CurrencySum) -> Json:
-    numbers = {"exponent": str(one.exponent), "imbalance": str(one.imbalance), "accounts": str(one.accounts)}
-    return {**_known(currency=one.currency), **numbers}
+def _sum(total: CurrencySum) -> Json:
+    numbers = {"exponent": str(total.exponent), "imbalance": str(total.imbalance), "accounts": str(total.accounts)}
+    return {**_nonempty(currency=total.currency), **numbers}
 
 
 def _row(status: NodeStatus, member: MemberStatus, versions: Mapping[NodeId, str]) -> Json:
@@ -52,7 +53,7 @@ def _row(status: NodeStatus, member: MemberStatus, versions: Mapping[NodeId, str
         "role": status.role if is_self and not status.refilling else _role_of_other(status, member),
         "voter": member.voter,
         "connected": member.connected,
-        **_known(
+        **_nonempty(
             gossip=member.mesh_state,
             rtt_us=member.rtt_us,
             last_heard_ms=member.last_heard_ms,
@@ -65,9 +66,9 @@ def _row(status: NodeStatus, member: MemberStatus, versions: Mapping[NodeId, str
 
 
 def _role_of_other(status: NodeStatus, member: MemberStatus) -> str:
-    if member.outside:
+    if member.outside:  # The last handshake between it and this node was refused.
         return "outside"
-    if member.refilling:
+    if member.refilling:  # It has lost data, and does not vote until the leader has resent it.
         return "refilling"
     if not member.connected:
         return "unreachable"
@@ -96,7 +97,7 @@ def _own_row(status: NodeStatus) -> Json:
         "disk_nearly_full": status.disk_nearly_full,
         "data_dir": status.data_dir,
         "data_dir_is_new": status.data_dir_is_new,
-        **_known(
+        **_nonempty(
             fsync_p99_us=status.fsync_p99_us,
             commit_p50_us=status.commit_p50_us,
             commit_p99_us=status.commit_p99_us,
@@ -108,6 +109,6 @@ def _own_row(status: NodeStatus) -> Json:
     }
 
 
-def _known(**values: str | int | None) -> Json:
+def _nonempty(**values: str | int | None) -> Json:
     """Return the values as strings, without those that are 0, "" or None."""
     return {key: str(value) for key, value in values.items() if value}

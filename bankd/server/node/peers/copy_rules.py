@@ -2,6 +2,9 @@
 
 These are pure functions. copies.py explains the problem, probes the network, and acts on the results. A `Start`
 identifies one run of a node by its directory id, boot count and nonce.
+
+*Copies* are processes that were started from the same data directory's files, as after cloning a disk. Each process
+describes itself in its handshake message, a `Hello`. `ours` is this node's, and `theirs` is that of a connecting peer.
 """
 
 from bankd.types import Start
@@ -9,14 +12,18 @@ from bankd.wire.hello import Hello, RunningCopy, is_later_start
 
 
 def may_be_copy(theirs: Hello, known: Start, address: str, *, is_linked: bool) -> bool:
-    """Whether a connecting member may be a copy, so that its `known` start should be probed at `address`."""
+    """Whether a connecting member may be a copy, so that its `known` start should be probed at `address`.
+
+    `known` and `address` are the member's last known start and address. `is_linked` says that this node still has a
+    connection to the member, which an ordinary restart would have broken.
+    """
     if known == theirs.start or known.directory_id != theirs.directory_id:
         return False
     is_ordinary_restart = not is_linked and theirs.address_of(theirs.node_id) == address
     return not is_ordinary_restart
 
 
-def keeps_out(running: Hello, theirs: Hello, known: Start) -> bool:
+def must_refuse(running: Hello, theirs: Hello, known: Start) -> bool:
     """Whether the connecting process (`theirs`) must be refused, because the probed one (`running`) is its copy.
 
     The probed process must be the known start, or descend from it. Otherwise a retired machine that is switched on
@@ -34,6 +41,7 @@ def has_majority(other: RunningCopy, voters: int) -> bool:
 
 def must_exit(ours: Hello, other: RunningCopy, voters: int, *, is_newcomer: bool) -> bool:
     """Whether a refused node is surely not the original. A newcomer has moved, and no peer has accepted it yet."""
+    # `nonces[1:]` are the earlier starts of this directory. If one of them still runs, the directory is its clone.
     was_copied_from_other = other.nonce in ours.nonces[1:]
     return (was_copied_from_other or is_newcomer) and has_majority(other, voters)
 

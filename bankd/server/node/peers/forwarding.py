@@ -11,15 +11,15 @@ from bankd.server.node.admission.audit import Note, forwarded_answer
 from bankd.values.classes import value_class
 from bankd.wire.frames import Frame
 
-AsSeen = Callable[[Frame], Frame]  # filters a response for a tenant
+AsSeen = Callable[[Frame], Frame]  # redacts a response for a caller that may see only some accounts
 
 
 class Caller(Protocol):
     """Receives the answer. It is the `Replies` of a caller, or this node itself (peer_status.py)."""
 
-    caller: str
-    calls: int
-    forwarded_calls: int
+    caller: str  # the name under which the per-caller limits count the call
+    calls: int  # how many client calls one request stands for; more than 1 if they were batched
+    forwarded_calls: int  # how many of its requests wait for the leader
 
     def push_refusal(self, method: int, call_id: int, refusal: Refusal) -> None: ...
     def push_forwarded(self, method: int, call_id: int, answer: Frame) -> None: ...
@@ -28,13 +28,15 @@ class Caller(Protocol):
 
 @value_class
 class ForwardedCall:
+    """A call that waits for the leader. It ends with exactly one call of `pass_answer` or `refuse`."""
+
     reply_to: Caller
     caller: str
     call_id: int  # This is the id on the caller's connection, not the one on the link.
     method: int
     deadline_s: float
-    note: Note | None  # It gets the answer too, for the log.
-    as_seen: AsSeen | None = None
+    note: Note | None  # a callback that records the answer, as for the audit log or a trace
+    as_seen: AsSeen | None = None  # None if the caller may see everything
 
     @property
     def calls(self) -> int:

@@ -18,7 +18,11 @@ from bankd.wire.peers.gossip_codec import decode_gossip_message
 
 
 class GossipReceiver:
-    """An accepted gossip connection. `take` is called with each message."""
+    """An accepted gossip connection. `take` is called with each message.
+
+    The public attributes implement `AcceptedConnection` (io/pool.py), through which the node limits buffers and closes
+    idle connections. MESH is the protocol's name for gossip.
+    """
 
     role = PeerRole.MESH
     is_client = False
@@ -37,8 +41,8 @@ class GossipReceiver:
         self.sender = sender
         self.decoder = decoder
         self.peer: NodeId | None = peer
-        self.heard = True
-        self.idle_checks = 0
+        self.heard = True  # whether data has arrived since the pool's last check
+        self.idle_checks = 0  # consecutive checks without data
         self._reader = Reader(receiver, sender, decoder)
         self._handle_message = take
 
@@ -57,10 +61,10 @@ class GossipReceiver:
     def _take_frames(self, frames: list[Frame]) -> None:
         self.heard = True
         for frame in frames:
-            self._take(frame)
+            self._handle_frame(frame)
         self.sender.flush()
 
-    def _take(self, frame: Frame) -> None:
+    def _handle_frame(self, frame: Frame) -> None:
         match frame.kind:
             case FrameKind.ITEM if frame.method == Method.MESH:
                 message = decode_gossip_message(frame.body)

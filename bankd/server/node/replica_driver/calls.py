@@ -12,7 +12,7 @@ from bankd.core.ledger.reads.within import Within
 from bankd.core.replica.effects import Result
 from bankd.errors import Refusal
 from bankd.server.auth.roles import check_call
-from bankd.server.node.admission.access import PresentRights
+from bankd.server.node.admission.access import RightsLookup
 from bankd.server.node.admission.audit import Note
 from bankd.server.node.admission.tenants import RIGHTS_CHANGED
 from bankd.server.node.io.replies import Replies
@@ -31,15 +31,16 @@ class PendingCall:
     method: int
     request: Request
     answer_bytes: int
-    note: Note | None = None  # gets the answer, for the log
-    rights: PresentRights | None = None  # the caller's rights, if they must be checked again for the answer
-    within: Within = ()  # its read prefixes when the call was admitted
+    note: Note | None = None  # a callback that records the answer in the audit log or a trace
+    rights: RightsLookup | None = None  # the caller's rights, if they must be checked again for the answer
+    within: Within = ()  # the account prefixes that the caller could read when the call was admitted; () means all
 
     def check_rights(self) -> Refusal | None:
         """Return why the caller may not have the answer, or None. Its rights may have been revoked meanwhile."""
         if self.rights is None:
             return None
         refusal = check_call(rights := self.rights(), self.method)
+        # The query was restricted to the old prefixes, so its result may show accounts that are now hidden.
         if refusal is None and rights is not None and rights.read_prefixes and rights.read_prefixes != self.within:
             return RIGHTS_CHANGED
         return refusal

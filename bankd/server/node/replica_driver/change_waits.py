@@ -1,8 +1,9 @@
 """Long polling for the change feed: calls to ListChanges with `wait_ms`.
 
-Such a call is read like any other. If its page is empty, the caller does not get it. Instead the call waits here, and
-is read again when an entry has changed its account, or when its time is over. So transfers between other accounts cost
-a watch no read and no answer. Rows of other kinds than it asks for cost it a read, and no answer.
+Such a call, a *watch*, first runs like any other read. If its page is empty, the caller does not get it. Instead the
+call waits here, and is read again when an entry has changed its account, or when its time is over. So transfers between
+other accounts cost a watch no read and no answer. A change to its account that its filter excludes costs a read, but
+sends no answer.
 
 The calls wait here and not in the replica, where every waiting call makes a follower apply each entry by itself, and
 makes a leader expect more writes. The node checks them once per tick, so a watch of a busy account gets one page for
@@ -27,7 +28,7 @@ CALLERS_CHECK_NS: Final = 1000 * NS_PER_MS  # how often to check for callers tha
 
 @attrs.define(eq=False)
 class ChangeWait:
-    """One waiting call. It waits until `until_ns` at most, and fails at `deadline_ns`."""
+    """One waiting call. At `until_ns` it gets its page even if that is empty, and at `deadline_ns` it fails."""
 
     call: PendingCall
     query: ListChanges
@@ -35,7 +36,8 @@ class ChangeWait:
     until_ns: int
     deadline_ns: int
     has_waited: bool = False
-    is_behind: bool = False  # its last read ended among rows of other kinds, so it is read again at the next tick
+    # Its last read found no match, but stopped before the end of the feed, so it continues at the next tick.
+    is_behind: bool = False
 
     def read(self) -> ReadCall:
         return ReadCall(self, self.query, self.mode, self.deadline_ns)
@@ -47,7 +49,7 @@ class ChangeWaits:
 
     _waits: list[ChangeWait] = attrs.field(factory=list)
     _next_index: LogIndex = LogIndex(0)
-    _callers_check_ns: int = 0
+    _callers_check_ns: int = 0  # when to check next for callers that left or lost their rights
     _is_closed: bool = False
 
     @property
@@ -57,6 +59,7 @@ class ChangeWaits:
     def begin(self, wait: ChangeWait, ledger: Ledger, now_ns: int) -> ReadCall | None:
         """Return the first read of a call, or None if the caller has seen all that is applied, and so waits at once."""
         index = ledger.applied_index
+        # (index + 1, 0) is the position just after all changes of the entry `index`.
         if wait.query.after == ChangePosition(LogIndex(index + 1), 0):
             page = ledger.read(wait.query)
             if isinstance(page, ChangesPage) and self.hold(wait, ReadDone(page, index), now_ns):
@@ -85,13 +88,13 @@ class ChangeWaits:
         if not self._waits:
             return []
         if not has_leader:  # the read is refused, and the client asks a node that may be connected to the majority
-            self._end(lambda wait: not isinstance(wait.mode, Stale | AtLeast))
+            self._expire(lambda wait: not isinstance(wait.mode, Stale | AtLeast))
         if now_ns >= self._callers_check_ns:
             self._callers_check_ns = now_ns + CALLERS_CHECK_NS
-            self._end(lambda wait: wait.call.replies.closed or wait.call.check_rights() is not None)
+            self._expire(lambda wait: wait.call.replies.closed or wait.call.check_rights() is not None)
         changed = ledger.accounts_changed_since(self._next_index)
         self._next_index = LogIndex(ledger.applied_index + 1)
-        if changed is None:
+        if changed is None:  # The ledger cannot tell, because some of the changes are no longer in memory.
             return self._take(self._waits)
         concerned = {None, *changed} if changed else ()  # a watch without an account asks for every change
         return self._take(
@@ -103,11 +106,11 @@ class ChangeWaits:
         )
 
     def require(self, index: LogIndex) -> None:
-        """Make all but the stale waits fail, because this node's disk hangs and it cannot reach `index`.
+        """Fail all calls but those in the read mode `Stale`, because this node's disk hangs before `index`.
 
         Their final read is refused, so each watch moves to another node instead of getting empty pages.
         """
-        self._end(lambda wait: not isinstance(wait.mode, Stale))
+        self._expire(lambda wait: not isinstance(wait.mode, Stale))
         for wait in self._waits:
             if isinstance(wait.mode, AtLeast):
                 wait.mode = AtLeast(max(wait.mode.index, index))
@@ -117,7 +120,7 @@ class ChangeWaits:
         self._is_closed = True
         return self._take(self._waits)
 
-    def _end(self, is_over: Callable[[ChangeWait], bool]) -> None:
+    def _expire(self, is_over: Callable[[ChangeWait], bool]) -> None:
         """Expire the matching waits, so that their next read is returned even if it is empty."""
         for wait in filter(is_over, self._waits):
             wait.until_ns = 0

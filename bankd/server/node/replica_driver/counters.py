@@ -43,8 +43,8 @@ class CachedImbalance:
     """The sum of all balances. It is cached for a second, or for 5 seconds per million accounts if that is longer."""
 
     _value: int = 0
-    _index: LogIndex | None = None
-    _due_s: float = 0.0
+    _index: LogIndex | None = None  # the applied index at which `_value` was computed; None before the first time
+    _due_s: float = 0.0  # when the cached value expires
 
     def of(self, ledger: Ledger) -> int:
         now_s = trio.current_time()
@@ -66,14 +66,15 @@ class Counters:
     ledger_refusals: Counter[Reason] = attrs.field(factory=Counter)  # counts the writes that this node has answered
     elections: int = 0  # elections in which this node was a candidate
     leader_changes: int = 0
-    digest_differences: int = 0
+    digest_differences: int = 0  # how often this node's state hash differed from another node's
     event_loop_delay: Histogram = attrs.field(factory=Histogram)
     snapshots_taken: int = 0
     snapshots_failed: int = 0
     snapshot_s: float = 0.0  # how long the last one took
     snapshot_began_s: float = 0.0
     imbalance: CachedImbalance = attrs.field(factory=CachedImbalance)
-    sums: tuple[CurrencySum, ...] | None = None  # tasks/currency_sums.py makes them
+    # The sum of the balances of each currency, from tasks/currency_sums.py; None if there is only the default currency.
+    sums: tuple[CurrencySum, ...] | None = None
     _leader_id: NodeId | None = None
     _began_s: float = attrs.field(factory=trio.current_time)
 
@@ -95,6 +96,7 @@ class Counters:
             ]
         elif isinstance(result, TransfersDone) and result.details:
             rows = [(result.outcomes[row], detail) for row, detail in result.details.items() if not detail.repeated]
+            # The statuses from ROW_MALFORMED up (malformed, id conflict) are not recorded, and have no `Reason`.
             reasons = [detail.reason or Reason(status) for status, detail in rows if status < ROW_MALFORMED]
         else:
             return

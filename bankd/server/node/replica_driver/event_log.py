@@ -1,4 +1,8 @@
-"""Record what happens to the replica and its snapshots: in the log, in the counters and on the timeline."""
+"""Report the events of the replica and its snapshots, such as a new leader, to operators.
+
+`Node` passes each event to `EventLog`. That writes a line to the process's log (not the Raft log), updates the counters
+for /metrics, and adds to the dashboard's list of recent events, the `Timeline`.
+"""
 
 import logging
 from typing import Final, assert_never
@@ -42,9 +46,11 @@ _LEVELS: Final = {
 
 class EventLog:
     def __init__(self, node_id: NodeId, counters: Counters, timeline: Timeline) -> None:
-        self._node_id, self._counters, self._timeline = node_id, counters, timeline
-        self._ignored = RateLimitedLog(log, trio.current_time)
-        self._not_received = RateLimitedLog(log, trio.current_time, lines_max=1)
+        self._node_id = node_id
+        self._counters = counters
+        self._timeline = timeline
+        self._ignored_message_log = RateLimitedLog(log, trio.current_time)
+        self._failed_snapshot_log = RateLimitedLog(log, trio.current_time, lines_max=1)
 
     def add_replica_event(self, event: ReplicaEvent) -> None:
         node_id = self._node_id
@@ -61,7 +67,9 @@ class EventLog:
             case LeadershipTransferAborted():
                 log.warning("transfer_aborted node=%s target=%s", node_id, event.target)
             case MessageIgnored():
-                self._ignored.warning("message_ignored node=%s peer=%s why=%s", node_id, event.sender, event.reason)
+                self._ignored_message_log.warning(
+                    "message_ignored node=%s peer=%s why=%s", node_id, event.sender, event.reason
+                )
             case DigestsDiffer():
                 self._counters.digest_differences += 1
                 nodes = ",".join(event.nodes)
@@ -83,12 +91,12 @@ class EventLog:
         if event in (SnapshotEvent.TAKEN, SnapshotEvent.GIVEN_UP):
             self._counters.snapshot_ended(trio.current_time(), taken=event is SnapshotEvent.TAKEN)
         if event is SnapshotEvent.NOT_RECEIVED:  # it repeats each time the leader sends
-            self._not_received.warning("%s index=%d what=%r", event.value, index, details)
+            self._failed_snapshot_log.warning("%s index=%d what=%r", event.value, index, details)
         else:
-            at = f"index={index} " if index else ""  # a damaged history file has no index
-            log.log(_LEVELS[event], "%s %swhat=%r", event.value, at, details)
+            index_field = f"index={index} " if index else ""  # a damaged history file has no index
+            log.log(_LEVELS[event], "%s %swhat=%r", event.value, index_field, details)
 
 
 def log_start_not_saved(why: str) -> None:
-    """Warn that the start of a peer could not be written to the disk."""
+    """Warn that a peer's boot count could not be written to the file PEERS (peers/data_loss.py)."""
     logging.getLogger("bankd.node.serve").warning("peers_not_noted why=%r", why)

@@ -1,5 +1,8 @@
 """Decide which reads of history files the event loop makes itself, and which go to a thread.
 
+History files hold the old transfers that have left the memory. In each *turn* (iteration) of the main loop, the replica
+lists the reads that it needs as `Wanted` objects, and the node passes them to `InlineReads.take`.
+
 A thread costs more than a short read of cached files, because it competes with the loop for the GIL at each system
 call. But the loop does nothing else meanwhile, so such reads have limits. The replica sees no difference: it asks with
 an effect, and gets an event.
@@ -19,8 +22,8 @@ TURN_S_MAX: Final = 0.004  # After this time, a turn begins no further step of a
 SHARE_MAX: Final = 0.25
 BURST_S: Final = 0.1  # The share is an average over about this time.
 WRITING_S: Final = 0.2  # The log counts as growing for this long after a new entry.
-# A thread repeats the work of a read that has missed the page cache. So after a miss, the next reads do not try.
-# Their number doubles with each miss, and halves with each success.
+# A thread repeats the work of a read that has missed the page cache. So after a miss, the next reads go straight to the
+# thread. Their number doubles with each miss, and halves with each success.
 SKIPS_MAX: Final = 31
 
 
@@ -28,26 +31,28 @@ SKIPS_MAX: Final = 31
 class InlineReads:
     _jobs: HistoryJobs
     _now_s: Callable[[], float]
-    _last_index: int = 0
-    _writing_until_s: float = -inf
+    _last_index: int = 0  # the Raft log's last index at the previous `take`, to notice new entries
+    _writing_until_s: float = -inf  # until when the log counts as growing
+    # A leaky bucket: reading for t seconds moves this time forward by t / SHARE_MAX. While the log grows and this is
+    # more than BURST_S in the future, all reads go to the thread.
     _share_used_until_s: float = -inf
-    _skips: int = 0
-    _skips_left: int = 0
+    _skips: int = 0  # the current length of the backoff, in reads
+    _skips_left: int = 0  # how many more reads go straight to the thread
 
     def take(self, wanted: Sequence[Wanted], last_index: int) -> tuple[Wanted, ...]:
-        """Make some of the reads that a turn asks for, and return the others. `last_index` is that of the log."""
+        """Do some of the reads inline, and return those left for the thread. `last_index` is the Raft log's."""
         began_s = self._now_s()
         if last_index != self._last_index:
             self._last_index, self._writing_until_s = last_index, began_s + WRITING_S
         self._jobs.is_writing = is_writing = began_s < self._writing_until_s
         if is_writing and self._share_used_until_s > began_s + BURST_S:
             return tuple(wanted)
-        others = [read for read in wanted if not self._try(read, lambda: self._now_s() < began_s + TURN_S_MAX)]
+        others = [read for read in wanted if not self._try_inline(read, lambda: self._now_s() < began_s + TURN_S_MAX)]
         if is_writing:
             self._share_used_until_s = max(self._share_used_until_s, began_s) + (self._now_s() - began_s) / SHARE_MAX
         return tuple(others)
 
-    def _try(self, wanted: Wanted, has_time: Callable[[], bool]) -> bool:
+    def _try_inline(self, wanted: Wanted, has_time: Callable[[], bool]) -> bool:
         if not (self._jobs.can_read_now(wanted) and has_time()):
             return False
         if self._skips_left:

@@ -9,8 +9,7 @@ A turn has no await, and whatever it hands on is queued without blocking, within
 Under load, this sleep batches the work: all events that other tasks post before the loop runs again join one turn.
 While at most one call is waiting, there is nothing to batch, so `post_now` takes the turn in the caller's task. That
 saves one pass of the scheduler at every hop. A single-node cluster commits with its own sync, so `post_now` also takes
-the turn that responds. The same shortcut applies while the receiver defers reading from clients ("hushed", see
-io/receiver.py).
+the turn that responds. The same shortcut applies while the receiver defers reading from clients (io/receiver.py).
 
 A failed turn or write ends the node in one place, whichever task noticed it: the loop's task raises the error. A
 replica whose effects were carried out only in part must not continue, and a connection must not treat the error as its
@@ -59,7 +58,7 @@ def _deadline_s(at_ns: int) -> float:
 
 
 class ReplicaLoop:
-    """The `Driver` of a node's turns."""
+    """Schedules a node's turns, and gives `Turns` its clocks, timers and disk (the `Driver` protocol)."""
 
     def __init__(
         self,
@@ -72,13 +71,13 @@ class ReplicaLoop:
     ) -> None:
         self.replica = replica
         self.turns = Turns(replica, handler, self, now_ns=monotonic_ns(), quiet_ticks_max=quiet_ticks_max)
-        self.forwarded = CallCount()
+        self.forwarded = CallCount()  # the calls that this node has forwarded, and that wait for an answer
         self.applying = Histogram()  # the durations of the turns that applied entries
         self.commits = RecentDurations()  # the times from the proposal of an entry until it takes effect
         self.disk = DiskWriter(durable=self._durable, failed=self.fail)
         self.is_running = False  # from the start of `run` until it is cancelled, or until the first failure
-        self.hush: Callable[[bool], None] = lambda _: None  # tells the receiver whether clients may wake it
-        self._is_hushed = False
+        self.defer_clients: Callable[[bool], None] = lambda _: None  # tells the receiver whether clients may wake it
+        self._defers_clients = False
         self._watch = watch
         self._wall_ns = wall_ns
         self._last_proposed_ns = replica.last_proposed_ns  # identifies the last commit that was counted
@@ -110,7 +109,7 @@ class ReplicaLoop:
         No turn may call this. It raises nothing: a turn that fails ends the node through `run`.
         """
         self.turns.events += events
-        if self.replica.waiting_calls > INLINE_CALLS_MAX and not self._is_hushed:
+        if self.replica.waiting_calls > INLINE_CALLS_MAX and not self._defers_clients:
             self._wake.set()
             return
         self._is_posting, self._needs_turn = True, False
@@ -149,7 +148,7 @@ class ReplicaLoop:
         return trio.current_time() - self._tick_timer.deadline
 
     async def release_appends(self) -> None:
-        """Until cancelled, send the appends to spare members that have been held long enough."""
+        """Until cancelled, send the delayed appends to followers outside the quorum (turns/spare_appends.py)."""
         while True:
             with self._appends_timer:
                 await trio.sleep_forever()
@@ -158,7 +157,8 @@ class ReplicaLoop:
 
     def fail(self, error: Exception) -> None:
         """Take no further turn, and have `run` raise the first failure."""
-        self._failure, self.is_running = self._failure or error, False
+        self._failure = self._failure or error
+        self.is_running = False
         self._wake.set()
 
     def _turn(self) -> bool:
@@ -182,26 +182,31 @@ class ReplicaLoop:
     # `Turns` calls the following methods.
 
     def ready(self, stepped: Sequence[Event], now_ns: int) -> Effects:
+        """Collect the replica's effects for this turn, and update tracing, the receiver and the latency statistics."""
         replica = self.replica
-        applied_index, began_s = replica.ledger.applied_index, perf_counter()
+        applied_index = replica.ledger.applied_index
+        began_s = perf_counter()
         effects = replica.ready(self._wall_ns(), now_ns)
         if self._watch is not None:
             self._watch(stepped, effects)
-        if replica.expects_burst(now_ns) is not self._is_hushed:
-            self._is_hushed = not self._is_hushed
-            self.hush(self._is_hushed)
+        if replica.expects_burst(now_ns) is not self._defers_clients:
+            self._defers_clients = not self._defers_clients
+            self.defer_clients(self._defers_clients)
         if replica.ledger.applied_index != applied_index:
             self.applying.add(perf_counter() - began_s)
             if (proposed_ns := replica.last_proposed_ns) != self._last_proposed_ns:
                 self._last_proposed_ns = proposed_ns
                 self.commits.add(now_ns, now_ns - proposed_ns)
-                if (commit_s := (now_ns - proposed_ns) / 1e9) < FAR_S:  # A slow commit may be due to the disks.
+                # A fast commit proves that the nodes are close to each other. A slow one proves nothing, because the
+                # disks may be the cause.
+                if (commit_s := (now_ns - proposed_ns) / 1e9) < FAR_S:
                     replica.distance.note(commit_s, now_ns / 1e9)
         return effects
 
     def write(self, effects: Effects) -> None:
+        """Pass this turn's log writes to the disk. A sync may block the event loop longer if no other work waits."""
         calls = self.replica.waiting_calls + len(effects.replies) + self.forwarded.waiting
-        is_busy = (calls > INLINE_CALLS_MAX and not self._is_hushed) or self.replica.raft.confirms_reads
+        is_busy = (calls > INLINE_CALLS_MAX and not self._defers_clients) or self.replica.raft.confirms_reads
         for persist in effects.persists:
             self.disk.submit(persist, SYNC_S_MAX_BUSY if is_busy else SYNC_S_MAX_ALONE)
 

@@ -1,12 +1,13 @@
 """Run background storage jobs (storage/replica/jobs.py), such as snapshots, on trio, with one task for each queue.
 
-Blocking calls run in a thread, and other work runs in slices with pauses. Both slices and pauses are short, because a
-commit passes the loops of the leader and its followers several times, and may meet a slice each time.
+A job is a generator. It yields a blocking call, which runs in a thread, or None to end a *slice* of CPU work, after
+which the task pauses. Both slices and pauses are short, because a commit passes the loops of the leader and its
+followers several times, and may meet a slice each time.
 
 A snapshot of a million transfers takes 2,400 slices of 0.2 ms. It keeps the loop busy for a tenth of the time, and
-lasts some seconds. Slices and pauses several times as long take the same share of the loop, but double the p99 delay of
-a turn. A follower that restores a snapshot delays only its own answers to heartbeats, and the cluster waits for it, so
-it pauses less.
+lasts some seconds. Slices and pauses several times as long take the same share of the loop, but double the p99 latency
+of the main loop. A follower that restores a snapshot delays only its own answers to heartbeats, and the cluster waits
+for it, so it pauses less.
 """
 
 from collections.abc import Awaitable, Callable
@@ -18,29 +19,29 @@ from bankd.server.node.io.sender import AutoResetEvent
 from bankd.storage.replica.jobs import JobQueue, Work, long_pause, next_step
 
 PAUSE_S: Final = 0.002  # after each slice
-URGENT_PAUSE_S: Final = 0.0005
-LONG_PAUSE_S: Final = 0.02  # about five times as long as a step of a merge
+URGENT_PAUSE_S: Final = 0.0005  # for urgent queues, as when a follower restores a snapshot
+LONG_PAUSE_S: Final = 0.02  # when a job yields `long_pause`; about five times as long as a step of an index merge
 
-Block = Callable[[Callable[[], None]], Awaitable[None]]
+RunBlocking = Callable[[Callable[[], None]], Awaitable[None]]  # runs a function in a thread, and waits for it
 
 
-async def run_jobs(jobs: JobQueue, block: Block) -> None:
+async def run_jobs(jobs: JobQueue, block: RunBlocking) -> None:
     """Run the jobs of a queue as they come, until cancelled. `block` makes a call that may block, and waits for it.
 
     Cancellation: a call in progress is left to its thread, and the job is abandoned.
 
     Raises:
-      DiskFailed: the disk failed under it; the node must end.
+      DiskFailed: the disk failed during a job; the node must end.
     """
     wake = AutoResetEvent()
     jobs.on_job = wake.set
     while True:
         while (work := jobs.next_work()) is not None:
-            await _do(work, block, URGENT_PAUSE_S if jobs.urgent else PAUSE_S)
+            await _run_job(work, block, URGENT_PAUSE_S if jobs.urgent else PAUSE_S)
         await wake.wait()
 
 
-async def _do(work: Work[None], block: Block, pause_s: float) -> None:
+async def _run_job(work: Work[None], block: RunBlocking, pause_s: float) -> None:
     error: Exception | None = None
     while True:
         try:

@@ -22,7 +22,7 @@ log = logging.getLogger("bankd.node.stalls")
 STALL_S: Final = 5  # A follower that works is milliseconds behind, or about a second during an election.
 SAMPLE_INTERVAL_S: Final = 1
 
-# These are shortages, so that `cluster health` of older releases fails for them, too.
+# A stall is reported as a `Shortage`, like a full disk, so that `cluster health` of older releases fails for it, too.
 DISK_HANGS: Final = Shortage(
     "log", f"has stopped storing: its disk has not finished a write for {STALL_S} s", refuses_writes=True
 )
@@ -37,9 +37,10 @@ class Stalls:
         self._stall_ticks = max(2, round(STALL_S / tick_s))  # One tick may pass right after a write has begun.
         # Samples are counted, not timed. So a node that was suspended does not blame others for its own pause.
         count = STALL_S // SAMPLE_INTERVAL_S + 1
+        # Each sample is (term, commit index). The first is the oldest, and was taken about STALL_S ago.
         self._samples = deque([(Term(0), LogIndex(0))] * count, maxlen=count)
         self._next_sample_s = float("-inf")
-        self._logged: Shortage | None = None
+        self._logged: Shortage | None = None  # the stall that was logged last; None while there is none
 
     def tick(self, now_s: float) -> None:
         """Take a sample if one is due, and log when this node begins or ceases to stall."""
@@ -72,12 +73,13 @@ class Stalls:
         raft = self._raft
         if self.disk_hangs:
             return DISK_HANGS
-        _, due_index = self._samples[0]
+        _, old_commit_index = self._samples[0]
         votes = raft.node_id in raft.configuration.voters and not raft.is_refilling
         # Entries beyond the commit index may be those of a former leader.
-        return FALLS_BEHIND if votes and min(raft.stable_index, raft.commit_index) < due_index else None
+        return FALLS_BEHIND if votes and min(raft.stable_index, raft.commit_index) < old_commit_index else None
 
     def is_overdue(self, match_index: LogIndex) -> bool:
         """On the leader, return whether a follower with this match index is stalled."""
-        term, due_index = self._samples[0]
-        return term == self._raft.term and match_index < due_index  # A new leader has yet to learn the match indexes.
+        term, old_commit_index = self._samples[0]
+        # A leader that was elected after the sample has yet to learn the match indexes.
+        return term == self._raft.term and match_index < old_commit_index

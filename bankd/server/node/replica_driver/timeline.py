@@ -1,6 +1,7 @@
 """The latest events that an operator looks for after an incident: leaders, members, failures. The dashboard shows them.
 
-Each event is a sentence. The node's log has the same events with more detail, and has them after a restart, too.
+Each event is a one-line message, and is kept only in memory. The node's log has the same events with more detail, and
+has them after a restart, too.
 """
 
 from collections import deque
@@ -56,9 +57,9 @@ class Timeline:
     def add_replica_event(self, event: ReplicaEvent) -> None:
         match event:
             case RoleChanged():
-                self._leader_known(event)
+                self._add_leader_change(event)
             case ConfigurationChanged(configuration=now):
-                self._configuration_known(now)
+                self._add_membership_change(now)
             case DigestsDiffer(index=index, nodes=nodes):
                 self.add(EventKind.FAILURE, f"the state at log index {index} is not that of {', '.join(nodes)}")
             case Refilled():
@@ -67,6 +68,7 @@ class Timeline:
                 pass
 
     def add_mesh_event(self, event: MeshEvent) -> None:
+        """Add an event if gossip reports that a member's state has changed."""
         if not isinstance(event, StateChanged):
             return
         match event.state:
@@ -80,7 +82,7 @@ class Timeline:
             case MemberState.ALIVE:
                 self.add(EventKind.NOTE, f"{event.node_id} is alive again")
 
-    def _leader_known(self, event: RoleChanged) -> None:
+    def _add_leader_change(self, event: RoleChanged) -> None:
         before = self._leader
         self._leader = None if event.leader_id is None else (event.leader_id, event.term)
         if self._leader is None and before is not None:
@@ -88,9 +90,9 @@ class Timeline:
         elif self._leader not in (None, before):
             self.add(EventKind.LEADER, f"{event.leader_id} leads term {event.term}")
 
-    def _configuration_known(self, now: Configuration) -> None:
+    def _add_membership_change(self, now: Configuration) -> None:
         """Add the effects of a membership change, once it is finished."""
-        if now.voters_outgoing:
+        if now.voters_outgoing:  # still in joint consensus
             return
         before, self._configuration = self._configuration, now
         changes = {

@@ -1,8 +1,9 @@
 """Batch small calls that arrive together into one request, a *bundle*, and split its response among them.
 
-Both gRPC and the framed protocol use this module. `offer` holds a call until the receiver's pass ends. Calls share a
-bundle if they have the same method, shape (wire/bundles.py), caller, rights and deadline. A bundle enters the node
-through `Session.admit`, as one call does. Each of its calls counts towards the caller's limits.
+Both gRPC and bankd's own protocol use this module. `offer` holds a call until the receiver has read all ready sockets,
+which is one *pass*. Calls share a bundle if they have the same method, shape (roughly, which fields are set; see
+wire/bundles.py), caller, rights and deadline. A bundle enters the node through `Session.admit`, as one call does. Each
+of its calls counts towards the caller's limits.
 
 If that admission refuses the bundle, nothing is counted or logged, and each call is submitted individually. So a call
 that is malformed, forbidden or over a limit gets its own refusal, counter and audit line, and the others get their
@@ -34,7 +35,8 @@ from bankd.wire.responses import encode_balance
 
 BUNDLE_CALLS_MAX: Final = 256  # this many calls take a few milliseconds
 GATHERED_BYTES_MAX: Final = 64 * 1024  # of all bundles; it limits the decoding that is left for the end of a pass
-# The limit for all bundles together. One turn may have to answer all of them, while other reads are answered in slices.
+# The limit for all bundles together. One iteration of the main loop may have to answer all of them, while other reads
+# are answered in slices.
 BALANCES_WAITING_MAX: Final = 512
 
 GO_ALONE: Final = None  # in place of an answer: the call has had no effect, and must be made again without the bundle
@@ -48,11 +50,12 @@ def offer(session: Session, call: IncomingCall, now_s: float, *, may_run_late: b
     that have other deadlines, and the bundle gets the latest.
     """
     replies, receiver = session.replies, session.node.receiver
-    found = None if call.trace is not None or replies.congested else read_part(call.method, call.body)
-    if found is None:
+    shape_and_part = None if call.trace is not None or replies.congested else read_part(call.method, call.body)
+    if shape_and_part is None:
         session.take(call, now_s)
         return
-    (shape, part), rights = found, session.rights_now
+    shape, part = shape_and_part
+    rights = session.rights_now
     # `Rights` compares equal regardless of the caller's name. The key needs it, because writes are recorded under it.
     caller = replies.caller, rights, rights and rights.caller
     key = call.method, shape, caller, None if may_run_late else call.deadline_ms
@@ -71,11 +74,11 @@ def offer(session: Session, call: IncomingCall, now_s: float, *, may_run_late: b
 class _Bundle:
     """Calls that can share a request. The three lists have an item for each call."""
 
-    rights: Rights | None
+    rights: Rights | None  # None if the caller is unknown, or calls are not checked
     arrived_s: float
     sessions: list[Session]
     calls: list[IncomingCall]
-    parts: list[Part]
+    parts: list[Part]  # what each call contributes to the joint request
 
     def admit(self) -> None:
         """Admit the calls as one request, or else one by one."""
@@ -86,7 +89,10 @@ class _Bundle:
             session.node.receiver.unsent[session.replies] = None
 
     def _admit_together(self) -> bool:
-        first, method, count = self.sessions[0], self.calls[0].method, len(self.calls)
+        """Submit the calls as one request. Return False, with no call answered, if a check refuses it."""
+        first = self.sessions[0]
+        method = self.calls[0].method
+        count = len(self.calls)
         node, caller = first.node, first.replies.caller
         if not node.rates.allows(caller, self.arrived_s, count):
             return False
@@ -198,7 +204,10 @@ class _SharedReplies(Replies):
 
     def _answer_each(self, answers: Sequence[Answer]) -> None:
         """Give each call its answer. `answers` has the order of the calls."""
-        node, bundle, method, responses = self._node, self._bundle, self._method, 0
+        node = self._node
+        bundle = self._bundle
+        method = self._method
+        responses = 0
         for session, call, answer in zip(bundle.sessions, bundle.calls, answers, strict=True):
             if isinstance(answer, bytes):
                 session.replies.push_response(method, call.call_id, answer)

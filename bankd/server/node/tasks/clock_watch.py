@@ -2,6 +2,10 @@
 
 The replica compares the clocks (core/replica/clocks.py). This task only reports: to the node's log, and to the events
 of the dashboard.
+
+A `ClockVerdict` says whether this node's clock agrees with a majority of the voters. *The log's time* is the timestamp
+of the last Raft entry. It never goes back, so it stays ahead of the clocks after a leader has used a time in the
+future.
 """
 
 import logging
@@ -22,17 +26,19 @@ CHECK_INTERVAL_S: Final = 1.0
 
 async def watch_clock(node: Node) -> None:
     """Watch until cancelled."""
-    reported: str = ClockVerdict.AGREES
-    previous, was_ahead = reported, False
+    reported_verdict: str = ClockVerdict.AGREES
+    previous_verdict = reported_verdict
+    was_ahead = False
     async with aclosing(periodic(CHECK_INTERVAL_S)) as checks:
         async for _ in checks:
             clock = node.replica.clock_status
             # A verdict must hold for two checks. A node that has so far heard only from a peer with a wrong clock finds
             # the clocks disputed for a moment.
-            if clock.verdict == previous and clock.verdict not in (reported, ClockVerdict.UNCHECKED):
-                reported = clock.verdict
+            if clock.verdict == previous_verdict and clock.verdict not in (reported_verdict, ClockVerdict.UNCHECKED):
+                reported_verdict = clock.verdict
                 _report_clock(node, clock)
-            previous = clock.verdict
+            previous_verdict = clock.verdict
+            # `log_ahead_ms` is None while it is unknown, and 0 if the log is not ahead.
             if clock.log_ahead_ms is not None and bool(clock.log_ahead_ms) != was_ahead:
                 was_ahead = not was_ahead
                 _report_log_time(node, clock)

@@ -1,7 +1,7 @@
 """Periodically add up the balances of each currency, for the node's status and metrics. Each sum must be 0 (M1).
 
-A sum is made in short steps, between which all other tasks run, so a million accounts delay no heartbeat. A bank with
-only the default currency, without a code, needs none: the sum of all its balances says the same.
+A sum is made in short steps, between which all other tasks run, so a million accounts delay no heartbeat. A bank that
+has only the unnamed default currency is skipped, because the status already has the sum of all balances.
 """
 
 from typing import Final
@@ -34,13 +34,14 @@ async def _add_up(ledger: Ledger) -> tuple[CurrencySum, ...] | None:
     job = ledger.begin_sum(SumBalances(system=True))
     while (result := job.step()) is None:
         await trio.lowlevel.checkpoint()
-    return tuple(map(_reported, result.sums))
+    return tuple(map(_to_currency_sum, result.sums))
 
 
-def _reported(total: BalanceSum) -> CurrencySum:
+def _to_currency_sum(total: BalanceSum) -> CurrencySum:
     """Convert a sum for the node's status.
 
-    `@opening` has the default currency. It is not counted, as in the node's number of accounts.
+    The system account `@opening` has the default currency, so 1 is subtracted from that currency's number of accounts.
+    The node's total number of accounts leaves it out, too.
     """
     currency = total.currency
     return CurrencySum(currency.code, currency.exponent, total.balance, total.accounts - currency.is_default)

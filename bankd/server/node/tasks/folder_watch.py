@@ -1,11 +1,11 @@
 """Check once a second that the data directory still holds what the next start needs.
 
 Each write already checks the lock and its own file (storage/files/disk.py). This task detects other changes by an
-operator or a tool. It stops an idle node whose directory is gone, and any node that has lost META or an older log
-segment.
+operator or a tool. It stops an idle node whose directory is gone, and any node that has lost its identity file (META)
+or an older log segment.
 
-A missing snapshot does not end the node, which takes a new one. Nor does a missing history file, as long as another
-node can send it or the node can start without it.
+A missing snapshot does not end the node, which takes a new one. Nor does a missing history file (old transfers that
+have left the memory), as long as another node can send it or the node can start without it.
 """
 
 from functools import partial
@@ -23,7 +23,7 @@ async def watch_folder(node: Node, worker: WorkerThread) -> None:
     """Watch until cancelled. The checks run in `worker`, which also deletes old files, so the two never race.
 
     Raises:
-      DiskFailed: the directory would not keep further writes.
+      DiskFailed: the directory or a needed file is gone, so further writes would not survive a restart.
     """
     while True:
         await trio.sleep(CHECK_INTERVAL_S)

@@ -1,7 +1,8 @@
 """Replace damaged history files with copies from other nodes, fetched over this node's links to them.
 
-Every node has the same files, and file names contain a hash of the content. So any node can send one, as a part of its
-newest snapshot. This node keeps its log and its vote meanwhile.
+History files are immutable, and hold the old transfers that have left the memory. Every node has the same files, and
+file names contain a hash of the content. So any node can send one, as a part of its newest snapshot. This node keeps
+its log and its vote meanwhile.
 """
 
 import logging
@@ -15,7 +16,7 @@ from trio_util import periodic
 from bankd.errors import DataDirForeign, DiskFailed, ProtocolError
 from bankd.server.node.peers.links import PeerLink
 from bankd.server.node.replica_driver.node import Node
-from bankd.server.node.replica_driver.snapshots import Block
+from bankd.server.node.replica_driver.snapshots import RunBlocking
 from bankd.server.node.tasks.peer_status import ThisNode
 from bankd.server.process.logging_setup import RateLimitedLog
 from bankd.status import SnapshotPart
@@ -39,9 +40,10 @@ class _NotSent(Exception):
     """A peer did not send what it was asked for. The message says why."""
 
 
-async def repair_history(node: Node, block: Block) -> None:
+async def repair_history(node: Node, block: RunBlocking) -> None:
     """Run until cancelled. `block` makes a call that may block, and waits for it."""
-    history, failures = node.snapshot_manager.history, RateLimitedLog(log, trio.current_time)
+    history = node.snapshot_manager.history
+    failures = RateLimitedLog(log, trio.current_time)
     async for _ in periodic(REPAIR_S):
         for name in [*history.unusable]:
             why = "no other node is known"
@@ -58,7 +60,7 @@ async def repair_history(node: Node, block: Block) -> None:
                 failures.warning("history_not_repaired file=%s why=%r", name, why)
 
 
-async def _fetch(link: PeerLink, store: HistoryStore, name: str, block: Block) -> None:
+async def _fetch(link: PeerLink, store: HistoryStore, name: str, block: RunBlocking) -> None:
     """Replace a history file by a peer's copy. The header of the peer's newest snapshot gives the file's offset.
 
     Raises:
@@ -71,14 +73,15 @@ async def _fetch(link: PeerLink, store: HistoryStore, name: str, block: Block) -
     names = [*map(file_name, files)]
     if name not in names:
         raise _NotSent("its newest snapshot does not list the file")
-    number = names.index(name)
-    begin = snapshot.size_bytes - sum(file.size_bytes for file in files[number:])
-    copies: list[HistoryCopy] = []
-    await block(lambda: copies.append(HistoryCopy(store, files[number])))
+    position = names.index(name)
+    # A snapshot is sent with its history files at the end, in order. So count back from its total size.
+    file_offset = snapshot.size_bytes - sum(file.size_bytes for file in files[position:])
+    copies: list[HistoryCopy] = []  # `block` returns nothing, so the thread hands its result over in this list.
+    await block(lambda: copies.append(HistoryCopy(store, files[position])))
     [copy] = copies
     try:
-        while copy.size < files[number].size_bytes:
-            part = await _ask(link, snapshot.index, snapshot.term, begin + copy.size)
+        while copy.size < files[position].size_bytes:
+            part = await _ask(link, snapshot.index, snapshot.term, file_offset + copy.size)
             await block(partial(copy.append, part.data))
         await block(copy.finish)
     except (_NotSent, SnapshotDamaged, DiskFailed):
@@ -95,7 +98,8 @@ async def _ask(link: PeerLink, index: LogIndex, term: Term, offset: int) -> Snap
         answers.append(answer)
         answered.set()
 
-    body, timeout_ms = encode_request(ReadSnapshot(index, term, offset)), int(ANSWER_S_MAX * 1000)
+    body = encode_request(ReadSnapshot(index, term, offset))
+    timeout_ms = int(ANSWER_S_MAX * 1000)
     request = Frame(FrameKind.REQUEST, 0, Method.READ_SNAPSHOT, timeout_ms, 0, body)
     if link.forward(request, ThisNode(), trio.current_time() + ANSWER_S_MAX, take) is not None:
         raise _NotSent("not connected")

@@ -1,4 +1,8 @@
-"""Ask the other nodes for their status, over this node's links to them."""
+"""Ask the other nodes for their status, over this node's links to them.
+
+The dashboard uses this. A *link* is the outgoing connection to a peer. The requests go through `PeerLink.forward`, as
+if this node forwarded a client's call, so they need no connection or token of their own.
+"""
 
 from typing import Final
 
@@ -18,7 +22,10 @@ REQUEST: Final = Frame(FrameKind.REQUEST, 0, Method.GET_NODE_STATUS, int(ANSWER_
 
 
 class ThisNode:
-    """Stands in for a client's connection in calls that this node makes. The answer goes to the call's `note`."""
+    """Stands in for a client's connection in calls that this node makes itself.
+
+    It discards the answer. The node gets that through the callback that it passes to `PeerLink.forward` as `note`.
+    """
 
     caller = ""
     calls = 1
@@ -47,7 +54,7 @@ async def peer_statuses(node: Node) -> list[NodeStatus]:
 
     deadline_s = trio.current_time() + ANSWER_S_MAX
     for link in node.links.values():
-        if link.forward(REQUEST, ThisNode(), deadline_s, take) is None:
+        if link.forward(REQUEST, ThisNode(), deadline_s, take) is None:  # None means that the request was queued.
             asked.append(link)
     for link in asked:
         link.flush()

@@ -13,13 +13,16 @@ from bankd.types import NodeId
 
 log = logging.getLogger("bankd.node.preferred_leaders")
 
-# A follower is prompt if it acknowledges within one check. A transfer needs about three such steps before its timeout.
+# A follower counts as keeping up if it acknowledges entries within one check interval. A leadership transfer needs
+# about three such round trips, and must finish within an election timeout.
 CHECKS_PER_ELECTION_TIMEOUT: Final = 4
 
 
 async def keep_preferred_leader(settings: RaftSection, node: Node) -> None:
     """Run until the node shuts down. Also warn once about each listed name that is not a member."""
-    raft, preferred = node.replica.raft, settings.preferred_leaders
+    raft = node.replica.raft
+    preferred = settings.preferred_leaders
+    # A node that is preferred itself gets no candidates, and so never hands over.
     preference = LeaderPreference(raft, () if raft.node_id in preferred else preferred)
     unknown: set[NodeId] = set()
     while not node.draining:
@@ -28,9 +31,9 @@ async def keep_preferred_leader(settings: RaftSection, node: Node) -> None:
             for name in sorted(unknown - warned):
                 why = "raft.preferred_leaders names a node that is no member (unless it is rejoining, correct the list)"
                 log.warning("preferred_leader_unknown node=%s name=%s why=%r", raft.node_id, name, why)
-        failures = preference.failures
+        failures_before = preference.failures
         target = preference.check(trio.current_time(), _unfit_nodes(node))
-        if preference.failures > failures:
+        if preference.failures > failures_before:
             log.info("preferred_leader_backoff node=%s wait_s=%.0f", raft.node_id, preference.wait_s)
         if target is not None:
             log.info("preferred_leader_handover node=%s target=%s", raft.node_id, target)

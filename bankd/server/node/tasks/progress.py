@@ -22,7 +22,7 @@ log = logging.getLogger("bankd.node.progress")
 
 INTERVAL_S: Final = 5.0
 INTERVALS_KEPT: Final = 12  # a step that is not reported for this many intervals counts as abandoned
-ENTRIES_MIN: Final = 1000  # a follower that lags less is only busy, and not catching up
+ENTRIES_MIN: Final = 1000  # a smaller lag is normal under load, and is not reported as catching up
 
 
 @attrs.define
@@ -40,7 +40,7 @@ class LongSteps:
 
     def __init__(self) -> None:
         self._steps: dict[str, Step] = {}
-        self._interval = 0
+        self._interval = 0  # the number of the current interval
 
     def report(self, what: str, done: int, total: int) -> None:
         """Record that `done` of `total` is done (`types.Report`). Any thread may call this."""

@@ -25,35 +25,37 @@ from bankd.types import LINEARIZABLE, OPENING_ACCOUNT
 log = logging.getLogger("bankd.node.readiness")
 
 READ_S_MAX: Final = 1.0  # the deadline of one read, which a shutdown waits for
-PAUSE_S: Final = 0.05
+PAUSE_S: Final = 0.05  # between two attempts to read
 LEADER_S_MAX: Final = 10.0  # an election takes 1 to 2 s
-CONNECT_S: Final = 3.0  # Nodes that start together have found each other by then.
-REMIND_S: Final = 60.0
+CONNECT_S: Final = 3.0  # before the first warning about missing voters; nodes that start together connect sooner
+REMIND_S: Final = 60.0  # between further warnings
 
 
 async def report_readiness(node: Node, service_manager: ServiceManager) -> None:
     """Set `node.has_caught_up` as soon as the node is ready, and tell systemd and the log."""
-    is_told, alone_until_s = False, trio.current_time() + LEADER_S_MAX
+    has_notified = False
+    notify_anyway_at_s = trio.current_time() + LEADER_S_MAX
     warn_at_s = trio.current_time() + CONNECT_S
     while not await can_read(node):
         if node.draining:
             return
-        if not is_told and node.replica.raft.leader_id is None and trio.current_time() >= alone_until_s:
+        if not has_notified and node.replica.raft.leader_id is None and trio.current_time() >= notify_anyway_at_s:
             service_manager.notify(STARTED)
-            is_told = True
+            has_notified = True
         if node.replica.raft.leader_id is None and trio.current_time() >= warn_at_s:
             warn_of_missing_voters(node)
             warn_at_s = trio.current_time() + REMIND_S
         await trio.sleep(PAUSE_S)
     node.has_caught_up = True
     log.info("node_ready node=%s applied_index=%d", node.identity.node_id, node.replica.ledger.applied_index)
-    if not is_told:
+    if not has_notified:
         service_manager.notify(STARTED)
 
 
 def warn_of_missing_voters(node: Node) -> None:
     """Log which nodes must start, if this one reaches too few voters to elect a leader."""
-    configuration, node_id = node.replica.raft.configuration, node.identity.node_id
+    configuration = node.replica.raft.configuration
+    node_id = node.identity.node_id
     reached = {node_id, *(peer for peer, link in node.links.items() if link.connected)}
     if (missing := configuration.voters - reached) and not has_quorum(configuration, reached):
         voters = len(configuration.voters)

@@ -4,9 +4,10 @@ Raft messages are handled immediately. Requests wait in the fair queue (io/fair_
 connection's `Session`. The answers leave through its `FrameSender`. If a client has just one write in flight, the
 leader may batch it with those of other connections (bundles.py).
 
-While that sender is congested, the connection accepts no more requests, so a caller that does not read its answers
-cannot ask for more. The node stops reading from a client. It keeps reading from a peer and refuses its requests,
-because the Raft messages that complete the peer's calls arrive on the same connection.
+While that sender is *congested*, which means that too many bytes of answers are unsent or still expected, the
+connection accepts no more requests, so a caller that does not read its answers cannot ask for more. The node stops
+reading from a client. It keeps reading from a peer and refuses its requests, because the Raft messages that complete
+the peer's calls arrive on the same connection.
 
 If only writes congest a client's connection, and none is answered within STALL_S, they are waiting for a quorum. Then
 the node reads on: it refuses further writes, and answers reads (docs/reference/rules.md, K13).
@@ -31,7 +32,7 @@ from bankd.core.replica.events import (
 from bankd.core.versions import TRANSACTIONS_SINCE
 from bankd.errors import ProtocolError
 from bankd.server.auth.roles import UNAUTHENTICATED
-from bankd.server.node.admission.access import PresentRights
+from bankd.server.node.admission.access import RightsLookup
 from bankd.server.node.admission.audit import AuditTrail
 from bankd.server.node.io.receiver import Reader
 from bankd.server.node.io.sender import FrameSender
@@ -67,7 +68,7 @@ class Connection:
         sender: FrameSender,
         decoder: FrameDecoder,
         hello: Hello | None,
-        rights: PresentRights | None = None,
+        rights: RightsLookup | None = None,
         audit: AuditTrail | None = None,
     ) -> None:
         """Only a peer has a `hello`. Only a client has an `audit`, and `rights` if its calls are checked."""
@@ -76,12 +77,12 @@ class Connection:
         self.decoder = decoder
         self.hello = hello
         self.peer: NodeId | None = None if hello is None else hello.node_id
-        self.heard = True
-        self.idle_checks = 0
+        self.heard = True  # whether data has arrived since the last once-a-second check
+        self.idle_checks = 0  # consecutive checks without data
         self._node = node
         self._session = Session(node, sender, self.peer, rights, audit)
         self._trace: Frame | None = None  # the last TRACE frame, which belongs to the request with the same call id
-        self._received = node.receiver
+        self._receiver = node.receiver
         self._reader = Reader(node.receiver, sender, decoder, is_client=hello is None)
         self._requests: deque[Frame] = deque()  # requests that wait in the fair queue, and their traces
         self.request_bytes = 0  # the size of their bodies
@@ -123,18 +124,18 @@ class Connection:
         for frame in frames:
             if frame.kind is ITEM and frame.method == RAFT and self.peer is not None:
                 message = decode_message(frame.body, sender=self.peer, to=self._node.identity.node_id)
-                self._received.messages.append(Received(message))
+                self._receiver.messages.append(Received(message))
             elif frame.kind is not REQUEST and not self._waits_in_queue(frame.kind):
                 self._take_other(frame)
             elif self.request_bytes <= FORWARDED_BYTES_MAX:
                 self._requests.append(frame)
                 self.request_bytes += len(frame.body)
             elif frame.kind is not TRACE:
-                self._session.refuse(self._call_in(frame), refusals.overloaded())
-        self._received.unsent[self.sender] = None
+                self._session.refuse(self._to_call(frame), refusals.overloaded())
+        self._receiver.unsent[self.sender] = None  # Add the sender to the set that the receiver flushes.
         if self.peer is None:  # a client is read only through the fair queue
             self._take_requests()
-        elif self._requests and not were_waiting and not self._received.fair_queue.do_now(self._take_requests):
+        elif self._requests and not were_waiting and not self._receiver.fair_queue.do_now(self._take_requests):
             self._reader.post(self._take_requests)
 
     def _show_progress(self) -> None:
@@ -149,7 +150,8 @@ class Connection:
     def _waits_in_queue(self, kind: FrameKind) -> bool:
         """Whether this kind of frame, although it is not a REQUEST, is queued with the requests.
 
-        A CHECKED frame names the origin of a write, which only a peer may do.
+        A CHECKED frame is a write that a follower has authorized and forwarded with its caller's name, so only a peer
+        may send one. A TRACE frame has the trace context of the request that follows it.
         """
         if kind is CHECKED:
             return self.peer is not None and self._node.replica.versions.newest >= TRANSACTIONS_SINCE
@@ -170,7 +172,7 @@ class Connection:
 
         The node reads from a client again when all of its requests are handled.
         """
-        fair_queue = self._received.fair_queue
+        fair_queue = self._receiver.fair_queue
         for _ in range(min(len(self._requests), REQUESTS_AT_ONCE_MAX)):
             if self.peer is None and self.sender.congested and self._has_no_room:
                 break
@@ -178,16 +180,16 @@ class Connection:
             self.request_bytes -= len(frame.body)
             if frame.kind is TRACE:
                 self._trace = frame
-            elif frame.flags & FLAG_SKIPPED:
+            elif frame.flags & FLAG_SKIPPED:  # The body was discarded to save memory (io/buffers.py).
                 denied = NO_ROOM_FOR_REQUEST if self.has_rights else UNAUTHENTICATED
-                self._session.take(self._call_in(frame), fair_queue.now_s, denied)
+                self._session.take(self._to_call(frame), fair_queue.now_s, denied)
             elif frame.body == _GATEWAY_PROBE and frame.method == Method.GET_BALANCE and not self.has_rights:
-                self._session.refuse_probe(self._call_in(frame))
+                self._session.refuse_probe(self._to_call(frame))
             elif frame.method in WRITES and self._may_bundle:
-                offer(self._session, self._call_in(frame), fair_queue.now_s)
+                offer(self._session, self._to_call(frame), fair_queue.now_s)
             else:
-                self._session.take(self._call_in(frame), fair_queue.now_s)
-        self._received.unsent[self.sender] = None
+                self._session.take(self._to_call(frame), fair_queue.now_s)
+        self._receiver.unsent[self.sender] = None
         if not self._requests:
             self._reader.resume()
             return
@@ -210,9 +212,9 @@ class Connection:
         """Sleep until the connection can take requests again."""
         sender = self.sender
         while self._has_no_room:
-            with trio.move_on_after(STALL_S) as patience:
+            with trio.move_on_after(STALL_S) as timeout:
                 await sender.wait_uncongested()
-            sender.writes_stall = patience.cancelled_caught and sender.congested_by_writes
+            sender.writes_stall = timeout.cancelled_caught and sender.congested_by_writes
         self._reader.post(self._take_requests)
 
     @property
@@ -221,7 +223,7 @@ class Connection:
         sender = self.sender
         return sender.congested and not (sender.writes_stall and sender.congested_by_writes)
 
-    def _call_in(self, frame: Frame) -> IncomingCall:
+    def _to_call(self, frame: Frame) -> IncomingCall:
         trace = self._trace.body if self._trace is not None and self._trace.call_id == frame.call_id else None
         if frame.kind is REQUEST:
             return IncomingCall(frame.method, frame.call_id, frame.body, frame.deadline_ms, trace, frame.flags)

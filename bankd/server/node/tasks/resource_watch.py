@@ -1,7 +1,8 @@
 """Check the node's free disk space and memory once a second, and apply the limits in admission/resources.py.
 
-The node warns, refuses writes, and hands its leadership to a node that has room. A leader that cannot read a history
-file which the next entry needs is treated like one without room, because the others have that file.
+The node warns, refuses writes, and hands its leadership to a node that has room. A node is *short* of a resource if it
+has too little left to accept writes. A leader that cannot read a history file which the next entry needs (`is_stuck`)
+is treated like one without room, because the others have that file.
 """
 
 import logging
@@ -38,18 +39,21 @@ async def watch_resources(config: Config, environment: Environment, node: Node) 
       DiskFailed: the file system does not say how much is free.
     """
     node_id, resources, raft = config.node.id, node.resources, node.replica.raft
-    successor, transferred_s = node_id, -TRANSFER_INTERVAL_S
+    successor = node_id  # the target of the last leadership transfer
+    last_transfer_s = -TRANSFER_INTERVAL_S
     async with aclosing(periodic(CHECK_INTERVAL_S)) as checks:
         async for _ in checks:
             free_bytes, memory = await environment.read_resources(config.node.data_dir, config.limits.memory_bytes)
             if resources.update_disk(free_bytes, _due_history_bytes(node)):
-                log.warning("disk_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_figures(resources.disk))
-                _remember(node, resources.disk)
+                log.warning(
+                    "disk_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_log_arguments(resources.disk)
+                )
+                _add_to_timeline(node, resources.disk)
             if memory is not None and resources.update_memory(memory):
                 log.warning(
-                    "memory_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_figures(resources.memory)
+                    "memory_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_log_arguments(resources.memory)
                 )
-                _remember(node, resources.memory)
+                _add_to_timeline(node, resources.memory)
             short_of = members_short_of(node)
             connected = {peer for peer, link in node.links.items() if link.connected}
             if node.replica.is_stuck:
@@ -57,32 +61,33 @@ async def watch_resources(config: Config, environment: Environment, node: Node) 
             else:
                 refusal = refusal_of_writes(node_id, raft.configuration, connected, short_of)
             node.write_gate.set_room(RoomForWrites(refusal, resources.takes_writes, resources.catches_up))
-            others = sorted((raft.configuration.voters & connected) - short_of.keys())
+            candidates = sorted((raft.configuration.voters & connected) - short_of.keys())
             now_s = trio.current_time()
-            is_due = now_s - transferred_s >= TRANSFER_INTERVAL_S
-            if (resources.short_of or node.replica.is_stuck) and node.replica.leads and others and is_due:
-                transferred_s = now_s
+            is_due = now_s - last_transfer_s >= TRANSFER_INTERVAL_S
+            if (resources.short_of or node.replica.is_stuck) and node.replica.leads and candidates and is_due:
+                last_transfer_s = now_s
                 # The next voter by name, so that each one is tried instead of two that alternate.
-                successor = next((peer for peer in others if peer > successor), others[0])
+                successor = next((peer for peer in candidates if peer > successor), candidates[0])
                 await node.transfer_leadership(config.raft.election_timeout_s, successor)
 
 
 def _due_history_bytes(node: Node) -> int:
+    """Return the disk space needed for the history file that is due, which moves old transfers out of memory."""
     has_files = node.replica.versions.now >= HISTORY_SINCE
     return node.snapshot_manager.due_history_bytes(node.replica.ledger) if has_files else 0
 
 
-def _figures(resource: Resource) -> tuple[bool, int, int, str]:
+def _log_arguments(resource: Resource) -> tuple[bool, int, int, str]:
     return not resource.is_short, resource.min_bytes, resource.left_bytes, f"this node {resource.text}"
 
 
-def _remember(node: Node, resource: Resource) -> None:
+def _add_to_timeline(node: Node, resource: Resource) -> None:
     kind = EventKind.FAILURE if resource.is_low else EventKind.NOTE
     node.timeline.add(kind, f"{node.identity.node_id} {resource.text}")
 
 
 def members_short_of(node: Node) -> dict[NodeId, str]:
     """Return the resource that each node reports to be short of. Nodes that have enough are left out."""
-    said = {node_id: member.claim.short_of for node_id, member in node.mesh.members.items()}
-    said[node.identity.node_id] = node.resources.short_of
-    return {node_id: name for node_id, name in said.items() if name in REFUSALS}
+    reported = {node_id: member.claim.short_of for node_id, member in node.mesh.members.items()}
+    reported[node.identity.node_id] = node.resources.short_of
+    return {node_id: name for node_id, name in reported.items() if name in REFUSALS}

@@ -43,8 +43,8 @@ LAST_ANSWERS_S_MAX: Final = 1.0  # for the last answers to leave
 LEADERSHIP_TRANSFER_SHARE: Final = 0.5  # of the drain timeout, at most
 LEADERSHIP_TRANSFER_ELECTION_TIMEOUTS: Final = 1.0  # Raft itself gives up a transfer after this
 
-# How often a node refreshes the age of its state, which bounds the age of a stale read on a healthy node. This adds a
-# tenth to the heartbeats.
+# How often a node confirms with a ReadIndex round that its state is current, which bounds the age of a stale read on a
+# healthy node. This adds a tenth to the heartbeats.
 AGE_REFRESH_S: Final = 1.0
 HISTORY_CHECK_S: Final = 60.0  # one history file is checked this often; 10 million transfers have 38 files
 
@@ -62,6 +62,11 @@ async def run_tasks(
     shutdown: trio.Event,
     on_started: Callable[[Node], None],
 ) -> None:
+    """Run all tasks of a node until `shutdown` is set, and then drain it. serve.py calls this.
+
+    `refresh` has the functions that reload the certificate and the callers file. `on_started` is called once the tasks
+    have been started.
+    """
     acceptor = Acceptor(node, gossiper)
     async with trio.open_nursery() as core:
         core.start_soon(node.loop.run)
@@ -129,17 +134,17 @@ async def _drain(config: Config, node: Node, acceptor: Acceptor) -> None:
     """
     timeout_s = config.limits.drain_timeout_s
     deadline_s = trio.current_time() + timeout_s
-    patience_s = min(
+    transfer_timeout_s = min(
         LEADERSHIP_TRANSFER_ELECTION_TIMEOUTS * config.raft.election_timeout_s, LEADERSHIP_TRANSFER_SHARE * timeout_s
     )
     raft = node.replica.raft
-    was_changing = raft.configuration_index > raft.commit_index
+    was_changing = raft.configuration_index > raft.commit_index  # a membership change is not committed yet
     if node.replica.leads and node.links:
-        await node.transfer_leadership(patience_s)
+        await node.transfer_leadership(transfer_timeout_s)
     if node.replica.leads and node.links and was_changing:
-        await node.transfer_leadership(min(patience_s, deadline_s - trio.current_time()))
+        await node.transfer_leadership(min(transfer_timeout_s, deadline_s - trio.current_time()))
     node.draining = True
-    node.tick()  # from now on the node takes every tick
+    node.tick()  # From now on the node wakes at every tick, to check whether it has drained.
     acceptor.send_goaway()
     with trio.CancelScope(deadline=deadline_s):
         await node.drained.wait()

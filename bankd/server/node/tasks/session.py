@@ -1,9 +1,9 @@
-"""Admit the calls of one caller, and hand them to the node. Both protocols, framed and gRPC, enter the node here.
+"""Admit the calls of one caller, and hand them to the node. Both bankd's own protocol and gRPC enter the node here.
 
 A call comes in as an `IncomingCall`, and its answer goes to the caller's `Replies`. So the same rights, limits, audit
 log, traces and counters apply to both protocols. `Session.take` refuses a call, forwards it to the leader, or queues it
-in the node's receiver, which submits the calls of all sessions to the loop together. A bundle of calls takes the same
-way, as one call that counts several times in the limits (bundles.py).
+in the node's receiver, which submits the calls of all sessions to the loop together. A *bundle*, which is several calls
+batched into one request, takes the same way, as one call that counts several times in the limits (bundles.py).
 
 A request stays in the caller's own bytes until it is admitted, because these bytes go to the leader and into the log.
 The name of an authenticated caller goes beside them, as the origin of its write (wire/peers/origins.py).
@@ -23,10 +23,10 @@ from bankd.core.versions import TRANSACTIONS_SINCE, versions_under
 from bankd.errors import Refusal
 from bankd.server.auth.limits import CallLimiter
 from bankd.server.auth.roles import UNAUTHENTICATED, Rights, check_call
-from bankd.server.node.admission.access import PresentRights
-from bankd.server.node.admission.audit import FOLLOWED, AuditTrail, Note
+from bankd.server.node.admission.access import RightsLookup
+from bankd.server.node.admission.audit import AUDITED_METHODS, AuditTrail, Note
 from bankd.server.node.admission.tenants import authorize_read, forwarded_as_seen
-from bankd.server.node.admission.writes import authorize_write, with_rights
+from bankd.server.node.admission.writes import authorize_dry_run, authorize_write
 from bankd.server.node.io.replies import Replies
 from bankd.server.node.replica_driver.calls import PendingCall
 from bankd.server.node.replica_driver.node import SHUTTING_DOWN, Node
@@ -85,7 +85,7 @@ class Session:
     node: Node
     replies: Replies
     peer: NodeId | None = None
-    rights: PresentRights | None = None
+    rights: RightsLookup | None = None
     _audit: AuditTrail | None = None
 
     @property
@@ -114,9 +114,9 @@ class Session:
     ) -> Refusal | None:
         """Like `take`, but if a check refuses the call, return that refusal. Nothing is answered or logged then."""
         node, replies = self.node, self.replies
-        request: Request | Refusal | None = denied or call.request
+        request: Request | Refusal | None = denied or call.request  # None until the body is decoded
         origin = call.origin
-        within: Within = ()
+        within: Within = ()  # the account prefixes that the caller may read; () means all
         if denied is None and self.rights is not None:
             request, origin = self._authorize(call, rights := self.rights())
             within = () if rights is None else rights.read_prefixes
@@ -128,6 +128,7 @@ class Session:
             return attrs.evolve(request, leader_id=node.replica.raft.leader_id or "")
         if node.draining:
             return SHUTTING_DOWN
+        # Backpressure. If only pending writes cause the congestion, as without a quorum, reads are still served.
         if replies.congested and (call.method in WRITES or not replies.congested_by_writes):
             return refusals.overloaded()
         if self.peer is None and not is_counted and not node.rates.count(replies.caller, now_s):
@@ -146,10 +147,12 @@ class Session:
 
     def refuse(self, call: IncomingCall, refusal: Refusal) -> None:
         """Refuse a call, and record that in the audit log, the trace and the counters."""
+        # A new cluster raises its version by itself once all members are connected. An application's first write is
+        # often a transaction, which needs that version, so make the refusal retryable.
         if refusal.reason == CLUSTER_VERSION_TOO_LOW and self.node.replica.awaits_first_raise:
-            refusal = refusals.first_raise_pending()  # a program's first write is often a transaction
+            refusal = refusals.first_raise_pending()
             self.node.loop.wake()
-        self._refuse(call, refusal, self._follow(call)[0])
+        self._refuse(call, refusal, self._audit_and_trace(call)[0])
 
     def refuse_probe(self, call: IncomingCall) -> None:
         """Refuse the health probe of a gateway, which has no token and only wants to know whether there is a leader.
@@ -165,7 +168,10 @@ class Session:
         self.node.refuse(self.replies, call.call_id, call.method, refusal)
 
     def _authorize(self, call: IncomingCall, rights: Rights | None) -> tuple[Request | Refusal | None, bytes]:
-        """Authorize a call. Return (result, origin), where the result is a refusal, the decoded request, or None."""
+        """Authorize a call. Return (result, origin), where the result is a refusal, the decoded request, or None.
+
+        None means that the call is allowed, and did not have to be decoded. The origin is b"" unless it is a write.
+        """
         replica = self.node.replica
         if rights is None or call.method not in WRITES:
             refusal = check_call(rights, call.method)
@@ -184,8 +190,10 @@ class Session:
         The origin goes to every leader that knows origins, because the cluster version may be raised before the call
         arrives. An older leader records no callers, and gets no transactions.
         """
-        link, (note, trace) = self.node.leader_link, self._follow(call)
-        leader, was_forwarded = None if link is None else link.peer_hello, bool(call.flags & FLAG_HOPPED)
+        link = self.node.leader_link
+        note, trace = self._audit_and_trace(call)
+        leader = None if link is None else link.peer_hello
+        was_forwarded = bool(call.flags & FLAG_HOPPED)
         refusal = check_forwarding(self.node.replica, leader, call.method, call.body, was_forwarded=was_forwarded)
         if refusal is None and link is not None:
             kind, body = REQUEST, call.body
@@ -200,15 +208,18 @@ class Session:
 
     def _reserve(self, call: IncomingCall, request: Request, limiter: CallLimiter, within: Within) -> PendingCall:
         """Reserve a slot for the call, and buffer space for its response. `Node.answer` releases both."""
-        replies, method, room = self.replies, call.method, RPCS[call.method].estimate_answer_bytes(request)
-        note = None if call.trace is None and method not in FOLLOWED else self._follow(call)[0]
-        replies.expect_answer(room, method in WRITES)
+        replies = self.replies
+        method = call.method
+        answer_bytes = RPCS[call.method].estimate_answer_bytes(request)
+        note = None if call.trace is None and method not in AUDITED_METHODS else self._audit_and_trace(call)[0]
+        replies.expect_answer(answer_bytes, method in WRITES)
         limiter.take(replies.caller, replies.calls)
-        # A call that may have changed something always gets its outcome: a refusal would say that it had no effect.
+        # The rights for a read are checked again when it is answered. But a call that may have changed something always
+        # gets its outcome: a refusal would say that it had no effect.
         rights = None if method in LEADER_ONLY else self.rights
         if rights is not None and method == DRY_RUN:
-            request = with_rights(request, rights())
-        return PendingCall(replies, call.call_id, method, request, room, note, rights, within)
+            request = authorize_dry_run(request, rights())
+        return PendingCall(replies, call.call_id, method, request, answer_bytes, note, rights, within)
 
     def _submit(self, call: PendingCall, deadline_ns: int) -> None:
         """Queue an admitted call for the loop."""
@@ -220,6 +231,8 @@ class Session:
         elif not isinstance(request, Read):
             self._submit_cluster_call(call, deadline_ns)
         elif not request.wait_ms:
+            # With this special read, the backup asks the node to check whether another copy of the bank has replaced it
+            # (admission/write_gate.py).
             if isinstance(request.query, ReadLog) and request.query.after == NO_ENTRIES:
                 node.write_gate.read_note(has_peers=bool(node.links))
             calls.append(ReadCall(call, request.query, request.mode, deadline_ns))
@@ -235,9 +248,10 @@ class Session:
                 calls.append(DigestCall(call, request.index, deadline_ns))
             case TransferLeadership():
                 calls.append(TransferLeadershipCall(call, request.target, deadline_ns))
-            case ChangeMembers() if node.is_shared and request.add:
+            case ChangeMembers() if node.is_shared and request.add:  # Several processes take turns on this directory.
                 node.answer(call, refusals.folder_is_shared())
-            case ChangeMembers() if node.write_gate.replaced is not None:  # A cluster would ignore the note.
+            # A node with peers ignores the marker of a replaced bank, so adding one would allow writes again.
+            case ChangeMembers() if node.write_gate.replaced is not None:
                 node.answer(call, node.write_gate.replaced)
             case ChangeMembers():
                 change = node.members.make_change_call(call, request, deadline_ns)
@@ -256,10 +270,10 @@ class Session:
             case GetMembers():
                 node.answer(call, mesh_status(node))
 
-    def _follow(self, call: IncomingCall) -> tuple[Note | None, bytes]:
+    def _audit_and_trace(self, call: IncomingCall) -> tuple[Note | None, bytes]:
         """Return a callback that records the response in the audit log and the span, and the trace to forward."""
         audit = self._audit
-        note = None if audit is None or call.method not in FOLLOWED else audit.follow(call.method, call.body)
+        note = None if audit is None or call.method not in AUDITED_METHODS else audit.logger_for(call.method, call.body)
         if call.trace is None or self.node.spans is None:
             return note, b""
-        return self.node.spans.follow(call.method, call.trace, note)
+        return self.node.spans.start_call(call.method, call.trace, note)

@@ -5,7 +5,7 @@ go on.
 import pytest
 import trio
 
-from bankd.server.node.admission.resources import RELIEF, Resource, Resources, clients_shortage
+from bankd.server.node.admission.resources import HYSTERESIS, Resource, Resources, clients_shortage
 from bankd.server.node.monitor.health import Health
 from bankd.server.node.replica_driver.view import node_status
 from bankd.server.node.tasks.resource_watch import TRANSFER_INTERVAL_S
@@ -44,7 +44,7 @@ def test_shortage_is_announced_and_does_not_end_before_there_is_some_more():
     resource = Resource("disk", "left on its disk", "storage.min_free", "half of it", low=2, used_up=0.5)
     steps = [(200, ""), (150, "low"), (99, "short"), (49, "used up"), (51, "used up"), (60, "short"), (101, "short")]
     before = ""
-    for left, expected in [*steps, (100 * RELIEF, "low"), (200, "low"), (300, "")]:
+    for left, expected in [*steps, (100 * HYSTERESIS, "low"), (200, "low"), (300, "")]:
         assert resource.update(left, 100) is (expected != before)
         levels = {"low": resource.is_low, "short": resource.is_short, "used up": resource.is_used_up}
         before = [name for name, passed in {"": True, **levels}.items() if passed][-1]

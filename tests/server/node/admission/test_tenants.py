@@ -16,7 +16,7 @@ from bankd.errors import Refusal
 from bankd.pb import bank_pb2, cluster_pb2, dry_run_pb2, ledger_pb2
 from bankd.server.auth.callers import TOKEN_BYTES, hash_token, make_token
 from bankd.server.auth.roles import PAGES, Role
-from bankd.server.auth.tenants import OPEN_METHODS
+from bankd.server.auth.tenants import TENANT_METHODS
 from bankd.server.gateway.service import BankGateway
 from bankd.server.grpc.change_streams import PATH as WATCH_PATH
 from bankd.server.grpc.rpc_handlers import SERVICES
@@ -160,7 +160,7 @@ def test_every_call_and_every_field_of_a_request_is_tried():
     # A watch is a series of ListChanges calls, which go through the same doors.
     assert RPCS.keys() - Method.__members__.keys() == {"WATCH_CHANGES"}
     assert WATCH_PATH.endswith(RPCS["WATCH_CHANGES"].name)
-    for method in OPEN_METHODS:
+    for method in TENANT_METHODS:
         named = {name for one, fields, expected in tried if one is method and expected != DENIED for name in fields}
         assert named == set(RPCS[method.name].input_type.fields_by_name), method.name
 

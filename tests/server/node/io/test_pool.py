@@ -8,7 +8,13 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from bankd.server.node.io.pool import BUFFERS_SHARES, CLIENT_IDLE_CHECKS_MAX, STALLED_CHECKS_MAX, Connections, own_time
+from bankd.server.node.io.pool import (
+    BUFFERS_SHARES,
+    CLIENT_IDLE_CHECKS_MAX,
+    STALLED_CHECKS_MAX,
+    Connections,
+    timeout_paused,
+)
 from bankd.server.node.io.sender import UNCOUNTED_BYTES, FrameSender
 from bankd.server.process.descriptors import ConnectionLimits
 from bankd.testing.in_process.network import WINDOW_BYTES, make_pair
@@ -164,7 +170,7 @@ async def test_handshake_that_waits_for_this_node_is_not_replaced():
 async def test_other_side_of_a_handshake_has_its_whole_time_however_long_this_node_takes(autojump_clock):
     with trio.move_on_after(5) as place:
         await trio.sleep(2)
-        with own_time(place):
+        with timeout_paused(place):
             await trio.sleep(60)
         await trio.sleep(60)
     assert trio.current_time() == 65

@@ -12,7 +12,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from bankd.errors import ProtocolError
 from bankd.server.node.io.fair_queue import SLICE_S
-from bankd.server.node.io.receiver import CLIENT_BYTES, HUSHED_S_MAX, Reader, Receiver
+from bankd.server.node.io.receiver import CLIENT_BYTES, DEFERRED_S_MAX, Reader, Receiver
 from bankd.server.node.io.sender import FrameSender
 from bankd.server.node.io.transport import TcpPoller, TcpTransport
 from bankd.testing.in_process.network import MemoryPoller, make_pair
@@ -100,10 +100,10 @@ async def test_connection_ends_alone_and_its_place_is_free_for_the_next(nursery,
 
 
 @pytest.mark.parametrize(("make_poller", "pair"), [(TcpPoller, socket_pair), (MemoryPoller, make_pair)])
-@pytest.mark.parametrize("cause", ["a node", "the time", "no more hush"])
-async def test_hushed_client_is_read_with_a_node_or_soon(mock_clock, nursery, make_poller, pair, cause):
+@pytest.mark.parametrize("cause", ["a node", "the time", "no more deferring"])
+async def test_deferred_client_is_read_with_a_node_or_soon(mock_clock, nursery, make_poller, pair, cause):
     receiver = Receiver(make_poller(), submit=None)
-    receiver.hush(True)
+    receiver.defer_clients(True)
     client, node = Connection(receiver, pair), Connection(receiver, pair, is_client=False)
     for task in (receiver.run, client.run, node.run):
         nursery.start_soon(task)
@@ -113,9 +113,9 @@ async def test_hushed_client_is_read_with_a_node_or_soon(mock_clock, nursery, ma
     if cause == "a node":
         await node.theirs.send_all(PING)
     elif cause == "the time":
-        mock_clock.jump(HUSHED_S_MAX)
+        mock_clock.jump(DEFERRED_S_MAX)
     else:
-        receiver.hush(False)
+        receiver.defer_clients(False)
     await wait_all_tasks_blocked()
     assert len(client.frames) == 1
 

@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from bankd.server.node.peers.copy_rules import keeps_out, may_be_copy, must_exit, must_pause
+from bankd.server.node.peers.copy_rules import may_be_copy, must_exit, must_pause, must_refuse
 from bankd.wire.hello import Endpoint, Hello, PeerRole, RunningCopy
 
 
@@ -41,7 +41,7 @@ def test_which_start_is_probed(theirs, address, is_linked, expected):
     ],
 )
 def test_which_process_keeps_another_out(running, expected):
-    assert keeps_out(running, started(3, 2, 1), KNOWN) is expected
+    assert must_refuse(running, started(3, 2, 1), KNOWN) is expected
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from bankd.pb import ledger_pb2
 from bankd.server.auth.callers import Caller, Callers, hash_token, make_token
 from bankd.server.auth.limits import Rates
 from bankd.server.auth.roles import Rights, Role
-from bankd.server.node.io.receiver import HUSHED_S_MAX
+from bankd.server.node.io.receiver import DEFERRED_S_MAX
 from bankd.server.node.io.sender import FrameSender
 from bankd.server.node.replica_driver.node import Node
 from bankd.testing.in_process.world import CLUSTER
@@ -268,13 +268,13 @@ async def test_read_does_not_wait_for_followers_that_leave_a_burst_waiting(world
         world.hosts[follower].process.block()
     connections = await workers.send(TRANSFERS, [pay(f"t{number}") for number in range(3)])
     await trio.sleep(0.001)
-    assert workers.node.receiver._is_hushed
-    with trio.fail_after(2 * HUSHED_S_MAX):
+    assert workers.node.receiver._defers_clients
+    with trio.fail_after(2 * DEFERRED_S_MAX):
         await reader.call(Method.GET_BALANCE, encode_get_balance("a", Stale()))
     for follower in world.followers():
         await world.hosts[follower].process.resume()
     assert reasons([await connection.receive() for connection in connections]) == ["ok"] * 3
-    assert not workers.node.receiver._is_hushed
+    assert not workers.node.receiver._defers_clients
 
 
 @pytest.mark.slow
