@@ -1,5 +1,8 @@
 """Merge the requests of several calls into one, a *bundle*, and split its response (see `core/ledger/bundles.py`).
 
+Bundling spreads the fixed cost of a request over many small concurrent calls. `read_part` says whether a call can be
+bundled, `join_parts` builds the bundle, and the `*_answers` functions make the response to each call.
+
 protobuf parses two concatenated requests as one request with the rows of both. So batches of one transfer, and
 requests with one transaction, are joined without being decoded. But requests are untrusted, and no byte of one call may
 become part of another call's row. So a request is joined only if
@@ -40,22 +43,23 @@ BUNDLED_BYTES_MAX: Final = 1024  # of one call's request; a transfer with the lo
 # What a call adds to a bundle: the bytes of its request, the row of a Transfer, or the account of a GetBalance.
 Part = Any
 
-# A global is faster than a member of an enum.
+# Aliases for the hot path: looking up a global is faster than looking up an enum member.
 _TRANSFER, _TRANSFERS, _TRANSACTIONS = Method.TRANSFER, Method.SUBMIT_TRANSFERS, Method.SUBMIT_TRANSACTIONS
 _BALANCE: Final = Method.GET_BALANCE
 
 # A shape is the tags of a request's fields. Each of these tags is one byte, and says that a length follows.
 _ONE_TRANSACTION: Final = frozenset({bytes_tag(SubmitTransactionsRequest.TRANSACTIONS_FIELD_NUMBER)})
-_ONE_TRANSFER: Final = frozenset(
+_ONE_TRANSFER_SHAPES: Final = frozenset(
     b"".join(bytes_tag(column.number) for column in (*REQUIRED, *optional))
     for count in range(len(OPTIONAL) + 1)
     for optional in combinations(OPTIONAL, count)
 )
 _FIELDS_MAX: Final = len(REQUIRED) + len(OPTIONAL)
 [_AMOUNTS] = bytes_tag(SubmitTransfersRequest.AMOUNTS_FIELD_NUMBER)
-_CONTINUED: Final = bytes(range(0x80, 0x100))  # the bytes of a varint that are not its last one
+_CONTINUATION_BYTES: Final = bytes(range(0x80, 0x100))  # the bytes of a varint that are not its last one
 
 _ROW: Final = attrgetter("client_tx_id.id", "from.id", "to.id", "amount", *BY_NAME)
+# A bundle of balance reads sends this placeholder, so that all its calls share one linearizable read.
 _ANY_BALANCE: Final = encode_get_balance(SHARED_READ.account, Linearizable())
 
 
@@ -64,7 +68,7 @@ def read_part(method: int, body: bytes) -> tuple[bytes, Part] | None:
     if len(body) > BUNDLED_BYTES_MAX:
         return None
     if method == _TRANSFERS:
-        return (shape, body) if (shape := _read_shape(body)) in _ONE_TRANSFER else None
+        return (shape, body) if (shape := _read_shape(body)) in _ONE_TRANSFER_SHAPES else None
     if method == _TRANSACTIONS:
         return (shape, body) if (shape := _read_shape(body)) in _ONE_TRANSACTION else None
     try:
@@ -90,8 +94,10 @@ def _read_shape(body: bytes) -> bytes:
         if length >= 0x80 and offset < size:
             length += (body[offset] << 7) - 0x80
             offset += 1
-        if tag == _AMOUNTS and len(body[offset : offset + length].lstrip(_CONTINUED)) != 1:
-            return b""  # This column is packed: its one field may have several amounts, or none.
+        # Amounts are a packed field, which may hold any number of varints. It holds exactly one if a single byte is
+        # left after the leading continuation bytes.
+        if tag == _AMOUNTS and len(body[offset : offset + length].lstrip(_CONTINUATION_BYTES)) != 1:
+            return b""
         tags.append(tag)
         offset += length
     return bytes(tags) if offset == size else b""
@@ -106,6 +112,7 @@ def _read_transfer(body: bytes) -> tuple[bytes, Part] | None:
 
 
 def _read_balance(body: bytes) -> tuple[bytes, Part] | None:
+    """Parse a GetBalance request into its account. Return None unless the read is linearizable."""
     request = GetBalanceRequest.FromString(body)
     return (b"", request.account.id) if not request.HasField("read") or request.read.mode == LINEARIZABLE else None
 
@@ -118,7 +125,7 @@ def join_parts(method: int, parts: Sequence[Part]) -> tuple[int, bytes]:
 
 
 def write_answers(method: int, write: Write, done: TransfersDone | TransactionsDone) -> Sequence[bytes | Refusal]:
-    """Return the answer to each call of this method that was joined into `write`."""
+    """Return the answer to each call that was joined into `write`. `done` is the outcome of the whole bundle."""
     command = write.command
     outcomes: Sequence[TransfersDone | TransactionsDone]
     if isinstance(done, TransactionsDone):
@@ -168,5 +175,5 @@ def transaction_answers(requests: Sequence[bytes], answer: bytes) -> list[bytes]
 def _codes_in(request: bytes) -> list[str]:
     """Return the currencies that the legs of a valid request name, each once and in their order."""
     [transaction] = SubmitTransactionsRequest.FromString(request).transactions
-    steps = [getattr(leg, leg.WhichOneof("kind") or "", None) for leg in transaction.legs]
-    return [*{getattr(step, "currency", ""): None for step in steps}]
+    leg_bodies = [getattr(leg, leg.WhichOneof("kind") or "", None) for leg in transaction.legs]
+    return [*{getattr(step, "currency", ""): None for step in leg_bodies}]

@@ -1,6 +1,7 @@
 """Convert between a value and a protobuf message whose fields have the same names as its attributes.
 
-The annotation of an attribute and the descriptor of its field say how it is converted:
+A *value* is an instance of an attrs class. The annotation of an attribute and the descriptor of its field say how the
+attribute is converted:
 
 | attribute | field |
 |---|---|
@@ -37,7 +38,7 @@ _DECIMAL: Final = r"-?[0-9]{1,40}"
 
 
 class Conversion(NamedTuple):
-    """How one part of a value goes into a message, and comes back. None leaves it as it is."""
+    """The functions that turn an attribute into a field (`write`), and back (`read`). None means no conversion."""
 
     write: Callable[[Any], Any] | None = None
     read: Callable[[Any], Any] | None = None
@@ -64,15 +65,16 @@ class Converter(Generic[V, M]):
         fields: Mapping[str, Any] = message_class.DESCRIPTOR.fields_by_name
         for attribute in attrs.fields(value_class):  # type: ignore[arg-type]
             if (field := fields.get(renamed.get(attribute.name, attribute.name))) is not None:
-                self._writers[field.name], self._readers[attribute.name] = _pair(attribute, field, by_hand)
+                self._writers[field.name], self._readers[attribute.name] = _field_converters(attribute, field, by_hand)
         self._with_presence = {name for name, field in fields.items() if field.has_presence}
-        self.other_fields = fields.keys() - self._writers.keys()  # of the message, without an attribute
+        self.other_fields = fields.keys() - self._writers.keys()  # the fields of the message that have no attribute
 
     def to_message(self, value: V, **given: Any) -> M:
         """Make the message. `given` has the fields that no attribute has, and any that the caller converts itself."""
         assert given.keys() >= self.other_fields, f"{self.message_class.__name__} lacks some of {self.other_fields}"
         for name, write in self._writers.items():
-            # protobuf takes time for each argument, and most fields of a query are empty.
+            # Omit empty fields unless their presence matters. Each argument costs protobuf time, and most fields of a
+            # query are empty.
             if name not in given and (part := write(value)) is not None and (name in self._with_presence or part):
                 given[name] = part
         return self.message_class(**given)
@@ -98,7 +100,7 @@ def to_value(value_class: type[V], message: Message, **given: Any) -> V:
     return value
 
 
-def _pair(
+def _field_converters(
     attribute: "attrs.Attribute[Any]", field: FieldDescriptor, by_hand: Mapping[type, Conversion]
 ) -> tuple[Callable[[Any], Any], Callable[[Any], Any]]:
     """Return the function that makes the field from a value, and the one that makes the attribute from a message."""
@@ -122,6 +124,7 @@ def _pair(
 
 
 def _conversion(kind: Any, default: object, field: FieldDescriptor, by_hand: Mapping[type, Conversion]) -> Conversion:
+    """Choose the conversion for an attribute of the type `kind`, by the table in the module's docstring."""
     inner = field.message_type
     if field.is_repeated and _is_map(field):
         if kind is str:
@@ -130,19 +133,23 @@ def _conversion(kind: Any, default: object, field: FieldDescriptor, by_hand: Map
     if kind is int and field.type == field.TYPE_STRING:
         return Conversion(lambda number: "" if number == default else str(number), partial(_read_decimal, default))
     if not field.is_repeated:
-        return _of_message(kind, inner, by_hand)
-    write, read = _of_message(next(iter(get_args(kind)), None), inner, by_hand)
+        return _message_conversion(kind, inner, by_hand)
+    write, read = _message_conversion(next(iter(get_args(kind)), None), inner, by_hand)
     if write is None or read is None:
         return Conversion(None, tuple)
     return Conversion(partial(map, write), lambda items: tuple(map(read, items)))
 
 
 def _is_map(field: Any) -> bool:
-    """Whether a field is a map. The descriptor's options would load a module that slows every client's start."""
+    """Return whether a field is a map, by looking at an empty message.
+
+    The descriptor's options say so, too, but reading them loads a module that slows every client's start.
+    """
     return isinstance(getattr(GetMessageClass(field.containing_type)(), field.name), Mapping)
 
 
-def _of_message(kind: Any, descriptor: Any, by_hand: Mapping[type, Conversion]) -> Conversion:
+def _message_conversion(kind: Any, descriptor: Any, by_hand: Mapping[type, Conversion]) -> Conversion:
+    """Return the conversion for one nested message. `descriptor` is None for a scalar, which needs none."""
     if descriptor is None:
         return Conversion()
     if (message_class := GetMessageClass(descriptor)) in by_hand or not attrs.has(kind):

@@ -50,7 +50,8 @@ OUTCOME_BYTES: Final = 32  # the size of most outcomes of a transaction
 # A batch is about this many times larger than its answer, which takes one byte for a row, or more if it is refused.
 WRITE_SHRINKS: Final = 16
 
-_ONLY_TRANSFERS: Final = (LegKind.TRANSFER,)  # a node without other kinds of rows may ignore this condition
+# A filter for these kinds needs no feature: an older node ignores the filter, but has only transfers anyway.
+_ONLY_TRANSFERS: Final = (LegKind.TRANSFER,)
 _DESCRIPTORS: Final[Mapping[str, MethodDescriptor]] = {
     method.name.upper(): method
     for file in (bank_pb2, ledger_pb2, cluster_pb2)
@@ -80,15 +81,16 @@ class Rpc:
       encode: the same for the answer.
       checks: the function that validates each attribute of `request`, in the order in which they run.
       complete: adds to a read whatever is not a plain field, such as the position in its page token.
-      is_slow: says whether a read takes so long that the age of its answer says too little. A bounded read is then
-        linearizable.
+      is_slow: says whether a read takes so long that no bound on its staleness can be promised. The node then serves
+        a bounded read as a linearizable one.
       has_rows: the request may be long, and has size limits of its own. All other requests must be short.
       needs_leader: a follower forwards the call. This is true for every write.
       answer_bytes: about how long the answer is, or a function that says so for a decoded request.
       feature: what a node must announce to get this call.
       later_fields: maps a feature to the attributes that need it, separated by spaces. Older nodes ignore these.
       nested_features: returns the features that are needed by newer fields nested in the attributes of a request.
-      tenant_fields: the attributes of `request` that a caller with read prefixes may set. None denies it the call.
+      tenant_fields: the attributes of `request` that a tenant may set, separated by spaces. None denies tenants the
+        call. "" allows a call that has no such attributes.
       is_shown_whole: the answer has only what the query has selected, or what all callers share. Any other answer
         reaches a tenant only if `bankd/server/auth/tenants.py` filters it.
     """
@@ -160,7 +162,7 @@ def load_function(name: str) -> Any:
     return getattr(import_module(f"bankd.wire.{module}"), function)
 
 
-def _of_write(write: Any) -> int:
+def _write_answer_bytes(write: Any) -> int:
     return ANSWER_BYTES + len(write.raw) // WRITE_SHRINKS
 
 
@@ -180,7 +182,7 @@ _ROWS: Final = (
         Access.WRITE,
         decode="requests.decode_create_account",
         encode="responses.encode_account_created",
-        answer_bytes=_of_write,
+        answer_bytes=_write_answer_bytes,
         tenant_fields="",
     ),
     Rpc(
@@ -188,7 +190,7 @@ _ROWS: Final = (
         Access.WRITE,
         decode="requests.decode_transfer",
         encode="responses.encode_transfer",
-        answer_bytes=_of_write,
+        answer_bytes=_write_answer_bytes,
         tenant_fields="",
     ),
     Rpc(
@@ -197,7 +199,7 @@ _ROWS: Final = (
         decode="requests.decode_submit_transfers",
         encode="responses.encode_transfers",
         has_rows=True,
-        answer_bytes=_of_write,
+        answer_bytes=_write_answer_bytes,
         tenant_fields="",
     ),
     Rpc(
@@ -242,7 +244,7 @@ _ROWS: Final = (
         checks={"limit": reads.page_of("accounts"), "after": reads.check_after_account, **reads.SELECTION_CHECKS},
         is_slow=lambda query: bool(query.at_ns),
         answer_bytes=_page_answer_bytes(ACCOUNT_BYTES),
-        # The answer shows whether `at_index` was ignored.
+        # `at_index` needs no feature, because the response shows whether an older node has ignored it.
         later_fields={Feature.TRANSACTIONS: "prefix labels at_ns", Feature.EXPIRES_BEFORE: "expires_before_ns"},
         tenant_fields="after limit system at_index at_ns prefix labels expires_before_ns within",
         is_shown_whole=True,
@@ -421,7 +423,7 @@ _ROWS: Final = (
     ),
     Rpc(
         Method.DRY_RUN,
-        Access.READ,  # it shows nothing that reads do not show, and says whether the real calls would be denied
+        Access.READ,  # It reveals no more than reads do, and says whether the real calls would be denied.
         queries.DryRun,
         queries.DryRunDone,
         decode="requests.decode_dry_run_request",

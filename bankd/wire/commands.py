@@ -17,6 +17,7 @@ from bankd.types import AccountId, TxId
 
 Signed = SubmitTransfers | SubmitTransactions  # a command whose rows record their caller
 
+# The request's repeated field for each column.
 _PLURALS: Final = tuple(column.plural for column in (*REQUIRED, *OPTIONAL))
 
 
@@ -48,12 +49,16 @@ def submit_transfers(request: ledger_pb2.SubmitTransfersRequest) -> SubmitTransf
         request.sources[:],  # type: ignore[arg-type]
         request.targets[:],  # type: ignore[arg-type]
         request.amounts[:],
+        # Keep an optional column only if some row has a value in it.
         {column.name: values for column in OPTIONAL if any(values := getattr(request, column.plural, ())[:])},
     )
 
 
 def with_origin(command: Signed, origin: entry_pb2.Origin) -> Signed:
-    """Return the command with its origin applied: the caller's name and restrictions (peers/origins.py, K34)."""
+    """Return the command with its *origin* applied, which the node that authorized the caller has added (K34).
+
+    The origin has the caller's name, and `unforced`: the accounts whose rules this caller may not skip with `force`.
+    """
     if isinstance(command, SubmitTransactions):
         return SubmitTransactions(command.transactions, origin.caller, frozenset(map(AccountId, origin.unforced[:])))
     if not (caller := origin.caller):

@@ -5,7 +5,10 @@ the callers of this module pass in. A long dry run takes several requests, so th
 the client sends it back with the next request. This module encodes these *carried* values. Because they come from a
 client, it validates every property that the ledger relies on.
 
-The fields of a `Part` have the names of the methods, in lower case.
+The state is a map with one key for each account, history row, hold or account opening. A request lists in `keep` the
+keys that later requests will need. An `Excerpt` is the decoded state: a partial copy of the ledger.
+
+Each call and each answer travels in a protobuf `Part`, whose fields are named after the methods, in lower case.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
@@ -84,6 +87,7 @@ VALUE_BYTES_MAX: Final = 4096  # of a carried account, row, hold or request; the
 
 _CURRENCY_BYTES_MAX: Final = 32  # per currency in a carried value
 _COUNT_MAX: Final = 2**61  # of payments and of holds in a run; never reached, and far enough below 64 bits
+# The counters of one velocity limit: all fields of `Usage` but the limit itself.
 _USED_FIGURES: Final = len(Usage._fields) - 1
 _HOLD_FIELDS: Final = tuple(name for name in OpenHold._fields if name not in ("hold_id", "source", "target"))
 _NUMBER_COLUMNS: Final = frozenset(name for name, column in STORED.items() if column.kind.is_number)
@@ -110,7 +114,7 @@ def decode_dry_run(request: pb.Request, read_call: Callable[[Method, bytes], Wri
     if len(request.calls) > DRY_RUN_CALLS_MAX or max(len(request.keep), len(request.carried)) > DRY_RUN_KEYS_MAX:
         return _TOO_LARGE
     commands: list[Write] = []
-    weight_left = BATCH_TRANSFERS_MAX
+    weight_left = BATCH_TRANSFERS_MAX  # A call's weight is its cost, counted in transfers.
     for call in request.calls:
         if (field := call.WhichOneof("body")) is None:
             raise ProtocolError("a call of this dry run is empty, or of a kind that this node does not know")
@@ -153,7 +157,7 @@ def encode_dry_request(
 class DryResponse(NamedTuple):
     answers: list[bytes | RequestConflict]  # the body of each real answer
     log_index: LogIndex
-    is_denied: bool
+    is_denied: bool  # The caller lacks the permission to make one of the calls for real.
     carried: Mapping[str, bytes]
 
 
@@ -196,17 +200,17 @@ def _decode_carried(values: Mapping[str, bytes]) -> Excerpt:
     codes = {"", *[currency.code for currency in currencies]}
     names = Names.of_keys(values)
 
-    def parsed(message_class: Any, key: str, ids: Iterable[Any]) -> Iterator[tuple[Any, Any]]:
+    def parsed(message_class: Any, key_prefix: str, ids: Iterable[Any]) -> Iterator[tuple[Any, Any]]:
         for id_ in ids:
-            _require(len(value := values[key + id_]) <= VALUE_BYTES_MAX)
+            _require(len(value := values[key_prefix + id_]) <= VALUE_BYTES_MAX)
             yield id_, parse(message_class, value)
 
     return Excerpt(
         currencies,
-        {id_: _decode_account(one, codes) for id_, one in parsed(pb.Account, ACCOUNT_KEY, names.accounts)},
-        {id_: _decode_row(id_, one) for id_, one in parsed(pb.Row, ROW_KEY, names.rows)},
-        {id_: _decode_opening(one) for id_, one in parsed(pb.Opening, REQUEST_KEY, names.requests)},
-        {id_: _decode_hold(id_, one) for id_, one in parsed(pb.Hold, HOLD_KEY, names.holds)},
+        {id_: _decode_account(message, codes) for id_, message in parsed(pb.Account, ACCOUNT_KEY, names.accounts)},
+        {id_: _decode_row(id_, message) for id_, message in parsed(pb.Row, ROW_KEY, names.rows)},
+        {id_: _decode_opening(message) for id_, message in parsed(pb.Opening, REQUEST_KEY, names.requests)},
+        {id_: _decode_hold(id_, message) for id_, message in parsed(pb.Hold, HOLD_KEY, names.holds)},
         totals,
     )
 
@@ -239,7 +243,7 @@ def _decode_currencies(value: bytes) -> tuple[tuple[Currency, ...], Totals]:
 
 
 def _encode_account(account: AccountCopy) -> bytes:
-    message = pb.Account()  # with keywords it takes twice as long
+    message = pb.Account()  # Assigning fields is twice as fast as passing them to the constructor.
     message.balance, message.currency, bounds, message.labels, held, incoming, usages = account
     if bounds is not DEFAULT_BOUNDS:
         message.floor, message.ceiling, message.state = bounds.floor, bounds.ceiling, bounds.state
@@ -255,13 +259,14 @@ def _encode_account(account: AccountCopy) -> bytes:
 
 def _decode_account(message: pb.Account, codes: Container[str]) -> AccountCopy:
     _require(message.currency in codes)
-    _require(message.labels.count(PAIR_END) < LABELS_MAX)  # each update of the account goes through all pairs
+    _require(message.labels.count(PAIR_END) < LABELS_MAX)  # Bound the work: each account update scans all labels.
     bounds = DEFAULT_BOUNDS
     if message.state:
         state = known(_STATES, message.state, "carried state")
         bounds = make_bounds(message.floor, message.ceiling, state, decode_spend_until(message))
     balance, held, incoming = message.balance, message.held, message.incoming
-    _require(0 <= held <= balance - BALANCE_MIN and 0 <= incoming <= BALANCE_MAX - balance)  # so captures fit (K28)
+    # Capturing all holds must not take the balance outside 64 bits (K28).
+    _require(0 <= held <= balance - BALANCE_MIN and 0 <= incoming <= BALANCE_MAX - balance)
     usages = _decode_usages(message.limits, list(message.used)) if message.limits else ()
     return balance, message.currency, bounds, message.labels, held, incoming, usages
 
@@ -269,7 +274,7 @@ def _decode_account(message: pb.Account, codes: Container[str]) -> AccountCopy:
 def _decode_usages(packed: str, used: Sequence[int]) -> tuple[Usage, ...]:
     _require(are_limits(packed) and len(used) == _USED_FIGURES * len(unpack_limits(packed)))
     # `used` is flat: it has _USED_FIGURES counters for the first limit, then for the second, and so on.
-    columns = [used[place::_USED_FIGURES] for place in range(_USED_FIGURES)]
+    columns = [used[offset::_USED_FIGURES] for offset in range(_USED_FIGURES)]
     usages = tuple(map(Usage, unpack_limits(packed), *columns))
     _require(all(usage.amount <= BALANCE_MAX and usage.payments <= _COUNT_MAX for usage in usages))
     return usages
@@ -284,6 +289,7 @@ def _decode_hold(hold_id: TxId, message: pb.Hold) -> HoldCopy | None:
     """Decode a carried hold, or return None if it has ended. The partial ledger checks it against its accounts."""
     if not message.held:
         return None
+    # A carried hold names its accounts by id. The zeros are placeholders for the ledger's account numbers.
     hold = OpenHold(hold_id, source=0, target=0, **{name: getattr(message, name) for name in _HOLD_FIELDS})
     _require(hold.held > 0 <= hold.captured and hold.held + hold.captured <= hold.amount)
     _require(hold.parts <= HOLD_PARTS_MAX and hold.extensions <= HOLD_EXTENSIONS_MAX)
@@ -316,7 +322,7 @@ def _decode_row(tx_id: TxId, message: pb.Row) -> RecordedRow:
     _require(_TEXT_COLUMNS.issuperset(texts) and _NUMBER_COLUMNS.issuperset(numbers))
     _require(0 <= message.reversed <= message.amount)
     _require(values.get("kind") != LegKind.CURRENCY or values.keys() >= {"currency", "exponent"})
-    _require("exceeded" not in values or is_use(values["exceeded"]))  # an answer repeats it
+    _require("exceeded" not in values or is_use(values["exceeded"]))  # A response may decode this velocity limit again.
     reason = known(_REASONS, message.reason, "carried reason")
     record = TransferRecord(
         tx_id,

@@ -8,6 +8,9 @@ see the client's original bytes, including fields that this release does not kno
 Reading never fails (K14). A body that is committed cannot be rejected, so anything that is not a command becomes
 `Unreadable`, on every node alike. Only a version that this release cannot read stops the node, since the entry may be
 valid for a newer release. An entry is parsed with the schema of its own cluster version (`schemas`).
+
+The *cluster version* is the log format that all members have agreed to use (core/versions.py). `SealedBatch` is a
+second schema for the bytes of a CommandBatch, which leaves each command encoded.
 """
 
 from collections.abc import Iterable, Mapping
@@ -78,7 +81,7 @@ def parse_wrapped(wrapped: bytes, version: int) -> pb.Command:
 
 
 def decode_batch(body: bytes, version_max: int = CLUSTER_VERSION_NEWEST) -> DecodedBatch:
-    """Read the body of a COMMANDS entry; one command for each that was wrapped. `version_max`: see `core.versions`.
+    """Decode the body of a COMMANDS entry. `version_max` is the newest cluster version that this node can read.
 
     Raises UnknownEntryVersion: the node must stop before it applies this entry.
     """
@@ -99,7 +102,7 @@ def has_command(entry_type: int, body: bytes) -> bool:
     try:
         return entry_type == EntryType.COMMANDS and bool(pb.SealedBatch.FromString(body).commands)
     except DecodeError:
-        return True
+        return True  # `decode_batch` makes one `Unreadable` command of such a body.
 
 
 def time_of_batch(body: bytes) -> TimeNs:
@@ -117,7 +120,7 @@ def _decode_one_by_one(body: bytes, version_max: int) -> DecodedBatch:
     except DecodeError:
         return DecodedBatch(TimeNs(0), [Unreadable()])
     _check_version(batch.version, version_max)
-    commands = [_sealed_command(one, batch.version) for one in batch.commands]
+    commands = [_decode_one_command(one, batch.version) for one in batch.commands]
     return DecodedBatch(TimeNs(batch.time_ns), commands, batch.version)
 
 
@@ -126,9 +129,9 @@ def _check_version(version: int, version_max: int) -> None:
         raise UnknownEntryVersion(unreadable_version(version, version_max))
 
 
-def _sealed_command(sealed: bytes, version: int) -> Command:
+def _decode_one_command(encoded: bytes, version: int) -> Command:
     try:
-        return _command(parse_wrapped(bytes_field(_BATCH_TAG, sealed), version), version)
+        return _command(parse_wrapped(bytes_field(_BATCH_TAG, encoded), version), version)
     except ProtocolError:
         return Unreadable()
 
@@ -156,6 +159,8 @@ def encode_configuration(configuration: Configuration, addresses: Mapping[NodeId
     Cluster version 1 is omitted, because the releases of that version did not write the field.
     """
     directory_ids = dict(configuration.directory_ids)
+    # Removed members keep their entry, so that they cannot return with the same data directory. The protobuf field for
+    # a directory id is called `incarnation`.
     former = sorted(directory_ids.keys() - configuration.members)
 
     def members(node_ids: Iterable[NodeId]) -> list[pb.Member]:
@@ -185,11 +190,11 @@ def decode_configuration(body: bytes, *, has_version: bool = True) -> tuple[Conf
     if not message.voters or not all(member.node_id for member in members):
         raise ProtocolError("a configuration without voters, or a member without an id")
 
-    def ids(some: Iterable[pb.Member]) -> frozenset[NodeId]:
-        return frozenset(NodeId(member.node_id) for member in some)
+    def ids(group: Iterable[pb.Member]) -> frozenset[NodeId]:
+        return frozenset(NodeId(member.node_id) for member in group)
 
-    known = (one for one in (*members, *message.former) if one.incarnation)
-    directory_ids = frozenset((NodeId(one.node_id), DirectoryId(one.incarnation)) for one in known)
+    with_directory_id = (one for one in (*members, *message.former) if one.incarnation)
+    directory_ids = frozenset((NodeId(one.node_id), DirectoryId(one.incarnation)) for one in with_directory_id)
     configuration = Configuration(
         ids(message.voters),
         ids(message.voters_outgoing),

@@ -6,6 +6,11 @@ CPU time. The decoders return None for any other answer, and leave it to protobu
 
 The `encode_fast_` functions also test their arguments. They accept only what is certainly valid, and return None for
 anything else. So their tests may be stricter than those of `core.ledger.validation`, but never more lenient.
+
+On the wire, a number is a tag and a varint. A string or a nested message is a tag, a length and the content. Most
+constants below are such tags, named after their fields. The others are templates for `%`, in which `%c` takes a length
+of one byte and `%b` takes the content. A nested field adds its tag and its length to the size of the outer message,
+which is the `+ 2` in several places.
 """
 
 from collections.abc import Mapping, Sequence
@@ -31,7 +36,8 @@ from bankd.wire.transactions import WriteResponse
 
 Committed = tuple[int, int, Mapping[str, int]]  # an entry's index and time, and the exponents of the named currencies
 
-SHORT_BYTES_MAX: Final = 123  # of an id: its length, and that of a message around it, then take a byte each
+# The longest id for the templates. Its length, and that of a message around it, then take one byte each.
+SHORT_BYTES_MAX: Final = 123
 TRANSFER_TEXTS: Final = ("memo", "reference", "reverses", "currency")  # the columns that `encode_fast_transfer` knows
 _LEGS_MAX: Final = 16
 _LENGTHS: Final = [varint(size) for size in range(max(MEMO_BYTES_MAX, REFERENCE_BYTES_MAX) + 1)]
@@ -40,7 +46,7 @@ _VARINT_BYTES_MAX: Final = 9  # 63 bits: a longer one is a negative number, or t
 
 # A template for `%` with a tag, a length (%c) and the content (%b) for each field. A packed column with one number is
 # encoded like a string.
-_TRANSFER: Final = b"%c%b".join(
+_TRANSFER_TEMPLATE: Final = b"%c%b".join(
     [
         bytes_tag(SubmitTransfersRequest.CLIENT_TX_IDS_FIELD_NUMBER),
         bytes_tag(SubmitTransfersRequest.SOURCES_FIELD_NUMBER),
@@ -56,7 +62,7 @@ _COMMITTED: Final = bytes_field(
     bytes_tag(SubmitTransfersResponse.OUTCOMES_FIELD_NUMBER), bytes([TransferStatus.COMMITTED_OK])
 )
 
-_BALANCE_OF: Final = b"%b%%c%b%%c%%b%b" % (
+_BALANCE_TEMPLATE: Final = b"%b%%c%b%%c%%b%b" % (
     bytes_tag(GetBalanceRequest.ACCOUNT_FIELD_NUMBER),
     bytes_tag(AccountId.ID_FIELD_NUMBER),
     bytes_field(bytes_tag(GetBalanceRequest.READ_FIELD_NUMBER), ReadOptions().SerializeToString()),  # linearizable
@@ -66,16 +72,17 @@ _READ_INDEX: Final = varint_tag(GetBalanceResponse.INDEX_FIELD_NUMBER)
 _AVAILABLE: Final = varint_tag(GetBalanceResponse.AVAILABLE_FIELD_NUMBER)
 
 _TRANSACTIONS: Final = bytes_tag(ledger_pb2.SubmitTransactionsRequest.TRANSACTIONS_FIELD_NUMBER)
-_TRANSACTION: Final = b"%b%%c%%b%%b" % bytes_tag(ledger_pb2.Transaction.TX_ID_FIELD_NUMBER)
-_FIELDS: Final = ledger_pb2.CaptureLeg  # the other kinds have the same numbers, as far as they have the fields
-_SOURCE, _TARGET = bytes_tag(_FIELDS.SOURCE_FIELD_NUMBER), bytes_tag(_FIELDS.TARGET_FIELD_NUMBER)
-_ACCOUNTS: Final = b"%b%%c%%b%b%%c%%b" % (_SOURCE, _TARGET)
-_AMOUNT: Final = varint_tag(_FIELDS.AMOUNT_FIELD_NUMBER)
-_CURRENCY: Final = bytes_tag(_FIELDS.CURRENCY_FIELD_NUMBER)
-_HOLD: Final = bytes_tag(_FIELDS.HOLD_FIELD_NUMBER)
-_REST: Final = _FIELDS(rest=True).SerializeToString()
+_TRANSACTION_TEMPLATE: Final = b"%b%%c%%b%%b" % bytes_tag(ledger_pb2.Transaction.TX_ID_FIELD_NUMBER)
+# Transfer and hold legs use the same numbers for the fields that they share with a capture.
+_LEG_MESSAGE: Final = ledger_pb2.CaptureLeg
+_SOURCE, _TARGET = bytes_tag(_LEG_MESSAGE.SOURCE_FIELD_NUMBER), bytes_tag(_LEG_MESSAGE.TARGET_FIELD_NUMBER)
+_ACCOUNTS_TEMPLATE: Final = b"%b%%c%%b%b%%c%%b" % (_SOURCE, _TARGET)
+_AMOUNT: Final = varint_tag(_LEG_MESSAGE.AMOUNT_FIELD_NUMBER)
+_CURRENCY: Final = bytes_tag(_LEG_MESSAGE.CURRENCY_FIELD_NUMBER)
+_HOLD: Final = bytes_tag(_LEG_MESSAGE.HOLD_FIELD_NUMBER)
+_REST: Final = _LEG_MESSAGE(rest=True).SerializeToString()  # the flag that captures all that is left of a hold
 _LEGS: Final = bytes_tag(ledger_pb2.Transaction.LEGS_FIELD_NUMBER)
-_NOTES: Final = {
+_TEXT_TAGS: Final = {
     name: bytes_tag(ledger_pb2.Transaction.DESCRIPTOR.fields_by_name[name].number)
     for name in ("memo", "reference", "value_date")
 }
@@ -83,13 +90,13 @@ _OUTCOME: Final = bytes_tag(SubmitTransactionsResponse.OUTCOMES_FIELD_NUMBER)
 _OK_OUTCOME: Final = TransactionOutcome(status=COMMITTED_OK).SerializeToString()
 _OK_AT_INDEX: Final = _OK_OUTCOME + varint_tag(TransactionOutcome.INDEX_FIELD_NUMBER)
 _OUTCOME_TIME: Final = fixed64_tag(TransactionOutcome.TIME_NS_FIELD_NUMBER)
-_KINDS: Final = {
+_KIND_TAGS: Final = {
     kind: bytes_tag(ledger_pb2.Leg.DESCRIPTOR.fields_by_name[kind].number)
     for kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE)
 }
 _TRANSFER_KIND: Final = LegKind.TRANSFER  # A global is faster than a member of an enum.
 # The lengths of the leg and of the transfer in it, the two accounts, and the amount with the fields after it.
-_TRANSFER_LEG: Final = _LEGS + b"%c" + _KINDS[_TRANSFER_KIND] + b"%c" + _ACCOUNTS + _AMOUNT + b"%b"
+_TRANSFER_LEG: Final = _LEGS + b"%c" + _KIND_TAGS[_TRANSFER_KIND] + b"%c" + _ACCOUNTS_TEMPLATE + _AMOUNT + b"%b"
 _TRANSFER_LEG_BYTES: Final = len(_SOURCE + _TARGET + _AMOUNT) + 2  # the tags and the lengths within the transfer
 
 
@@ -116,7 +123,7 @@ def encode_fast_transfer(
         or len(raw_reverses) > ID_BYTES_MAX
     ):
         return None
-    body = _TRANSFER % (len(raw_id), raw_id, len(payer), payer, len(payee), payee, len(raw_amount), raw_amount)
+    body = _TRANSFER_TEMPLATE % (len(raw_id), raw_id, len(payer), payer, len(payee), payee, len(raw_amount), raw_amount)
     if raw_memo:
         body += _MEMOS + _LENGTHS[len(raw_memo)] + raw_memo
     if raw_reference:
@@ -142,10 +149,10 @@ def encode_fast_transaction(tx_id: str, legs: Sequence[Leg], memo: str, referenc
             return None
         fields += field
     if raw_memo:
-        fields += _NOTES["memo"] + _LENGTHS[len(raw_memo)] + raw_memo
+        fields += _TEXT_TAGS["memo"] + _LENGTHS[len(raw_memo)] + raw_memo
     if raw_reference:
-        fields += _NOTES["reference"] + _LENGTHS[len(raw_reference)] + raw_reference
-    return bytes_field(_TRANSACTIONS, _TRANSACTION % (len(raw_id), raw_id, fields))
+        fields += _TEXT_TAGS["reference"] + _LENGTHS[len(raw_reference)] + raw_reference
+    return bytes_field(_TRANSACTIONS, _TRANSACTION_TEMPLATE % (len(raw_id), raw_id, fields))
 
 
 def _transfer_leg(leg: Leg) -> bytes | None:
@@ -184,7 +191,10 @@ def _currency_field(tag: bytes, code: str) -> bytes | None:
 
 
 def decode_committed(body: bytes) -> Committed | None:
-    """Decode the answer to one transfer that has just taken effect."""
+    """Decode the answer to one transfer that has just taken effect.
+
+    The expected fields are the log index (a varint), the time (8 bytes), the outcome COMMITTED_OK, and any currencies.
+    """
     if not body.startswith(_INDEX):
         return None
     index, end = _read_varint(body, 1)
@@ -197,7 +207,10 @@ def decode_committed(body: bytes) -> Committed | None:
 
 
 def decode_committed_transaction(body: bytes) -> Committed | None:
-    """Decode the answer to one transaction that has just taken effect, with the amounts that it named."""
+    """Decode the answer to one transaction that has just taken effect, with the amounts that it named.
+
+    The expected fields are one outcome, with only the status OK, the log index and the time, and then any currencies.
+    """
     if not (body.startswith(_OUTCOME) and body.startswith(_OK_AT_INDEX, 2)):
         return None
     index, end = _read_varint(body, 2 + len(_OK_AT_INDEX))
@@ -227,11 +240,14 @@ def _exponents(response: WriteResponse, rest: bytes) -> Mapping[str, int] | None
 
 
 def encode_checked_transaction(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -> bytes:
-    """Return the request for one transaction that `leg_validation.fits_fast_path` has accepted."""
+    """Return the request for one transaction that `leg_validation.fits_fast_path` has accepted.
+
+    `notes` has the transaction's memo, reference and value date, if they are set.
+    """
     encoded = b""
     for leg in legs:
         source, target = leg.source.encode(), leg.target.encode()
-        leg_fields = _ACCOUNTS % (len(source), source, len(target), target)
+        leg_fields = _ACCOUNTS_TEMPLATE % (len(source), source, len(target), target)
         if leg.amount:
             leg_fields += _AMOUNT + varint(leg.amount)
         if values := leg.values:
@@ -239,19 +255,19 @@ def encode_checked_transaction(tx_id: str, legs: Sequence[Leg], notes: Values = 
             leg_fields += bytes_field(_HOLD, values["hold"].encode()) if "hold" in values else b""
             leg_fields += _REST if "rest" in values else b""
         if (size := len(leg_fields)) <= SHORT_BYTES_MAX:
-            encoded += b"%b%c%b%c%b" % (_LEGS, size + 2, _KINDS[leg.kind], size, leg_fields)
+            encoded += b"%b%c%b%c%b" % (_LEGS, size + 2, _KIND_TAGS[leg.kind], size, leg_fields)
         else:
-            encoded += bytes_field(_LEGS, bytes_field(_KINDS[leg.kind], leg_fields))
-    for name, tag in _NOTES.items():
+            encoded += bytes_field(_LEGS, bytes_field(_KIND_TAGS[leg.kind], leg_fields))
+    for name, tag in _TEXT_TAGS.items():
         if name in notes:
             encoded += bytes_field(tag, notes[name].encode())
-    return bytes_field(_TRANSACTIONS, _TRANSACTION % (len(tx_id), tx_id.encode(), encoded))
+    return bytes_field(_TRANSACTIONS, _TRANSACTION_TEMPLATE % (len(tx_id), tx_id.encode(), encoded))
 
 
 def encode_latest_balance(account: str) -> bytes:
     """Return the request for a linearizable balance. The account has at most SHORT_BYTES_MAX bytes."""
     name = account.encode()
-    return _BALANCE_OF % (len(name) + 2, len(name), name)
+    return _BALANCE_TEMPLATE % (len(name) + 2, len(name), name)
 
 
 def decode_latest_balance(body: bytes) -> tuple[int, int] | None:
@@ -261,7 +277,7 @@ def decode_latest_balance(body: bytes) -> tuple[int, int] | None:
     balance, end = _read_varint(body, 1)
     if not end or body[end : end + 1] != _READ_INDEX:
         return None
-    all_available = _AVAILABLE + body[1:end]
+    all_available = _AVAILABLE + body[1:end]  # the field `available`, with the same varint as the balance
     index, end = _read_varint(body, end + 1)
     return (balance, index) if end and body[end:] in (all_available, b"") else None  # old nodes omit `available`
 
@@ -269,8 +285,8 @@ def decode_latest_balance(body: bytes) -> tuple[int, int] | None:
 def _read_varint(body: bytes, start: int) -> tuple[int, int]:
     """Return a number and where it ends, or (0, 0) if it is cut off or has too many bytes."""
     number = 0
-    for place, byte in enumerate(body[start : start + _VARINT_BYTES_MAX]):
-        number |= (byte & 0x7F) << 7 * place
+    for byte_number, byte in enumerate(body[start : start + _VARINT_BYTES_MAX]):
+        number |= (byte & 0x7F) << 7 * byte_number
         if byte < 0x80:
-            return number, start + place + 1
+            return number, start + byte_number + 1
     return 0, 0

@@ -67,7 +67,9 @@ class FrameKind(IntEnum):
     PONG = 9
     GOAWAY = 10  # asks for no new requests on this connection
     TRACE = 11  # the trace of the request that follows with the same call id; only for nodes with Feature.TRACE
-    CHECKED = 12  # between peers, a write with its origin (peers/origins.py); only for nodes with Feature.TRANSACTIONS
+    # A write that a follower has authorized and forwards with the caller's identity (peers/origins.py). Only for nodes
+    # with Feature.TRANSACTIONS.
+    CHECKED = 12
 
 
 # Aliases for the hot path. Python 3.11 finds a global several times as fast as a member of an enum.
@@ -123,10 +125,10 @@ class FrameDecoder:
     def __init__(self, frame_bytes_max: int = HELLO_BYTES_MAX) -> None:
         self.frame_bytes_max = frame_bytes_max
         self._pending = bytearray()  # the beginning of one frame
-        self.missing_bytes = HEADER_BYTES  # with fewer than these, `feed` returns nothing, and takes no time
+        self.missing_bytes = HEADER_BYTES  # how many more bytes `feed` needs before it parses again
         self.has_advanced = False  # The last `feed` completed another PROGRESS_BYTES of an unfinished frame.
-        self._fault: str | None = None
-        self._skipped_crc: int | None = None  # of the frame so far, while its body is dropped
+        self._fault: str | None = None  # the error message, once the stream is corrupt
+        self._skipped_crc: int | None = None  # the running checksum of a request that is being skipped, or else None
 
     @property
     def pending_bytes(self) -> int:
@@ -149,7 +151,7 @@ class FrameDecoder:
         `feed` returns the request when all of it has passed: with FLAG_SKIPPED, and without a body. Its checksum is
         checked as always, so a refusal never goes to a call id that was damaged on the way.
         """
-        if not self.holds_large_frame or self._pending[_CRC_END] != REQUEST:
+        if not self.holds_large_frame or self._pending[_CRC_END] != REQUEST:  # The byte after the CRC is the kind.
             return False
         self._skipped_crc = crc32c(bytes(self._pending[_CRC_END:]))
         self._pending = self._pending[:HEADER_BYTES]
@@ -179,7 +181,7 @@ class FrameDecoder:
             data = bytes(pending)
             pending.clear()  # before bodies are cut out: two copies of a large frame at most, never three
         try:
-            frames, consumed = self._cut(data)
+            frames, consumed = self._split_frames(data)
         except ProtocolError as error:
             self._fault = str(error)
             raise
@@ -202,7 +204,7 @@ class FrameDecoder:
         self._skipped_crc = None
         return [Frame(REQUEST, flags | FLAG_SKIPPED, method, deadline_ms, call_id, b""), *self.feed(rest)]
 
-    def _cut(self, data: bytes) -> tuple[list[Frame], int]:
+    def _split_frames(self, data: bytes) -> tuple[list[Frame], int]:
         """Return the complete frames at the start of `data`, and the number of bytes that they take."""
         frames: list[Frame] = []
         start = 0

@@ -1,6 +1,6 @@
 """Hide hold extensions (rows of the kind "extend") from clients up to 0.4.0, which fail on unknown kinds (K64).
 
-Lists and watches have only the kinds that a caller names. Two cases need more:
+Lists and watches return only the kinds of rows that a caller asks for, so they are safe. Two cases need more:
 
 - A hold or a transaction comes with all its rows. So extensions are left out unless the request asks for them.
 - `bankctl audit` adds up the rows of holds. An older release misses the extensions, and takes the whole amount of each
@@ -52,6 +52,7 @@ def page_for_older_audit(page: ChangesPage) -> ChangesPage | Refusal:
     kept = []
     for change in page.changes:
         if isinstance(row := change.record, TransferRecord):
+            # The column `beyond` is the part of a capture that exceeded its hold.
             if row.reason is Reason.OK and (row.kind is LegKind.EXTEND or "beyond" in row.optional):
                 return _AUDIT_TOO_OLD
             if row.kind is LegKind.EXTEND:

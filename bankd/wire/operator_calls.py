@@ -18,7 +18,8 @@ from bankd.types import EXPONENT_MAX, LogIndex, NodeId, Term
 from bankd.wire.by_name import to_value
 from bankd.wire.protobuf import parse
 
-PART_BYTES_MAX: Final = 1 << 20  # a quarter of a frame; on its own connection it delays no other answers
+# A quarter of the largest frame; on a connection of its own, it delays no other response.
+PART_BYTES_MAX: Final = 1 << 20
 
 
 @attrs.frozen
@@ -47,7 +48,7 @@ class ChangeMembers:
 
     add: tuple[Newcomer, ...]
     remove: frozenset[NodeId]
-    is_dry: bool
+    is_dry: bool  # Only report what would change.
 
 
 @attrs.frozen
@@ -67,7 +68,7 @@ class ReadSnapshot:
     `offset` is not validated here. The node checks it against the size of the file.
     """
 
-    index: LogIndex  # 0: the newest one that is sound, whatever the term
+    index: LogIndex  # 0: the newest intact snapshot, and `term` is ignored
     term: Term
     offset: int
 
@@ -96,8 +97,10 @@ def decode_snapshot_taken(body: bytes, at_least: LogIndex) -> SnapshotTaken:
 def decode_snapshot_part(body: bytes, index: LogIndex, term: Term, offset: int) -> SnapshotPart:
     """Decode a ReadSnapshot response. Raises ProtocolError if the chunk is the wrong one, or has an invalid size."""
     message = parse(pb.ReadSnapshotResponse, body)
+    # Index 0 asks for any snapshot.
     if message.offset != offset or (index and (message.index, message.term) != (index, term)):
-        asked, found = f"{index}-{term} at {offset}", f"{message.index}-{message.term} at {message.offset}"
+        asked = f"{index}-{term} at {offset}"
+        found = f"{message.index}-{message.term} at {message.offset}"
         raise ProtocolError(f"a part of snapshot {found}, asked for was {asked}")
     left = message.size_bytes - offset
     if len(message.data) > min(left, PART_BYTES_MAX) or (left > 0 and not message.data):

@@ -28,6 +28,7 @@ _COLUMNS: Final = frozenset(
     + [("hold", str), ("rest", bool), ("rest", int)]
 )
 _NAMES: Final = frozenset(name for name, _ in _COLUMNS)
+# The allowed types of a row's items.
 _SHAPES: Final = [[str, str, str, int, int, int, balance, str, int, dict] for balance in (int, NoneType)]
 _OK, _COMMITTED_OK = Reason.OK, Reason.OK.status
 _encode: Final = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
@@ -55,7 +56,7 @@ def pack_rows(rows: Sequence[Row]) -> tuple[bytes, Sequence[Row]]:
 
 
 def unpack_rows(array: bytes, others: Sequence[Row]) -> list[Row]:
-    """Return all rows of a page in their order. Raises ProtocolError."""
+    """Return all rows of a page in order. `others` fill the `null` items of the array. Raises ProtocolError."""
     try:
         packed = json.loads(array.decode())
     except (ValueError, RecursionError):
@@ -73,6 +74,7 @@ def _unpack_row(row: Any) -> Row:
     if values and not _COLUMNS.issuperset(zip(values, map(type, values.values()))):  # noqa: B905 - equally long
         raise ProtocolError("a packed row with a value that this program does not know")
     currency = _currency(code, exponent) if code else DEFAULT_CURRENCY
+    # The constants stand for fields that a packed row never has, such as the details of a refusal.
     record = TransferRecord(
         tx_id, source, target, amount, _COMMITTED_OK, index, time_ns, None, values, 0, (), (), _OK, currency
     )

@@ -4,8 +4,9 @@ A page token has this form:
 
     <log index>.<rows that count>.<next row>.<checksum of the conditions>
 
-Any node can read it, also after a restart or an upgrade. The checksum detects a client that changed its filters between
-two pages. A position in the change feed has one of these forms:
+All pages show the state at that log index, and only the history's first <rows that count> rows. Any node can read a
+token, also after a restart or an upgrade. The checksum detects a client that changed its filters between two pages. A
+position in the change feed has one of these forms:
 
     <log index>_<place>     after the first <place> changes of this log entry
     <log index>             after all changes of this log entry
@@ -13,8 +14,9 @@ two pages. A position in the change feed has one of these forms:
 Users store these positions, so the format is meant to be readable.
 
 If a request asks for it, tokens and positions get a suffix: a hyphen and 15 letters, as in 4182_3-kqzmxwimfhjqtrb. The
-letters are the two numbers of a `Mark` in base 26, and tie the position to the history of its bank
-(core/ledger/reads/marks.py). They also keep `int()`, pandas and YAML from reading 4182_3 as the log index 41823.
+letters encode a `Mark` in base 26: the number that identifies the bank, and a time. With them a node detects a cursor
+from another bank's history (core/ledger/reads/marks.py). They also keep `int()`, pandas and YAML from reading 4182_3 as
+the log index 41823.
 
 Nodes of older versions refuse a text with a suffix. So clients send the suffix in a field of its own, which older nodes
 ignore.
@@ -38,7 +40,7 @@ _TOKEN: Final = re.compile(r"([0-9]{1,18})\.([0-9]{1,18})\.([0-9]{1,18})\.([0-9a
 _CHANGE: Final = re.compile(r"([0-9]{1,18})(?:_([0-9]{1,18}))?", re.ASCII)
 
 _BASE: Final = len(ascii_lowercase)
-_TO_DIGITS: Final = str.maketrans(ascii_lowercase, "0123456789abcdefghijklmnop")
+_TO_DIGITS: Final = str.maketrans(ascii_lowercase, "0123456789abcdefghijklmnop")  # for `int(text, 26)`
 
 
 def encode_token(query: ListTransfers, position: Position) -> str:
@@ -104,6 +106,7 @@ def _decode_suffix(suffix: str) -> Mark | None:
 
 
 def _letters(number: int, count: int) -> str:
+    """Write a number as `count` letters in base 26, where "a" is 0."""
     letters = ""
     for _ in range(count):
         number, digit = divmod(number, _BASE)

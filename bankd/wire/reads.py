@@ -1,6 +1,8 @@
 """Validate the fields of reads, and turn a read into a query for the ledger (K5, K22, K35, K36).
 
-The rows of `call_table.py` say which read uses which of these functions.
+The rows of `call_table.py` say which read uses which of these functions. A `Check` validates one field. A `complete_*`
+function runs on the node after those checks, and decodes the rest of the request, such as its page token. Codes such as
+K5 name rules in docs/reference/rules.md.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -52,12 +54,14 @@ _KINDS: Final = frozenset(LegKind)
 
 @value_class
 class Read:
+    """A decoded read: the query, its consistency mode, and the options for encoding its response."""
+
     query: Query
     mode: ReadMode
     wait_ms: int = 0  # how long to wait for a change if there is none yet
-    with_suffix: bool = False  # whether positions and page tokens get a suffix; see `page_token`
-    is_older_audit: bool = False  # see `older_clients`
-    with_packed_rows: bool = False  # see `packed_rows`
+    with_suffix: bool = False  # Cursors get a suffix that identifies the bank (page_token.py).
+    is_older_audit: bool = False  # The caller is a `bankctl audit` up to 0.4.0 (older_clients.py).
+    with_packed_rows: bool = False  # The client can read rows as one JSON array (packed_rows.py).
 
 
 def decode_read_mode(options: bank_pb2.ReadOptions) -> ReadMode:
@@ -76,7 +80,7 @@ def decode_read_mode(options: bank_pb2.ReadOptions) -> ReadMode:
 
 
 def needed_mode(asked: ReadMode, at_index: int, is_slow: bool) -> ReadMode:
-    """Return the mode in which a node answers a read. `at_index` is that of a past state, or 0.
+    """Return the consistency mode for a read. `at_index` is the log index of a past state to read, or 0.
 
     A slow read cannot promise a bound on its age, so a bounded slow read becomes linearizable.
     """
@@ -186,7 +190,7 @@ def check_amount_bound(name: str, amount: int | None) -> Refusal | None:
 
 
 def check_expires_before(name: str, time_ns: int) -> Refusal | None:
-    """Refuse the times that `spend_until` refuses (K54). They would select nothing, and hide a wrong unit."""
+    """Refuse a time in 1970, as for `spend_until` (K54). It is probably not in nanoseconds. 0 means no filter."""
     if not 0 < time_ns < SPEND_UNTIL_MIN:
         return None
     message = "expires_before must be a time from 1971 on (a number counts as nanoseconds since 1970 UTC)"
@@ -223,7 +227,7 @@ def check_kinds(_name: str, kinds: Iterable[str]) -> Refusal | None:
     return Refusal(Code.INVALID_ARGUMENT, "KIND_UNKNOWN", message)
 
 
-# The checks of the fields that select accounts and a moment.
+# The checks that ListAccounts and SumBalances share, for the fields that select accounts and a point in time.
 SELECTION_CHECKS: Final[Mapping[str, Check]] = {
     "prefix": check_prefix,
     "labels": value_of("labels"),

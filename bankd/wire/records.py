@@ -1,4 +1,9 @@
-"""Encode and decode the messages for what the ledger has recorded: rows of the history, holds and accounts."""
+"""Encode and decode the messages for what the ledger has recorded: rows of the history, holds and accounts.
+
+A *row* records one transfer, or one leg of a transaction, whether it was paid or refused. Its rarer fields, such as the
+memo, are in `TransferRecord.optional`, by the name of their column (core/columns.py). Nodes call the `*_message`
+functions, and clients the `decode_*` functions.
+"""
 
 from collections.abc import Mapping
 from functools import lru_cache, partial
@@ -33,7 +38,7 @@ STATUSES: Final[Mapping[int, TransferStatus]] = {
     int(status): status for status in TransferStatus if status is not TransferStatus.UNKNOWN
 }
 _STATES: Final[Mapping[str, AccountState]] = {"": AccountState.OPEN} | {state.value: state for state in AccountState}
-_COLUMNS: Final = {  # this is faster than asking a field for its name
+_COLUMNS: Final = {  # The column name of each field. This lookup is faster than `field.name`.
     field: field.name
     for message in (ledger_pb2.Transfer, bank_pb2.GetTransferStatusResponse)
     for field in message.DESCRIPTOR.fields
@@ -65,8 +70,8 @@ def outcome_fields(record: TransferRecord) -> dict[str, Any]:
     }
     if record.optional:
         fields |= message_fields(record.optional)
-        fields.pop("undone", None)  # `missing` says what follows from it
-    if record.reason.beyond_status is not None:
+        fields.pop("undone", None)  # This column is internal. Clients learn of unknown accounts from `missing`.
+    if record.reason.beyond_status is not None:  # The reason says more than the status.
         fields["reason"] = record.reason.name
     return fields | _currency_fields(record.currency) if record.currency.code else fields
 
@@ -147,9 +152,13 @@ def decode_row(transfer: ledger_pb2.Transfer) -> TransferRecord:
 
 
 def decode_outcome(
-    transfer: ledger_pb2.Transfer | bank_pb2.GetTransferStatusResponse, tx_id: str, source: str, target: str, **own: Any
+    transfer: ledger_pb2.Transfer | bank_pb2.GetTransferStatusResponse,
+    tx_id: str,
+    source: str,
+    target: str,
+    **other_fields: Any,
 ) -> TransferRecord:
-    """Read the fields that both messages have in common. The caller reads the others."""
+    """Decode the fields that both kinds of message share. The caller reads the others, and passes them in."""
     return TransferRecord(
         tx_id=TxId(tx_id),
         source=AccountId(source),
@@ -163,7 +172,7 @@ def decode_outcome(
         missing=tuple(map(AccountId, transfer.missing)),
         reason=decode_reason(transfer.status, transfer.reason),
         currency=decode_currency(transfer),
-        **own,
+        **other_fields,
     )
 
 
@@ -174,7 +183,7 @@ def _values(transfer: ledger_pb2.Transfer | bank_pb2.GetTransferStatusResponse) 
         return NO_VALUES
     if values.get("kind") == "currency":
         values.setdefault("exponent", DEFAULT_CURRENCY.exponent)
-    else:  # in other rows the exponent describes the amounts, and was not sent
+    else:  # In other rows, the exponent only formats the amounts. It is no value that the client had sent.
         values.pop("exponent", None)
     if "hold" in values or "named_hold" in values:
         values.setdefault("kind", LegKind.CAPTURE.value)  # the answer about a transfer's status has no kind
@@ -263,7 +272,7 @@ def _currency_in(message: bytes) -> Currency:
     return to_value(Currency, ledger_pb2.Currency.FromString(message))
 
 
-# These messages are inside others, and are not converted by name.
+# The hand-written conversions that `by_name.Converter` uses for these nested messages.
 RECORDS: Final[Mapping[type, Conversion]] = {
     bank_pb2.AccountId: Conversion(lambda account: bank_pb2.AccountId(id=account), attrgetter("id")),
     bank_pb2.ClientTxId: Conversion(lambda tx_id: bank_pb2.ClientTxId(id=tx_id), attrgetter("id")),

@@ -52,7 +52,8 @@ _RECORDED_ERRORS: Final[Mapping[str, type[BankError]]] = {
     "PERIOD_CLOSED": errors.PeriodClosed,
     "PERIOD_NOT_OVER": errors.PeriodNotOver,
 }
-# With a shortfall, these reasons mean that a prefix has selected no account that could pay.
+# The errors of a payment that draws on all accounts with an id prefix, if none of them can pay. Such a refusal has
+# "shortfall" in its metadata.
 _ERROR_OF_PREFIX: Final[Mapping[str, type[BankError]]] = {
     "NO_SOURCES": errors.NoSources,
     "ACCOUNT_CLOSED": errors.SourcesClosed,

@@ -4,9 +4,12 @@ The result is either valid input for the log or the ledger, or a refusal that us
 (docs/reference/rules.md: K1-K6, K16). A write keeps the client's own bytes with the decoded command: they go to
 the log as they came, and its leader applies what was decoded here while its followers decode the log.
 
-Invariant: a Write's command is what `decode_batch` reads from an entry that holds its `raw`, in any release
-(S3). So it is decoded from `raw`, under the cluster version that the entry will have, and `schemas` rejects anything
-that releases could read differently.
+Invariant: a Write's `command` is exactly what any release decodes from a log entry with its `raw` bytes. Otherwise the
+replicas would diverge (S3). So the command is decoded from `raw`, and `schemas` rejects anything that releases could
+read differently.
+
+`versions.now` is the *cluster version*, the log format that the entry will have. `versions.newest` is the highest one
+that this release supports. A node calls `decode_request`, and `call_table.py` names the decoder of each method.
 """
 
 from collections.abc import Callable, Mapping
@@ -163,7 +166,7 @@ def decode_read_log(_versions: Versions, body: bytes) -> Read:
 
 
 def decode_get_turnover(versions: Versions, body: bytes) -> Request | Refusal:
-    if _has_more_controls(body, _GROUP_CONTROLS_MAX):
+    if _has_too_many_control_bytes(body, _GROUP_CONTROLS_MAX):
         return _too_many_controls(PATTERNS_MAX, "patterns")
     return _decode_by_name(RPCS[Method.GET_TURNOVER], versions, body)
 
@@ -189,7 +192,7 @@ def decode_transfer(versions: Versions, body: bytes) -> Write | Refusal:
 
 
 def decode_submit_transfers(versions: Versions, body: bytes) -> Write | Refusal:
-    if _has_more_controls(body, _CONTROLS_MAX):
+    if _has_too_many_control_bytes(body, _CONTROLS_MAX):
         return _too_many_controls(BATCH_TRANSFERS_MAX, "transfers")
     raw = wrap_command(Method.SUBMIT_TRANSFERS, body)
     request = parse_wrapped(raw, versions.now).submit_transfers
@@ -212,13 +215,14 @@ def decode_submit_transfers(versions: Versions, body: bytes) -> Write | Refusal:
 
 
 def decode_submit_transactions(versions: Versions, body: bytes) -> Write | Refusal:
-    if _has_more_controls(body, _LEG_CONTROLS_MAX):
+    if _has_too_many_control_bytes(body, _LEG_CONTROLS_MAX):
         return _too_many_controls(BATCH_LEGS_MAX, "legs")
     raw = wrap_command(Method.SUBMIT_TRANSACTIONS, body)
     # An older cluster refuses any transaction. The request is parsed anyway, so that the refusal can name the version
     # that its legs need.
     request = parse_wrapped(raw, max(versions.now, TRANSACTIONS_SINCE)).submit_transactions
-    # The count is checked first, so that a huge request is refused before any element is looked at.
+    # Count the legs first, so that a huge request is refused before any leg is decoded. Each leg takes at least a byte,
+    # so a short body needs no count.
     refusal = None
     if len(body) > BATCH_LEGS_MAX:
         refusal = validate_leg_count(len(request.transactions)) or validate_leg_count(count_legs(body))
@@ -242,7 +246,7 @@ def decode_dry_run_request(versions: Versions, body: bytes) -> Read | Refusal:
         assert not isinstance(write.command, Unreadable), "a write that is not refused has a command"
         return write.command
 
-    if _has_more_controls(body, _DRY_CONTROLS_MAX):
+    if _has_too_many_control_bytes(body, _DRY_CONTROLS_MAX):
         return _too_many_controls(BATCH_LEGS_MAX, "legs")
     request = parse(dry_run_pb2.Request, body)
     query = decode_dry_run(request, read_call)
@@ -250,7 +254,7 @@ def decode_dry_run_request(versions: Versions, body: bytes) -> Read | Refusal:
     return query if isinstance(query, Refusal) else Read(query, needed_mode(mode, request.at_index, is_slow=True))
 
 
-def _has_more_controls(body: bytes, controls_max: int) -> bool:
+def _has_too_many_control_bytes(body: bytes, controls_max: int) -> bool:
     return len(body) > controls_max and len(body) - len(body.translate(None, _CONTROLS)) > controls_max
 
 

@@ -1,5 +1,7 @@
 """Build the protobuf schema of log entries for each cluster version, and refuse fields that a version lacks.
 
+The *cluster version* is the log format that all members have agreed to use. It may be older than this release.
+
 All nodes must decode an entry identically, whatever release they run (S3). An old release ignores a newer field, even
 if its content is invalid. This release knows the field, and would refuse the whole command if the field were not valid
 UTF-8. So it parses an entry of an older version with a schema that lacks the newer fields. That schema is derived from
@@ -72,7 +74,7 @@ def _files(file: FileDescriptor) -> Iterator[FileDescriptor]:
     yield file
 
 
-UNKNOWN_BYTES_MAX: Final = 64 * 1024  # in one write: some 30,000 of the smallest fields, looked at in 10 ms
+UNKNOWN_BYTES_MAX: Final = 64 * 1024  # the limit for one write's unknown fields; checking 30,000 tiny ones takes 10 ms
 _START_GROUP: Final = 3  # protobuf's wire type
 
 
@@ -90,7 +92,7 @@ def refuse_groups(*messages: Message) -> None:
     """
     for message in messages:
         unknown = UnknownFieldSet(message)
-        if len(unknown) and any(unknown[at].wire_type == _START_GROUP for at in range(len(unknown))):
+        if len(unknown) and any(unknown[position].wire_type == _START_GROUP for position in range(len(unknown))):
             raise ProtocolError("a group among the fields unknown here; only other kinds of fields may be new")
 
 
@@ -104,8 +106,8 @@ def refuse_later_fields(versions: Versions, *messages: Message) -> Refusal | Non
     later = _LATER_FIELDS.get(version, {})
     for message in messages if later else ():
         unknown = UnknownFieldSet(message)
-        for at in range(len(unknown)):
-            name, since = later.get((message.DESCRIPTOR.full_name, unknown[at].field_number), ("", version))
+        for position in range(len(unknown)):
+            name, since = later.get((message.DESCRIPTOR.full_name, unknown[position].field_number), ("", version))
             if version < since <= newest:  # A field that was added after `newest` counts as unknown.
                 return too_low(version, name, since)
     return None

@@ -103,10 +103,10 @@ def decode_gossip_message(body: bytes) -> GossipMessage:
 def _claims(claims: Collection[pb.Claim]) -> tuple[Claim, ...]:
     if len(claims) > MEMBERS_MAX:  # before any of them is decoded
         raise ProtocolError(f"a list has {len(claims)} claims, more than {MEMBERS_MAX}")
-    found = tuple(map(_claim, claims))
-    if len({claim.node_id for claim in found}) < len(found):
+    decoded = tuple(map(_claim, claims))
+    if len({claim.node_id for claim in decoded}) < len(decoded):
         raise ProtocolError("a list has two claims about one member")
-    return found
+    return decoded
 
 
 def _claim(claim: pb.Claim) -> Claim:
@@ -139,13 +139,13 @@ def _claim(claim: pb.Claim) -> Claim:
 def _labels(labels: Collection[pb.Label]) -> tuple[tuple[str, str], ...]:
     if len(labels) > LABELS_MAX:
         raise ProtocolError(f"a claim has {len(labels)} labels, more than {LABELS_MAX}")
-    found = tuple((label.key, label.value) for label in labels)
-    if any(one[0] >= other[0] for one, other in pairwise(found)):
+    pairs = tuple((label.key, label.value) for label in labels)
+    if any(label_before[0] >= label_after[0] for label_before, label_after in pairwise(pairs)):
         raise ProtocolError("labels are not sorted by key")
-    for key, value in found:
+    for key, value in pairs:
         _check_text(key, LABEL_BYTES_MAX)
         _check_text(value, LABEL_BYTES_MAX)
-    return found
+    return pairs
 
 
 def _node_id(name: str) -> NodeId:

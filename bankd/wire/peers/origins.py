@@ -7,8 +7,9 @@ log. A follower sends both to the leader in one CHECKED frame, whose body is:
     origin       bankd.entry.v1.Origin
     request      as the client sent it
 
-One frame has both, so the leader never gets a forced transfer without its restrictions. It is a kind of frame and not
-a flag, because an older follower forwards the flags of its clients unchecked.
+A transfer with `force` skips the rules of its accounts, so the leader must never get one without the caller's
+restrictions. That is why one frame has both parts. CHECKED is a kind of frame and not a flag, because an older follower
+forwards the flags of its clients unchecked.
 """
 
 from collections.abc import Iterable
@@ -23,6 +24,7 @@ _NAMES_CACHED: Final = 1024  # as many as a node has clients
 
 
 def encode_origin(caller: str, unforced: Iterable[str]) -> bytes:
+    """Encode an origin. `unforced` are the accounts whose rules, such as a floor, this caller may not override."""
     return Origin(caller=caller, unforced=sorted(unforced)).SerializeToString()
 
 

@@ -67,7 +67,7 @@ def encode_message(message: PeerMessage) -> bytes:
     if kind is None:
         assert isinstance(message, SnapshotRequest), f"{message} is not a message of a node"
         return _encode_snapshot_request(message)
-    if kind.tags is not None:
+    if kind.tags is not None:  # Encode by hand. Like protobuf, omit the fields that are 0.
         content = b""
         for tag, number in zip(kind.tags, kind.values_of(message)):  # noqa: B905 (both come from `kind.fields`)
             if number:
@@ -175,7 +175,12 @@ def _check_digest(notice: DigestNotice) -> None:
 
 
 class _Kind:
-    """One kind of message. Its fields have the same names in the core and in the schema."""
+    """How to encode, decode and validate one kind of message. Its fields have the same names in Python and protobuf.
+
+    `fields` are those names, without the receiver, sender and term. `tag` is the tag of the message within pb.Message,
+    and `tags` are those of its fields. `values_of` and `counters_of` read fields from a message, and `check` is an
+    extra validation that raises ProtocolError.
+    """
 
     __slots__ = ("check", "counters_of", "fields", "message_class", "name", "tag", "tags", "values_of")
 

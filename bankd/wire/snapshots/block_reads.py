@@ -1,7 +1,8 @@
 """Encode and decode the response of ReadBlocks, which returns accounts or history rows in the snapshot format.
 
-A response has a `StateHead` and then *parts*. A part is one block of accounts, or a block of entries followed by a
-block of their transfers. Rows from a history file are instead sent as they are stored, in the field `filed`.
+A response has a `StateHead` with the ledger's counts, and then *parts*. A part is one block of accounts, or a block
+with the indexes and times of log entries followed by a block of their transfers. Older rows, which the node has
+*spilled* from memory to a history file, are instead sent as they are stored, in the field `filed`.
 """
 
 from itertools import accumulate, takewhile
@@ -20,20 +21,21 @@ ANSWER_BYTES_MAX: Final = 1 << 20  # The first part is sent even if it is larger
 def encode_blocks_found(found: BlocksFound) -> bytes:
     """Encode the answer. It ends early if it would be too long."""
     parts = [b"".join(map(encode_block, part)) for part in found.parts]
-    fitting = len([*takewhile(lambda size: size <= ANSWER_BYTES_MAX, accumulate(map(len, parts)))])
-    state = b"".join([encode_block(found.head), *parts[: max(fitting, 1)]])
+    fitting_count = len([*takewhile(lambda size: size <= ANSWER_BYTES_MAX, accumulate(map(len, parts)))])
+    state = b"".join([encode_block(found.head), *parts[: max(fitting_count, 1)]])
     return pb.ReadBlocksResponse(state=state, first=found.first, filed=found.spilled).SerializeToString()
 
 
 def decode_blocks_found(body: bytes, of_accounts: bool, first: int) -> BlocksFound:
-    """Decode the answer to the request with these arguments.
+    """Decode the response to a request for accounts, or else for history rows, from the number `first` on.
 
     Raises ProtocolError if the response has the wrong blocks, or is empty although more data exists.
     """
     message = parse(pb.ReadBlocksResponse, body)
     try:
         blocks = decode_blocks(message.state)
-        head, row_blocks = next(blocks, None), [*blocks]
+        head = next(blocks, None)
+        row_blocks = [*blocks]
     except StateInvalid as error:
         raise ProtocolError(f"an answer with {error}") from None
     kinds: tuple[type[Block], ...] = (AccountRows,) if of_accounts else (EntryRows, TransferRows)

@@ -1,5 +1,9 @@
 """Encode a frozen state of the ledger as the content of a snapshot, block by block, and decode it.
 
+A *block* has consecutive rows of one table, stored as columns. The tables are accounts, *requests* (the recorded
+outcomes of account openings), *entries* (the log index and time of each run of transfers), transfers and open holds.
+The first block is the `StateHead`. `SealedBlocks` is a schema that leaves each block encoded.
+
 Equal blocks give equal bytes, because fields are encoded in the order of their numbers, and no message has a map. This
 also relies on the protobuf runtime, whose encoding is stable but not promised between releases. Nodes that run
 different releases may write different bytes, but each can read those of the others.
@@ -103,23 +107,26 @@ def _accounts(rows: AccountRows) -> pb.Accounts:
         ids=rows.ids,
         balances=rows.balances,
         initial_balances=rows.initial_balances,
-        created_index_steps=_steps(rows.created_indexes),
-        created_time_steps=_steps(rows.created_times),
+        created_index_steps=_delta_encode(rows.created_indexes),
+        created_time_steps=_delta_encode(rows.created_times),
         settings=None if rows.settings is None else _settings(rows.settings),
         velocity=_velocity(rows.velocity) if rows.velocity else None,
     )
 
 
 def _settings(rows: SettingsRows) -> pb.Settings:
-    ends = rows.spend_untils if min(rows.spend_untils) < NO_END else ()
-    return to_message(pb.Settings, rows, states=_texts(rows.states), labels=_texts(rows.labels), spend_untils=ends)
+    ends = rows.spend_untils if min(rows.spend_untils) < NO_END else ()  # Omit the column if no account expires.
+    return to_message(
+        pb.Settings, rows, states=_encode_texts(rows.states), labels=_encode_texts(rows.labels), spend_untils=ends
+    )
 
 
 def _velocity(by_row: Mapping[int, tuple[Usage, ...]]) -> pb.Velocity:
+    """Encode the velocity limits of accounts. The counters are flat columns, with one item for each limit."""
     _, amounts, payments, resets_ns, first_holds = zip(*chain.from_iterable(by_row.values()), strict=True)
     return pb.Velocity(
         rows=list(by_row),
-        limits=_texts([pack_limits([usage.limit for usage in usages]) for usages in by_row.values()]),
+        limits=_encode_texts([pack_limits([usage.limit for usage in usages]) for usages in by_row.values()]),
         amounts=amounts,
         payments=payments,
         resets_ns=resets_ns,
@@ -127,7 +134,7 @@ def _velocity(by_row: Mapping[int, tuple[Usage, ...]]) -> pb.Velocity:
     )
 
 
-def _texts(texts: Collection[str]) -> pb.Texts:
+def _encode_texts(texts: Collection[str]) -> pb.Texts:
     """Dictionary-encode a column of strings: store each distinct string once, and an index for each row."""
     places = {text: place for place, text in enumerate(dict.fromkeys(texts))}
     return pb.Texts(distinct=list(places), places=list(map(places.__getitem__, texts)))
@@ -138,16 +145,16 @@ def _requests(rows: RequestRows) -> pb.Requests:
         ids=rows.ids,
         accounts=rows.accounts,
         initial_balances=rows.initial_balances,
-        index_steps=_steps(rows.indexes),
+        index_steps=_delta_encode(rows.indexes),
         answers=rows.answers,
     )
 
 
 def _entries(rows: EntryRows) -> pb.Entries:
     return pb.Entries(
-        first_row_steps=_steps(rows.first_rows),
-        index_steps=_steps(rows.indexes),
-        time_steps=_steps(rows.times),
+        first_row_steps=_delta_encode(rows.first_rows),
+        index_steps=_delta_encode(rows.indexes),
+        time_steps=_delta_encode(rows.times),
     )
 
 
@@ -162,25 +169,27 @@ def _transfers(rows: TransferRows) -> pb.Transfers:
         unknown_sources=[source for source, _ in rows.unknown_pairs],
         unknown_targets=[target for _, target in rows.unknown_pairs],
     )
+    # Optional columns are sparse: they store row numbers and values. A FIXED column has two protobuf fields of its own,
+    # and the NUMBERED ones share the field `columns`.
     for column in FIXED:
         if values := rows.optional.get(column.name):
             getattr(message, f"{column.noun}_rows").extend(values)
             getattr(message, column.plural).extend(values.values())
     for column in NUMBERED.values():
         if values := rows.optional.get(column.name):
-            message.columns.append(_numbered(column, values))
+            message.columns.append(_encode_numbered_column(column, values))
     return message
 
 
-def _numbered(column: Column, values: Mapping[int, Any]) -> pb.Column:
+def _encode_numbered_column(column: Column, values: Mapping[int, Any]) -> pb.Column:
     if column.kind.is_number:
         return pb.Column(number=column.number, rows=list(values), numbers=list(map(int, values.values())))
-    return pb.Column(number=column.number, rows=list(values), texts=_texts(values.values()))
+    return pb.Column(number=column.number, rows=list(values), texts=_encode_texts(values.values()))
 
 
 def _holds(rows: HoldRows) -> pb.Holds:
     columns: dict[str, Any] = dict(zip(_HOLD_COLUMNS, zip(*rows.holds, strict=True), strict=False))
-    columns["callers"] = _texts(columns.get("callers", ()))
+    columns["callers"] = _encode_texts(columns.get("callers", ()))
     if not any(columns.get("extensions", ())):  # The block then has the same bytes as before cluster version 12.
         columns["extensions"] = ()
     return pb.Holds(**columns)
@@ -194,13 +203,13 @@ def decode_blocks(body: bytes) -> Iterator[Block]:
       StateInvalid: they are not blocks. Those before the faulty one may have been given out already.
     """
     try:
-        for sealed in parse(pb.SealedBlocks, body).blocks:
-            yield _opened(parse(pb.Block, sealed))
+        for encoded in parse(pb.SealedBlocks, body).blocks:
+            yield _decode_block(parse(pb.Block, encoded))
     except ProtocolError as error:
         raise StateInvalid(str(error)) from None
 
 
-def _opened(message: pb.Block) -> Block:
+def _decode_block(message: pb.Block) -> Block:
     return known(_DECODERS, message.WhichOneof("kind"), "kind of block")(message)
 
 
@@ -220,8 +229,8 @@ def _decode_accounts(message: pb.Block) -> AccountRows:
         ids=cast("list[AccountId]", rows.ids[:]),
         balances=rows.balances[:],
         initial_balances=array("q", rows.initial_balances[:]),
-        created_indexes=_column(rows.created_index_steps),
-        created_times=_column(rows.created_time_steps),
+        created_indexes=_delta_decode(rows.created_index_steps),
+        created_times=_delta_decode(rows.created_time_steps),
         settings=_decode_settings(rows.settings) if rows.HasField("settings") else None,
         velocity=_decode_velocity(rows.velocity),
     )
@@ -254,7 +263,12 @@ def _decode_velocity(rows: pb.Velocity) -> dict[int, tuple[Usage, ...]]:
         usages = iter(list(map(Usage._make, zip(*columns, strict=True))))
     except ValueError:
         raise StateInvalid("counters that do not fit their velocity limits") from None
-    by_row = {row: tuple(islice(usages, len(own))) for row, own in zip(rows.rows, limits, strict=False) if own}
+    # Each account takes as many items of the flat `usages` as it has limits.
+    by_row = {
+        row: tuple(islice(usages, len(row_limits)))
+        for row, row_limits in zip(rows.rows, limits, strict=False)
+        if row_limits
+    }
     if not len(by_row) == len(rows.rows) == len(limits):
         raise StateInvalid("velocity limits that do not fit their rows")
     return by_row
@@ -275,14 +289,16 @@ def _decode_requests(message: pb.Block) -> RequestRows:
         ids=cast("list[TxId]", rows.ids[:]),
         accounts=cast("list[AccountId]", rows.accounts[:]),
         initial_balances=array("q", rows.initial_balances[:]),
-        indexes=_column(rows.index_steps),
+        indexes=_delta_decode(rows.index_steps),
         answers=rows.answers,
     )
 
 
 def _decode_entries(message: pb.Block) -> EntryRows:
     rows = message.entries
-    return EntryRows(_column(rows.first_row_steps), _column(rows.index_steps), _column(rows.time_steps))
+    return EntryRows(
+        _delta_decode(rows.first_row_steps), _delta_decode(rows.index_steps), _delta_decode(rows.time_steps)
+    )
 
 
 def _decode_transfers(message: pb.Block) -> TransferRows:
@@ -323,9 +339,9 @@ def _decode_values(column: Column, stored: pb.Column) -> Sequence[Any]:
     return stored.numbers if column.kind.is_number else _decode_texts(stored.texts)
 
 
-def _by_row(column: Column, numbers: Sequence[int], values: Sequence[Any]) -> dict[int, Any]:
-    by_row = dict(zip(numbers[:], values[:], strict=False))
-    if not len(by_row) == len(numbers) == len(values):
+def _by_row(column: Column, row_numbers: Sequence[int], values: Sequence[Any]) -> dict[int, Any]:
+    by_row = dict(zip(row_numbers[:], values[:], strict=False))
+    if not len(by_row) == len(row_numbers) == len(values):
         raise StateInvalid(f"{column.noun}s that do not fit their rows")
     return by_row
 
@@ -340,13 +356,13 @@ def _decode_holds(message: pb.Block) -> HoldRows:
     return HoldRows(list(map(OpenHold._make, zip(*columns, strict=True))))
 
 
-def _steps(column: "array[int]") -> list[int]:
+def _delta_encode(column: "array[int]") -> list[int]:
     """Delta-encode a column that never decreases. The differences take fewer bytes than the values."""
     return [*column[:1], *map(sub, column[1:], column)]
 
 
-def _column(steps: Sequence[int]) -> "array[int]":
-    """Decode a delta-encoded column. This is the inverse of `_steps`."""
+def _delta_decode(steps: Sequence[int]) -> "array[int]":
+    """Decode a delta-encoded column. This is the inverse of `_delta_encode`."""
     try:
         return array("Q", list(accumulate(steps[:])))
     except OverflowError:

@@ -50,7 +50,7 @@ def chain_of_peer(tls: SSLObject) -> list[Certificate]:
     # The method is public from Python 3.13 on, but there it returns bytes, which the standard library cannot decode.
     built: Sequence[Any] = tls._sslobj.get_verified_chain() or ()  # type: ignore[attr-defined]
     try:
-        return [_read(certificate.get_info(), is_ca=place > 0) for place, certificate in enumerate(built)]
+        return [_read(certificate.get_info(), is_ca=depth > 0) for depth, certificate in enumerate(built)]
     except (ValueError, SSLError):
         return []  # A name is not text, or a time is invalid.
 
@@ -69,14 +69,14 @@ def first_to_expire(chain: Sequence[Certificate]) -> Certificate:
 def find_first_expiry(accepting: SSLContext, ca: str) -> Certificate | None:
     """Return the certificate that expires first in the chain of a server. This reads the file `ca`, and so may block.
 
-    The chain goes as far as the server's own files and `ca` lead, also past an intermediate CA that nodes trust
-    directly: many other clients continue to the root. The result is None if the chain cannot be read.
+    The chain is built from the server's own files and the CAs in `ca`. It does not stop at an intermediate CA that
+    nodes trust directly, because many other clients verify up to the root. Return None if the chain cannot be read.
     """
     dialing = SSLContext(PROTOCOL_TLS_CLIENT)
     dialing.check_hostname = False
     load_known_cas(dialing, ca)
     dialer = begin_handshake(dialing, accepting)
-    with suppress(SSLError):  # A chain need not end at a known CA: a public one may have signed a gateway's.
+    with suppress(SSLError):  # Verification may fail: a public CA may have signed a gateway's certificate.
         dialer.do_handshake()
     chain = chain_of_peer(dialer)
     return first_to_expire(chain) if chain else None

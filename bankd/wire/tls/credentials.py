@@ -44,9 +44,10 @@ class CertificateFiles:
 
 
 class Credentials:
-    """The TLS certificates and keys of a process. `dialing` and `accepting` are the contexts for new connections.
+    """The TLS certificates and keys of a process.
 
-    `name` is the one in the certificate, if there is any.
+    `dialing` is the context for outgoing connections, and `accepting` that for incoming ones. `name` is the identity in
+    this process's certificate, or None if it has no certificate.
     """
 
     name: CertificateName | None
@@ -55,7 +56,7 @@ class Credentials:
     accepting: SSLContext
 
     def __init__(self, files: CertificateFiles, owner: CertificateName | None = None) -> None:
-        """Load the files. `owner` is the node that the certificate must be for.
+        """Load the files. `owner` is the node that the certificate must name, or None for a client.
 
         Raises:
           CertificateUnusable: the message names the file and the cause.
@@ -81,7 +82,9 @@ class Credentials:
         dialing, accepting = self._context(PROTOCOL_TLS_CLIENT), self._context(PROTOCOL_TLS_SERVER)
         name = self._check(dialing, accepting) if self._files.certificate else None
         first_expiry = None if self._owner is None else find_first_expiry(accepting, self._files.ca)
-        self.name, self.first_expiry, self._contents = name, first_expiry, contents
+        self.name = name
+        self.first_expiry = first_expiry
+        self._contents = contents
         self.dialing, self.accepting = dialing, accepting
 
     def dial(self, cluster: str = "") -> TlsSession:
@@ -93,7 +96,7 @@ class Credentials:
     def _context(self, protocol: int) -> SSLContext:
         context = SSLContext(protocol)
         context.minimum_version = TLSVersion.TLSv1_3
-        # The CA of the cluster may be an intermediate one, whose own CA must not count here.
+        # Trust the cluster's CA even if it is an intermediate one, so that its root need not be trusted.
         context.verify_flags |= VERIFY_X509_PARTIAL_CHAIN
         if protocol == PROTOCOL_TLS_CLIENT:
             context.check_hostname = False  # nodes have names of their own (names.py)
@@ -113,7 +116,9 @@ class Credentials:
     def _check(self, dialing: SSLContext, accepting: SSLContext) -> CertificateName:
         """Do a handshake with ourselves, and return the name in our certificate."""
         path, owner = self._files.certificate, self._owner
-        if owner is None:  # The CA that signs clients need not be the one that signs nodes. Only a node can tell.
+        # A client's certificate may come from another CA than those of the nodes, and only a node knows which CAs it
+        # accepts. So let this self-test trust the certificate's own file.
+        if owner is None:
             load_known_cas(accepting, path)
         try:
             acceptor = _do_handshake(dialing, accepting, verifies_acceptor=owner is not None)

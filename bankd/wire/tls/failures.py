@@ -7,6 +7,7 @@ from bankd.wire.tls.chain import chain_of_peer, first_to_expire
 
 _UNKNOWN_CA: Final = "was signed by a CA that is not known here (both sides need the CA of the cluster)"
 
+# OpenSSL's X509_V_ERR numbers.
 NOT_YET_VALID: Final = 9
 EXPIRED: Final = 10
 WRONG_USE: Final = 26
@@ -22,8 +23,8 @@ _VERIFICATION: Final = {
     WRONG_USE: "is not made for this use (a node's needs the uses serverAuth and clientAuth, a client's clientAuth, a gateway's serverAuth)",  # noqa: E501
 }
 
-# Alerts from the other side, and protocol errors, by a part of OpenSSL's name. For a certificate that is not valid yet
-# the alert is "bad".
+# Alerts from the other side and protocol errors, keyed by a part of OpenSSL's name for the error. A certificate that is
+# not valid yet causes ALERT_BAD_CERTIFICATE.
 _ALERTS: Final = {
     "ALERT_UNKNOWN_CA": "it rejected our certificate: it does not know the CA that signed it",
     "ALERT_CERTIFICATE_EXPIRED": "it rejected our certificate, which has expired, or one of its CAs has (make a new one: bankd cert ... --replace)",  # noqa: E501
@@ -52,6 +53,7 @@ def _fault_of_ca(verify_code: int, tls: SSLObject) -> str:
     chain = chain_of_peer(tls) if verify_code in (NOT_YET_VALID, EXPIRED) else []
     if not chain:
         return ""
+    # Blame the certificate that expires first, or that becomes valid last.
     if verify_code == EXPIRED:
         faulty, why = first_to_expire(chain), "has expired (renew or replace that CA)"
     else:

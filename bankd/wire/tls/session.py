@@ -1,6 +1,6 @@
 """TLS 1.3 on one connection: encrypt what is sent, decrypt what is received. No I/O.
 
-Rules
+The *owner* of a session is the code that holds its socket. It must follow these rules:
 - The owner writes everything that `send` returns to the socket, in this order. After `receive` there may be output
   although the owner has nothing to send: the handshake, or an alert (`has_output`).
 - Data that is sent before the handshake is complete waits for it. So a client sends its Hello, with its token,
@@ -27,7 +27,7 @@ PIECE_BYTES: Final = RECORD_BYTES_MAX + 261  # a whole record, encrypted (5.2)
 # The memory that the other side can make a session take. A handshake takes most: OpenSSL accepts a ClientHello
 # of 128 KiB.
 SESSION_BYTES_MAX: Final = 256 * 1024
-HEAD_BYTES: Final = 3  # of a connection: enough to tell TLS from plain text
+HEAD_BYTES: Final = 3  # the first bytes of a connection, which are enough to tell TLS from plain text
 
 NEW_KEYS_BYTES: Final = 2**36
 WORN_OUT_BYTES: Final = 2**37
@@ -75,7 +75,7 @@ class TlsSession:
         self._check_peer = check_peer
         self._incoming, self._outgoing = MemoryBIO(), MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=not dials)
-        self._waiting: list[bytes] = []
+        self._waiting: list[bytes] = []  # plain text that was passed to `send` before the handshake was complete
         if dials:
             self._do_handshake()
 

@@ -9,6 +9,8 @@ from bankd.wire.tracing.spans import attributes_of, encode_trace, make_tracer, n
 
 
 class CallSpan:
+    """The span of one client call. `end` takes the call's refusal, or None if it has succeeded."""
+
     def __init__(self, span: Span) -> None:
         self._span = span
 
@@ -20,11 +22,13 @@ class CallSpan:
         self._span.end()
 
     def encode_with(self, others: "Sequence[CallSpan]") -> bytes:
-        """The body of the TRACE frame for a request that these calls share."""
+        """Return the body of the TRACE frame for one request that batches this call with the `others`."""
         return encode_trace(self._span, [other._span for other in others])
 
 
 class CallSpans:
+    """Starts the spans of one client."""
+
     def __init__(self) -> None:
         self._tracer = make_tracer()
 

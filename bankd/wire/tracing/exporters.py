@@ -26,8 +26,9 @@ def export_spans(service: str, names: Sequence[str]) -> None:
     Raises ValueError if an exporter is not installed, or a variable has an invalid value.
     """
     exporters = [_exporter(name) for name in names]
-    named = Resource.create({SERVICE_NAME: service}).merge(OTELResourceDetector().detect())  # the user's name wins
-    provider = TracerProvider(resource=named, shutdown_on_exit=False)
+    # OTEL_SERVICE_NAME overrides our default name.
+    resource = Resource.create({SERVICE_NAME: service}).merge(OTELResourceDetector().detect())
+    provider = TracerProvider(resource=resource, shutdown_on_exit=False)
     for exporter in exporters:
         provider.add_span_processor(BatchSpanProcessor(exporter))
     trace.set_tracer_provider(provider)

@@ -30,7 +30,7 @@ from bankd.wire.methods import METHODS, Method
 from bankd.wire.protobuf import parse
 
 SYSTEM: Final = "bankd"
-CALLERS_MAX: Final = 127  # beside the first; the SDK keeps 128 links of a span
+CALLERS_MAX: Final = 127  # further callers in one TRACE frame; the SDK keeps at most 128 links of a span
 TRACESTATE_CHARS_MAX: Final = 512  # as much as every participant should pass on (W3C Trace Context, 3.3.1.5)
 TRACE_BYTES_MAX: Final = 16 * 1024  # twice what a client sends
 

@@ -1,8 +1,11 @@
 """Encode and decode transactions and their outcomes, for nodes and for clients.
 
-The fields of the legs in proto/ledger.proto have the names of the columns (`core.columns`). So a decoded leg has the
-fields that were set, under these names, and only labels and velocity limits need to be converted. As in `commands`,
-nothing is checked here: the ledger refuses what is invalid.
+A transaction is a list of *legs* that take effect together. Each leg has a kind, such as transfer or hold. Its optional
+fields are its *values*: a dict keyed by the names of the ledger's columns (`core.columns`). The protobuf fields have
+the same names, so most values are simply copied. Only labels and velocity limits are converted, because the ledger
+stores them *packed* into strings. Requests are not validated here: the ledger refuses what is invalid.
+
+The `Sealed*` messages are other schemas for the same bytes, which leave the nested messages encoded.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -55,10 +58,12 @@ ID_CONFLICT: Final = "ID_CONFLICT"
 WriteResponse = Any  # the class SubmitTransfersResponse or SubmitTransactionsResponse
 
 _KINDS: Final[Mapping[str, LegKind]] = {kind.value: kind for kind in LegKind}
-_OF_STATUS: Final = {int(status): Reason(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN}
-_OF_EVERY_KIND: Final = frozenset({"memo", "reference", "value_date"})  # these are fields of Leg itself
+_REASON_BY_STATUS: Final = {
+    int(status): Reason(status) for status in TransferStatus if status is not TransferStatus.UNKNOWN
+}
+_COMMON_LEG_FIELDS: Final = frozenset({"memo", "reference", "value_date"})  # these are fields of Leg itself
 _TRANSFER, _EXTEND, _OK = LegKind.TRANSFER, LegKind.EXTEND, Reason.OK  # a global is faster than a member of an enum
-_NO_KIND: Final = LegKind.EMPTY  # no leg may have this kind, so one that names none is invalid
+_NO_KIND: Final = LegKind.EMPTY  # stands for a leg without a kind; the ledger refuses it, as clients may not send EMPTY
 _OUTCOMES: Final = bytes_tag(pb.SubmitTransactionsResponse.OUTCOMES_FIELD_NUMBER)
 _AMOUNTS: Final = bytes_tag(pb.TransactionOutcome.AMOUNTS_FIELD_NUMBER)
 _WITHOUT_AMOUNTS: Final = attrgetter(*[name for name in attrs.fields_dict(TransactionDone) if name != "amounts"])
@@ -85,7 +90,7 @@ def decode_transaction(message: pb.Transaction) -> Transaction:
 
 
 def decode_notes(message: pb.Transaction) -> Values:
-    """Return the values that a transaction has for all its legs."""
+    """Return a transaction's *notes*: the values that apply to all its legs, such as its memo and labels."""
     fields = {name: value for field, value in message.ListFields() if (name := _NAMES[field]) not in ("tx_id", "legs")}
     return packed_values(fields) if fields else NO_VALUES
 
@@ -100,7 +105,7 @@ def _decode_leg(message: pb.Leg) -> Leg:
     kind = _NO_KIND
     values: dict[str, Any] = {}
     for field, value in fields:
-        if (name := _NAMES[field]) in _OF_EVERY_KIND:
+        if (name := _NAMES[field]) in _COMMON_LEG_FIELDS:
             values[name] = value
         else:
             kind = _KINDS[name]
@@ -120,7 +125,7 @@ def use_message(use: LimitUse) -> bank_pb2.VelocityUse:
 
 
 def _packed_limits(message: pb.VelocityLimits) -> str:
-    """Pack velocity limits. Reading stops at one too many, which is invalid: a request could hold 100,000."""
+    """Pack velocity limits. A request may hold 100,000, so read at most one too many, which the ledger refuses."""
     return pack_limits([to_value(Limit, one) for one in message.limits[: VELOCITY_LIMITS_MAX + 1]])
 
 
@@ -191,10 +196,10 @@ def _add_leg(transaction: pb.Transaction, leg: Leg) -> None:
         kind_message = getattr(message, leg.kind)
         kind_message.source, kind_message.target, kind_message.amount = leg.source, leg.target, leg.amount
         for name, value in leg.values.items():
-            setattr(message if name in _OF_EVERY_KIND else kind_message, name, value)
+            setattr(message if name in _COMMON_LEG_FIELDS else kind_message, name, value)
         return
     fields = message_fields(leg.values)
-    common = {name: fields.pop(name) for name in _OF_EVERY_KIND.intersection(fields)}
+    common = {name: fields.pop(name) for name in _COMMON_LEG_FIELDS.intersection(fields)}
     if leg.source:
         fields["account"] = leg.source
     transaction.legs.add(**{leg.kind.value: fields}, **common)
@@ -204,15 +209,16 @@ def encode_transactions_done(done: TransactionsDone) -> bytes:
     """Encode a response. Consecutive outcomes usually differ at most in their amounts, so their bytes are reused."""
     parts = []
     previous = None
-    head = b""
-    field = b""
+    without_amounts = b""
+    encoded_outcome = b""
     for outcome in done.outcomes:
         if outcome is not previous:
             if previous is None or _WITHOUT_AMOUNTS(outcome) != _WITHOUT_AMOUNTS(previous):
-                head = _outcome_message(outcome).SerializeToString()
+                without_amounts = _outcome_message(outcome).SerializeToString()
             amounts = bytes_field(_AMOUNTS, b"".join(map(varint, outcome.amounts))) if outcome.amounts else b""
-            previous, field = outcome, bytes_field(_OUTCOMES, head + amounts)
-        parts.append(field)
+            previous = outcome
+            encoded_outcome = bytes_field(_OUTCOMES, without_amounts + amounts)
+        parts.append(encoded_outcome)
     if done.currencies:
         parts.append(encode_currencies(pb.SubmitTransactionsResponse, done.currencies))
     return b"".join(parts)
@@ -220,14 +226,16 @@ def encode_transactions_done(done: TransactionsDone) -> bytes:
 
 def _outcome_message(outcome: TransactionDone) -> pb.TransactionOutcome:
     """Return an outcome without its amounts."""
-    message, reason = pb.TransactionOutcome(), outcome.reason
+    message = pb.TransactionOutcome()
+    reason = outcome.reason
     message.index, message.time_ns, message.repeated = outcome.index, outcome.time_ns, outcome.repeated
-    if outcome.beyond:
+    if outcome.beyond:  # how much each leg has captured in excess of its hold
         message.beyond.extend(outcome.beyond)
-    if reason is not None:
+    if reason is not None:  # None stands for an id conflict, which has no status.
         message.status = bank_pb2.COMMITTED_OK if reason is _OK else cast("Any", reason.status)
     if reason is not _OK:
-        message.reason, message.leg = ID_CONFLICT if reason is None else reason.name, outcome.leg
+        message.reason = ID_CONFLICT if reason is None else reason.name
+        message.leg = outcome.leg
         message.missing.extend(outcome.missing)
         message.differs.extend(outcome.differs)
         if outcome.available is not None:
@@ -243,6 +251,7 @@ def decode_transactions_done(body: bytes, transactions: int) -> TransactionsDone
     encoded = response.outcomes[:]
     if len(encoded) != transactions:
         raise ProtocolError(f"{len(encoded)} outcomes for {transactions} transactions")
+    # Most outcomes of a batch have the same bytes, so decode each distinct one only once.
     distinct = {one: _decode_outcome(parse(pb.TransactionOutcome, one)) for one in set(encoded)}
     currencies = tuple([to_value(Currency, one) for one in response.currencies[:]])
     return TransactionsDone(list(map(distinct.__getitem__, encoded)), currencies)
@@ -272,7 +281,7 @@ def decode_reason(status: int, name: str) -> Reason:
 
     Raises ProtocolError if the status is not that of a recorded row.
     """
-    of_status = known(_OF_STATUS, status, "transfer status")
+    of_status = known(_REASON_BY_STATUS, status, "transfer status")
     reason = Reason.__members__.get(name) if name else None
     return reason if reason is not None and reason.status == status else of_status
 

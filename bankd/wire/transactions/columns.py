@@ -1,16 +1,29 @@
-"""Decode a request of transactions into columns, without a Python object for each of its messages.
+"""Decode a batch of transactions into columns, without making a Python object for each leg.
 
-Reading a leg through protobuf's classes takes longer than applying it to the ledger. So a node parses the same bytes
-again with other schemas (proto/entry.proto), and protobuf's own loops take the request apart:
+A node calls `decode_transactions` for each request, and for each such command in its log. Reading a leg through
+protobuf's Python classes takes longer than applying it to the ledger. So this module parses the same bytes with two
+other schemas, and lets protobuf's C code do the looping. Take these transactions:
 
-1. What differs from one transaction to the next: ids, accounts and amounts. A parser merges all occurrences of a
-   message that its schema does not call `repeated`. So a schema in which only the innermost fields are `repeated`
-   yields one column for each field of each kind of leg.
-2. The rest, which is here called the *form* of a transaction: the kinds of its legs, their currencies and their flags.
-   A schema without the fields of step 1 drops them. An application has few forms, so each is decoded once.
+    t1: transfer a -> b 10 EUR, hold a -> c 20 EUR
+    t2: transfer d -> e 30 EUR
 
-A column does not say which legs lack a value. So it is used only if every leg of its kind has one, or none has. Any
-other request is read message by message, with the same result.
+First, `MergedRequest` (proto/entry.proto) extracts what varies: ids, accounts and amounts. A parser merges all
+occurrences of a message that is not declared `repeated`, and in this schema only the innermost fields are. The result
+is one column for each field of each kind of leg:
+
+    tx_ids [t1, t2]
+    transfer: sources [a, d], targets [b, e], amounts [10, 30]
+    hold:     sources [a],    targets [c],    amounts [20]
+
+Second, `_LayoutRequest` drops those fields, and leaves the *layout*: the kinds of the legs, with their currencies and
+flags. An application uses few layouts, so decoded ones are cached.
+
+    leg_counts (2, 1), kinds (transfer, hold, transfer), each in EUR
+
+The kinds then say how to interleave the columns: the amounts in the order of the legs are [10, 20, 30].
+
+protobuf omits empty fields, so a column does not show which legs lack a value. A column is therefore usable only if all
+legs of its kind have a value, or none has. Any other request is decoded message by message, with the same result.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -28,61 +41,75 @@ from bankd.types import LegKind
 from bankd.wire.schemas import without_fields
 from bankd.wire.transactions import decode_notes, decode_transaction
 
-_FEW_TRANSACTIONS: Final = 2
-_KEPT_FORM_BYTES_MAX: Final = 256  # a longer form is not cached, because it may have megabytes
-_NOT_IN_FORMS: Final = {
+_FEW_TRANSACTIONS: Final = 2  # Up to this many, a request with unusual legs is decoded message by message.
+_CACHED_LAYOUT_BYTES_MAX: Final = 256  # A longer layout is not cached, because it may have megabytes.
+_NOT_IN_LAYOUT: Final = {
     *[f"bank.v1.Transaction.{field.name}" for field in pb.Transaction.DESCRIPTOR.fields if field.name != "legs"],
     *[f"bank.v1.{kind.title()}Leg.{name}" for kind in WITH_TWO_ACCOUNTS for name in ("source", "target", "amount")],
     *[f"bank.v1.{kind.title()}Leg.hold" for kind in NAME_A_HOLD],
 }
-_Forms: Final = type(without_fields(_NOT_IN_FORMS)().commands.add().submit_transactions)
+# SubmitTransactionsRequest without those fields. `without_fields` returns the class of a whole log entry, so take the
+# request's class from an empty command.
+_LayoutRequest: Final = type(without_fields(_NOT_IN_LAYOUT)().commands.add().submit_transactions)
 
 
-class _Form(NamedTuple):
-    """The legs of some transactions, without their accounts, amounts and holds. Many requests share one form."""
+class _Layout(NamedTuple):
+    """The legs of a request, without their accounts, amounts and hold ids. Many requests share one layout."""
 
-    leg_counts: tuple[int, ...]
-    kinds: tuple[LegKind, ...]
-    values: tuple[Values, ...]
+    leg_counts: tuple[int, ...]  # for each transaction
+    kinds: tuple[LegKind, ...]  # for each leg, across all transactions
+    values: tuple[Values, ...]  # for each leg: its optional fields, such as the currency
     counts: Mapping[LegKind, int]  # how many legs each kind has
 
 
 def decode_transactions(request: pb.SubmitTransactionsRequest) -> SubmitTransactions:
-    """Decode a request, which loses the fields that its schema does not know."""
+    """Decode a request. As a side effect, this discards the unknown fields of `request`."""
     columns = _merged_columns(request)
     return SubmitTransactions(list(map(decode_transaction, request.transactions[:])) if columns is None else columns)
 
 
 def _merged_columns(request: pb.SubmitTransactionsRequest) -> TransactionColumns | None:
-    """Return the transactions of a request, or None if they are read one by one."""
+    """Return the transactions as columns, or None if they must be decoded message by message."""
     # A client may encode a field twice. Serializing again removes duplicates, so each leg adds at most one value to a
     # column.
     request.DiscardUnknownFields()
     body = request.SerializeToString()
     merged = entry_pb2.MergedRequest.FromString(body).transactions
-    tx_ids, legs = merged.tx_ids[:], merged.legs
+    tx_ids = merged.tx_ids[:]
+    legs = merged.legs
+    # Fields that `MergedRequest` lacks show up as unknown. Here they mean that a leg has a field such as its own memo,
+    # or is of a kind without columns. Such layouts seldom repeat, so the cache would not help.
     if len(tx_ids) <= _FEW_TRANSACTIONS and len(UnknownFieldSet(legs)):
-        return None  # A leg has its own notes, or another kind. Such forms seldom repeat.
-    leg_counts, kinds, values, counts = _form_of(body)
+        return None
+    leg_counts, kinds, values, counts = _layout_of(body)
+    # Give up if a transaction lacks its id, if there are no legs, or if a kind of leg has no source and target.
     if len(tx_ids) < len(leg_counts) or not kinds or not WITH_TWO_ACCOUNTS.issuperset(counts):
         return None
-    columns_by_kind, holds = {}, {}
+    columns_by_kind = {}
+    hold_ids_by_kind = {}
     try:
         for kind, count in counts.items():
             kind_columns = getattr(legs, kind)
             columns_by_kind[kind] = (
-                _full(kind_columns.sources, count, ""),
-                _full(kind_columns.targets, count, ""),
-                _full(kind_columns.amounts, count, 0),
+                _value_per_leg(kind_columns.sources, count, ""),
+                _value_per_leg(kind_columns.targets, count, ""),
+                _value_per_leg(kind_columns.amounts, count, 0),
             )
-            if kind in NAME_A_HOLD:
-                holds[kind] = iter(_full(kind_columns.holds, count, ""))
+            if kind in NAME_A_HOLD:  # These legs refer to an existing hold by its id.
+                hold_ids_by_kind[kind] = iter(_value_per_leg(kind_columns.holds, count, ""))
     except _HasGaps:
         return None
-    sources, targets, amounts = _in_order(kinds, columns_by_kind)
-    if holds:
-        hold_ids = [next(holds[kind]) if kind in holds else "" for kind in kinds]
-        values = tuple([{**one, "hold": name} if name else one for one, name in zip(values, hold_ids, strict=True)])
+    sources, targets, amounts = _interleave(kinds, columns_by_kind)
+    if hold_ids_by_kind:
+        hold_ids = [next(hold_ids_by_kind[kind]) if kind in hold_ids_by_kind else "" for kind in kinds]
+        # Copy the values of a leg before adding its hold id, because the cached layout shares them.
+        values = tuple(
+            [
+                {**leg_values, "hold": hold_id} if hold_id else leg_values
+                for leg_values, hold_id in zip(values, hold_ids, strict=True)
+            ]
+        )
+    # Notes are a transaction's fields besides its id and legs, such as its memo. `MergedRequest` lacks them, too.
     has_notes = len(UnknownFieldSet(merged)) > 0
     notes = list(map(decode_notes, request.transactions[:])) if has_notes else [NO_VALUES] * len(tx_ids)
     return TransactionColumns(tx_ids, leg_counts, notes, kinds, sources, targets, amounts, values)  # type: ignore[arg-type]
@@ -92,39 +119,48 @@ class _HasGaps(Exception):
     """Some legs of a kind have a field, and others do not."""
 
 
-def _full(column: Sequence[Any], legs: int, absent: object) -> Sequence[Any]:
+def _value_per_leg(column: Sequence[Any], leg_count: int, absent: object) -> Sequence[Any]:
     """Return one value per leg, using `absent` if the column is empty. Raises _HasGaps if it is partly filled."""
-    if len(column) not in (0, legs):
+    if len(column) not in (0, leg_count):
         raise _HasGaps
-    return column[:] or [absent] * legs
+    return column[:] or [absent] * leg_count
 
 
-def _in_order(kinds: Sequence[LegKind], columns: Mapping[LegKind, Sequence[Sequence[Any]]]) -> Iterable[Sequence[Any]]:
-    """Join the columns of the kinds, in the order of the legs."""
+def _interleave(
+    kinds: Sequence[LegKind], columns: Mapping[LegKind, Sequence[Sequence[Any]]]
+) -> Iterable[Sequence[Any]]:
+    """Merge the (sources, targets, amounts) of each kind into three columns in the order of the legs."""
     if len(columns) == 1:
         return columns[kinds[0]]
-    unread = {kind: zip(*own, strict=True) for kind, own in columns.items()}
+    # Turn each kind's columns into rows, take the next row of its kind for each leg, and transpose back.
+    unread = {kind: zip(*kind_columns, strict=True) for kind, kind_columns in columns.items()}
     return zip(*[next(unread[kind]) for kind in kinds], strict=True)
 
 
-def _form_of(body: bytes) -> _Form:
-    request = _Forms.FromString(body)
+def _layout_of(body: bytes) -> _Layout:
+    """Return the layout of an encoded request. The bytes that remain without the varying fields are the cache key."""
+    request = _LayoutRequest.FromString(body)
     request.DiscardUnknownFields()
     encoded = request.SerializeToString()
-    return _recent_form(encoded) if len(encoded) <= _KEPT_FORM_BYTES_MAX else _decode_form(encoded)
+    return _cached_layout(encoded) if len(encoded) <= _CACHED_LAYOUT_BYTES_MAX else _decode_layout(encoded)
 
 
-def _decode_form(encoded: bytes) -> _Form:
-    sealed = entry_pb2.SealedRequest.FromString(encoded).transactions[:]
-    each = [_recent_legs(one) if len(one) <= _KEPT_FORM_BYTES_MAX else _decode_legs(one) for one in sealed]
-    legs = list(chain.from_iterable(each))
+def _decode_layout(encoded: bytes) -> _Layout:
+    """Decode a layout transaction by transaction, since a new batch mostly combines layouts that are cached."""
+    transactions = entry_pb2.SealedRequest.FromString(encoded).transactions[:]  # Each is left encoded.
+    legs_by_transaction = [
+        _cached_legs(body) if len(body) <= _CACHED_LAYOUT_BYTES_MAX else _decode_legs(body) for body in transactions
+    ]
+    legs = list(chain.from_iterable(legs_by_transaction))
     kinds, values = tuple([leg.kind for leg in legs]), tuple([leg.values for leg in legs])
-    return _Form(tuple(map(len, each)), kinds, values, {kind: kinds.count(kind) for kind in set(kinds)})
+    return _Layout(
+        tuple(map(len, legs_by_transaction)), kinds, values, {kind: kinds.count(kind) for kind in set(kinds)}
+    )
 
 
 def _decode_legs(encoded: bytes) -> Sequence[Leg]:
     return decode_transaction(pb.Transaction.FromString(encoded)).legs
 
 
-_recent_form: Final = lru_cache(maxsize=256)(_decode_form)
-_recent_legs: Final = lru_cache(maxsize=256)(_decode_legs)
+_cached_layout: Final = lru_cache(maxsize=256)(_decode_layout)
+_cached_legs: Final = lru_cache(maxsize=256)(_decode_legs)
