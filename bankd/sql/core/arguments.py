@@ -1,4 +1,8 @@
-"""Check the ids, keys and data that programs pass, before any of them reaches the database."""
+"""Validate the arguments that an application passes to the outbox, before any of them reaches the database.
+
+An *entry* is one payment in the outbox. Entries that share a *key* are sent in order. An entry's *data* is stored as
+JSON, and passed to the application's handler with the outcome.
+"""
 
 from collections.abc import Collection
 from typing import Final

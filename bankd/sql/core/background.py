@@ -23,7 +23,7 @@ async def repeat(
 
     A blocking caller passes `stop`. An async caller passes None, and cancels the task.
     """
-    retry_s = 0.0
+    retry_s = 0.0  # the current backoff; 0 if the last step has succeeded
     while stop is None or not stop.is_set():
         try:
             wait_s = await step()

@@ -1,6 +1,8 @@
 """Give the async and the blocking client one async interface.
 
-It calls only their public methods, so that a wrapper, a subclass or a mock of the client sees every call.
+The outbox and the mirror reach the bank only through `Bank`, so their logic is written once, as coroutines.
+
+`Bank` calls only the clients' public methods, so that a wrapper, a subclass or a mock of a client sees every call.
 """
 
 from collections.abc import Sequence
@@ -70,7 +72,8 @@ class Bank:
                 return accounts
             after = page.next_after
 
-    # The reads with which the legs of a call are worked out (client/toolkit/lookups.py)
+    # The lookups with which the client's helpers compute the legs of a spend, a settlement or a refund
+    # (client/toolkit/lookups.py). Unlike the `get_*` methods, they raise an error if nothing is found.
 
     async def transaction(self, tx_id: str) -> Transaction:
         if (transaction := await self.get_transaction(tx_id)) is None:

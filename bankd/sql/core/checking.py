@@ -1,5 +1,9 @@
 """Find the payments that only the database has, and those that only the bank has.
 
+This implements `Outbox.check`. The two stores differ after one of them is restored from a backup. An *entry* is the
+outbox's row for a payment (entries.py). `lost_ranges` finds the paid entries that the bank lacks. `scan_bank` reads the
+bank's history for payments that lack an entry. Its `prefix` limits it to a tenant's accounts, and "" means all.
+
 Concurrent senders cause no false alarm. An entry is committed before it is sent, so a payment without an entry is never
 just early. And an entry is recorded as done after it is paid, so a linearizable read must find its payment.
 """
@@ -41,7 +45,8 @@ async def lost_ranges(sender: Sender[S]) -> list[tuple[int, int]]:
     generation, so one read for each shows whether anything is lost. The older generations matter, too: a slow process
     may record a payment of the old bank after the restored bank has made newer ones.
     """
-    ranges, high = [], 2**63 - 1
+    ranges = []
+    high = 2**63 - 1
     while (newest := await sender.entries.newest_done_between(0, high)) is not None:
         start = newest.paid_index // INDEX_STEP * INDEX_STEP
         if await sender.surviving_payment(newest) is None:
@@ -69,9 +74,11 @@ async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], b
 
     Returns False if the scan is not complete, because `should_yield` said so or another scan was faster.
     """
-    database, checkpoint_name = sender.entries.database, _checkpoint_name(sender, prefix)
+    database = sender.entries.database
+    checkpoint_name = _checkpoint_name(sender, prefix)
     checkpoint = await _valid_checkpoint(sender, checkpoint_name)
-    since_ns, token = checkpoint["time_ns"] if checkpoint else 0, ""
+    since_ns = checkpoint["time_ns"] if checkpoint else 0
+    token = ""
     while True:
         page = await _payments_since(sender, prefix, since_ns, token)
         if page.transfers:
@@ -82,15 +89,18 @@ async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], b
                 if not await database.advance_checkpoint(session, checkpoint_name, checkpoint, reached):
                     return False
                 await sender.entries.note_paid(session, tx_ids, PAID_AFTER_ALL)
+                # A payment may be recorded without its handler (unhandled.py).
                 await sender.entries.note_suspects(session, handlers)
             checkpoint = reached
         if not (token := page.next_page_token):
             return True
+        # Pause only after the time has advanced. The next scan resumes at that time, and would repeat these pages.
         if checkpoint and checkpoint["time_ns"] > since_ns and should_yield():
             return False
 
 
 async def scan_all(sender: Sender[S], prefixes: Sequence[str], *, from_start: bool) -> None:
+    """Scan the bank to its end, for each prefix. `scan_bank` itself validates the checkpoint of the first."""
     if from_start or not await _are_checkpoints_valid(sender, prefixes[1:]):
         # Reset before the first scan. A reset in between would delete the findings for the earlier prefixes.
         await sender.entries.forget_checks()
@@ -110,7 +120,7 @@ async def only_in_bank(sender: Sender[S], prefixes: Sequence[str], *, from_start
     from_start = from_start or not await _are_checkpoints_valid(sender, prefixes)
     for prefix in prefixes:
         checkpoint = None if from_start else await entries.database.read_checkpoint(_checkpoint_name(sender, prefix))
-        token = None
+        token = None  # None before the first page, and "" after the last
         while token != "":
             page = await _payments_since(sender, prefix, checkpoint["time_ns"] if checkpoint else 0, token or "")
             async with entries.transaction() as session:
@@ -148,6 +158,7 @@ async def _are_checkpoints_valid(sender: Sender[S], prefixes: Sequence[str]) -> 
 
 
 async def _is_valid(sender: Sender[S], checkpoint: dict[str, Any] | None) -> bool:
+    """Return False if the bank no longer has the last payment that the scan has read, as after a restore."""
     if checkpoint is None:
         return True
     payment = await sender.bank.get_transaction(checkpoint["tx_id"])

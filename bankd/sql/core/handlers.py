@@ -1,6 +1,8 @@
 """Keep the handlers of an outbox, and give ids to the entries that they add.
 
-After a restore of the database, a handler runs again. What it adds must then have the same id, or it is paid twice.
+A *handler* is the application's callback for the outcome of an *entry*, a payment in the outbox. It may add further
+entries, its *follow-ups*. After a restore of the database, a handler runs again. Its follow-ups must then get the same
+ids, or they are paid twice. So their default id is derived from the handled one, as in "order-7:on_done".
 """
 
 import hashlib
@@ -21,8 +23,8 @@ class Handling:
     """One run of a handler."""
 
     entry: Entry
-    state: State
-    has_derived_id: bool = False
+    state: State  # the outcome that is handled: DONE or REFUSED
+    has_derived_id: bool = False  # A follow-up has already taken the default id.
     added: list[str] = attrs.field(factory=list)  # the ids of its follow-ups
 
 
@@ -31,8 +33,10 @@ class Handlers(Generic[S]):
     """The handlers of an outbox."""
 
     by_name: dict[str, dict[State, Handler]] = attrs.field(factory=dict)
+    # By handler name: the functions that rebuild a handler's data in a repair. The one under None finds the name
+    # itself.
     on_lost: dict[str | None, Handler] = attrs.field(factory=dict)
-    running: dict[S, Handling] = attrs.field(factory=dict)
+    running: dict[S, Handling] = attrs.field(factory=dict)  # the handler that is running in each session
     _warned: set[str] = attrs.field(factory=set)  # names of handlers that have added an unrelated id
     _unnamed: set[str] = attrs.field(factory=set)  # names of handlers that did not fit into the labels
 
@@ -52,7 +56,7 @@ class Handlers(Generic[S]):
         return [f"on_{state}({entry.handler!r})" for state in needed if state not in present]
 
     def named_in(self, request: str, name: str) -> str:
-        """Return the request with the label of its `on_done` handler. Warn, once for each name, if it has no room."""
+        """Return the request with a label that names its `on_done` handler. Warn once if the label does not fit."""
         if State.DONE not in self.by_name.get(name, {}):
             return request
         if (named := requests.naming(request, name)) == request and name not in self._unnamed:

@@ -1,5 +1,9 @@
 """Lock the keys of `begin`, at a moment when none of their entries is pending.
 
+`with outbox.begin(key)` opens a database transaction that has a *key*, such as the id of an item, to itself. The body
+of that statement is the *block*. An *entry* is a payment in the outbox. It is pending until it is *finished*: sent to
+the bank, and recorded together with the changes of its *handler*, the application's callback.
+
 **Safety.** A block runs only in a transaction that has locked its keys, has found no pending entry of them, and has
 done nothing else. So each earlier handler has committed, and every session of the application sees its changes.
 
@@ -37,7 +41,7 @@ class KeyLock(Generic[S]):
     _keys: frozenset[str]
     _arrived_ns: int = attrs.field(factory=lambda: time.time_ns())  # also identifies the caller's claim
     _backoffs: Counter[int] = attrs.field(factory=Counter)  # for each claim of another caller
-    _has_lost_lock: bool = False
+    _has_lost_lock: bool = False  # This caller has already had to release the lock to finish an entry.
     _has_claimed: bool = False
 
     @asynccontextmanager
@@ -46,6 +50,8 @@ class KeyLock(Generic[S]):
         entries = self._sender.entries
         try:
             while True:
+                # Each try takes one of three paths: back off for an earlier claim, finish a pending entry, or run the
+                # block. `around_commit` is entered first, so that its contexts also see an error of the commit.
                 async with AsyncExitStack() as around_commit, entries.transaction() as session:
                     claims = await entries.lock(session, self._keys)
                     if earlier := [claim for claim in claims if claim < self._arrived_ns]:

@@ -1,5 +1,9 @@
 """Stop senders from sending an entry until a repair has decided what to do with it.
 
+An *entry* is a payment in the outbox, and its *handler* is the application's callback for the outcome. A *repair*
+reconciles the database with the bank after a restore (repair/). It must run handlers in the bank's order, and ask the
+operator before it pays anything that may have been paid already.
+
 A *mark* is a row of `bankd_checkpoints`, so it needs no migration. Older releases ignore it. An entry with any mark but
 APPROVED is *in question*. A mark stops senders only while its entry is pending, but stays until the repair is ok. If
 the handler of a marked entry adds entries, they are marked in the same transaction, so no sender ever sees them
@@ -14,8 +18,8 @@ from bankd.sql.core.database import BATCH_ROWS, Database, S, with_rows
 
 
 class Mark(StrEnum):
-    DECIDED = "decided"  # The bank has decided the id, and its handler must wait for the earlier ones.
-    LOST = "lost"  # The same, and the database had lost the entry with its keys. A retry may have added it since.
+    DECIDED = "decided"  # The bank has paid or refused the id. Its handler must wait for those of earlier payments.
+    LOST = "lost"  # As DECIDED, but the database had lost the entry and its keys. A retry may have added it since.
     ADDED = "added"  # A handler has added the entry again, or for the first time.
     ASKED = "asked"  # The bank lacks the entry, and the repair has asked the operator whether to pay it.
     APPROVED = "approved"  # The operator wants it paid. Any sender may do that.
@@ -24,6 +28,7 @@ class Mark(StrEnum):
 _PREFIX: Final = "repair:"  # begins the name of the row, and the id follows
 IS_IN_QUESTION: Final = f"""EXISTS (
     SELECT 1 FROM bankd_checkpoints WHERE name = '{_PREFIX}' || bankd_outbox.tx_id AND value <> '{Mark.APPROVED}')"""
+# SQLite needs `WHERE true` to parse an ON CONFLICT after a SELECT.
 _PUT: Final = with_rows(
     f"""INSERT INTO bankd_checkpoints (name, value) SELECT '{_PREFIX}' || tx_id, mark FROM {{rows}} WHERE true
     ON CONFLICT (name) DO UPDATE SET value = excluded.value

@@ -1,5 +1,9 @@
 """Choose which pending entry goes next.
 
+An *entry* is a payment in the outbox. Entries that share a *key* form a queue. A *handler* is the application's
+callback for an entry's outcome, and the entry stays pending while its handler fails. A sender calls `next_to_send`
+until its own entry has ended.
+
 An entry waits for two kinds of entries:
 
 - The first pending entry of each of its keys. These are older, so they form no cycle.
@@ -28,7 +32,7 @@ async def next_to_send(entries: Entries[S], session: S, tx_id: str, failed: Set[
 
     `failed` has the ids of the entries whose handlers have failed in this call.
     """
-    waiting: set[str] = set()
+    waiting: set[str] = set()  # the entries on the path so far, each of which waits for the next
     situation = await _follow_names(entries, session, tx_id, waiting, failed)
     assert situation is not None, "no entry is waiting yet"
     while (ahead := await _first_ahead(entries, session, situation, waiting, failed)) is not None:
@@ -65,6 +69,7 @@ async def _follow_names(
         situation = await entries.situation(session, tx_id)
         named = [other for other in await pending_named(entries, session, situation.entry) if other not in chain]
         if named and not situation.entry.handler:
+            # A refund may overtake a payment whose handler has failed. An entry that changes a hold may not.
             named_holds = requests.named_ids(situation.entry, requests.HOLD_FIELDS)
             named = [other for other in named if other not in failed or other in named_holds]
         if not named:

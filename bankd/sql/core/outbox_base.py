@@ -1,4 +1,9 @@
-"""Keep the state of an outbox: its handlers, and the keys of its open blocks. outbox.py has the calls that do I/O."""
+"""The base class of every outbox: its state, and the registration of handlers. outbox.py has the calls that do I/O.
+
+An *entry* is a payment that the application has stored in its database, to be sent to the bank. A *handler* is the
+application's callback for the outcome. Entries that share a *key* are sent in order. A *block* is the body of `with
+outbox.begin(key)`: a transaction that holds the locks of its keys.
+"""
 
 import threading
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -88,8 +93,9 @@ class OutboxBase(Generic[S]):
         return Sender(self._name, self._entries, self._handlers, self._get_client)
 
     def _senders_with(self, others: Sequence["OutboxBase[Any]"], call: str) -> list[Sender[Any]]:
-        if strangers := [other for other in others if not isinstance(other, OutboxBase)]:
-            raise TypeError(f"{call} takes other outboxes, not a {type(strangers[0]).__name__}")
+        """Return a sender for this outbox and for each of the `others`. `call` is the method's name, for errors."""
+        if non_outboxes := [other for other in others if not isinstance(other, OutboxBase)]:
+            raise TypeError(f"{call} takes other outboxes, not a {type(non_outboxes[0]).__name__}")
         senders = [outbox._sender() for outbox in dict.fromkeys((self, *others))]
         if any(sender.bank.client is not senders[0].bank.client for sender in senders):
             raise ValueError(f"outboxes that {call} together must have the same client object, and so the same bank")
@@ -134,30 +140,36 @@ class OutboxBase(Generic[S]):
     async def _repeats_adopted(self, session: S, content: Content, adopted_digest: str) -> bool:
         """Return whether an `add` repeats a payment that `adopt` has recorded without its original arguments."""
         digest = requests.digest_if_adopted(content.request)
-        is_call_of_handler = not digest and session in self._handlers.running  # It added the same in its first run.
+        # A call (sql/calls.py) has no legs to compare yet. If a handler adds it, assume that the handler added the same
+        # call in its first run.
+        is_call_of_handler = not digest and session in self._handlers.running
         if digest == adopted_digest or is_call_of_handler:
             return True
         return await self._sender().repeats_payment(session, content.tx_id, content.request)
 
     async def _lock_for_add(self, session: S, key: TextLike | Sequence[TextLike] | None) -> frozenset[str]:
         """Return the keys of a new entry, once the session has them to itself."""
-        begun = self._block_keys.get(session, frozenset())
+        locked_by_begin = self._block_keys.get(session, frozenset())
         keys = key_set([] if key is None else key if isinstance(key, list | tuple) else [key])
-        block = self._database.open_session()
+        open_session = self._database.open_session()
         # In another session, the entry would lack the keys of the block, or wait forever for their locks.
-        if block is not session and block in self._block_keys and (not keys or keys & self._block_keys[block]):
+        if (
+            open_session is not session
+            and open_session in self._block_keys
+            and (not keys or keys & self._block_keys[open_session])
+        ):
             raise ValueError("inside begin, pass add the session of begin, or give the entry a key of its own")
-        handled = self._handlers.running.get(session)
+        handling = self._handlers.running.get(session)
         if key is None:
             # An entry that `on_done` adds inherits the keys. Otherwise a second buyer could come between a hold and its
             # capture. An entry that `on_refused` adds does not, because a handler that keeps retrying would block every
             # `begin` on those keys.
-            return handled.entry.key_set if handled is not None and handled.state == State.DONE else begun
-        if begun and not keys <= begun:
-            raise ValueError(f"begin has not locked the key {min(keys - begun)!r}: pass all keys to begin")
+            return handling.entry.key_set if handling is not None and handling.state == State.DONE else locked_by_begin
+        if locked_by_begin and not keys <= locked_by_begin:
+            raise ValueError(f"begin has not locked the key {min(keys - locked_by_begin)!r}: pass all keys to begin")
         # A handler needs no lock for the keys of its own entry, since every `begin` waits for that entry. Such a
         # `begin` may hold the lock while it waits, so asking for the lock could deadlock.
-        await self._entries.lock(session, keys - (begun if handled is None else handled.entry.key_set))
+        await self._entries.lock(session, keys - (locked_by_begin if handling is None else handling.entry.key_set))
         return keys
 
     async def _run(self, prefix: str, stop: threading.Event | None) -> None:

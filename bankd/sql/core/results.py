@@ -1,4 +1,8 @@
-"""Define the results of a check and of a repair, and the outbox's own errors."""
+"""Define the results of a check and of a repair, and the outbox's own errors.
+
+`Outbox.check` compares the SQL database with the bank, and `Outbox.repair` reconciles them after a restore. An *entry*
+is a payment in the outbox, and its *handler* is the application's callback for the outcome.
+"""
 
 from collections import Counter
 from typing import Any, Final, Literal

@@ -35,7 +35,10 @@ def advised_grant(error: BaseException) -> str:
 
 
 def describe_denial(error: BaseException) -> str:
-    """Describe an error that a GRANT may fix, or return "". Of a handler's statement, only the table is known."""
+    """Describe an error that a GRANT may fix, or return "".
+
+    If the statement is the application's own, in a handler, the description can name the table but not the privilege.
+    """
     if advice := advised_grant(error):
         return f"a missing {'table' if code_of(error) == _UNDEFINED_TABLE else 'privilege'} ({advice})"
     if code_of(error) != _INSUFFICIENT_PRIVILEGE:

@@ -1,10 +1,12 @@
-"""Say where a block or a handler reads, if the program's router sends a read away from the outbox's database.
+"""Decide which database serves a read in an outbox transaction, if the application's router picks another one.
 
-A replica may lack what the previous handler has committed, so a block would pay the old owner of an item. A second
-database has rows that the outbox's database lacks, so its reads must keep their route. Both can look exactly alike.
+Application code runs in such a transaction as a *block*, the body of `with outbox.begin()`, or as a *handler*, the
+callback for a payment's outcome. Its reads must not go to a replica. A replica may lack what the previous handler has
+committed, so a block would pay the old owner of an item. But reads of an unrelated second database must keep their
+route, because the outbox's database lacks those rows. The two cases can look exactly alike.
 
-With `replicas=`, the program says which is which. Without it, a read goes to the outbox's database if a write of its
-model would go there, and its tables exist there. Three kinds of reads keep their route all the same:
+With `replicas=`, the application says which is which. Without it, a read goes to the outbox's database if a write of
+its model would go there, and its tables exist there. Three kinds of reads keep their route all the same:
 
 - reads of a table that has never had a row in the outbox's database, since a replica could have no row of it either;
 - reads from a database with another SQL dialect;
@@ -34,7 +36,7 @@ _HAS_SEQUENCE_ROW: Final = """SELECT 1 FROM sqlite_sequence WHERE name = trim(:n
 
 
 class Routing:
-    """The replicas of one outbox. `replicas` is None if the program has not named them."""
+    """The replicas of one outbox's database. `replicas` is None if the application has not named them."""
 
     def __init__(self, replicas: Sequence[Any] | None) -> None:
         self.replicas = replicas
@@ -57,8 +59,8 @@ def checked_replicas(replicas: object, kinds: tuple[type, ...], plural: str) -> 
     if isinstance(replicas, str) or not isinstance(replicas, Iterable):
         raise TypeError(f"replicas must be a list of {plural}, not {type(replicas).__name__}")
     listed = list(replicas)
-    if strangers := [replica for replica in listed if not isinstance(replica, kinds)]:
-        raise TypeError(f"replicas must be a list of {plural}, not of {type(strangers[0]).__name__}")
+    if wrong_types := [replica for replica in listed if not isinstance(replica, kinds)]:
+        raise TypeError(f"replicas must be a list of {plural}, not of {type(wrong_types[0]).__name__}")
     return listed
 
 

@@ -1,5 +1,8 @@
 """Use up the id of an entry that ends without a payment.
 
+An *entry* is a payment in the outbox. It has either legs, or a *call* (sql/calls.py) whose legs are computed when it is
+sent. A *tenant* is a caller that may use only some accounts, and perhaps only ids with a certain prefix.
+
 The bank records the refusal of legs by itself. But it never sees an entry that is cancelled, or a call whose legs
 cannot be worked out. A slow sender, or a database that has lost the outcome, could still pay such an entry. So a sender
 first makes a *tombstone* under the id: a transaction with one check, which always fails. The tombstone carries the
@@ -29,7 +32,8 @@ async def submit(bank: Bank, situation: Situation, error: BankError | None = Non
 
     Raises NotAllowed if the caller is a tenant, and may check none of the `_candidate_accounts`.
     """
-    memo, labels = "cancelled", {TOMBSTONE_LABEL: "true"}
+    memo = "cancelled"
+    labels = {TOMBSTONE_LABEL: "true"}
     if error is not None:
         memo = " ".join(str(error).split()).encode()[:MEMO_BYTES_MAX].decode(errors="ignore")
         labels[ERROR_LABEL] = _label_for(error)
@@ -47,7 +51,8 @@ async def submit(bank: Bank, situation: Situation, error: BankError | None = Non
 async def lacking_id_prefix(bank: Bank, handled: Entry, tx_id: str) -> str:
     """Return the prefix that the caller's ids must have if `tx_id` lacks it, or else "". Nothing is written.
 
-    Only the bank knows a token's id prefix. Its denial of a dry run names the prefix, once the accounts are allowed.
+    `handled` is the entry whose handler wants to add `tx_id`. Only the bank knows a token's id prefix. It names the
+    prefix when it denies a dry run, but only if the accounts of that run are allowed. So this tries each candidate.
     """
     if tx_id.startswith(handled.tx_id[:ID_PREFIX_BYTES_MAX]):  # The bank has accepted the handled id.
         return ""
@@ -105,7 +110,8 @@ async def _candidate_accounts(bank: Bank, situation: Situation) -> list[str]:
     if entry.has_request and requests.has_legs(entry):
         named = [name for leg in requests.decode(entry).legs for name in (leg.source, leg.target)]
     else:
-        call, last = requests.call_of(entry) if entry.has_request else {}, situation.last_payment
+        call = requests.call_of(entry) if entry.has_request else {}
+        last = situation.last_payment
         named = [call.get("prefix", ""), call.get("target", "")]
         for tx_id in (call.get("original"), call.get("reservation"), last and last.tx_id):
             if tx_id and (related := await bank.get_transaction(tx_id)) is not None:

@@ -1,7 +1,9 @@
 """Find the recorded payments whose handler has not run.
 
-A payment names its `on_done` handler in a label. After a restore of the database, `adopt` or a changed `add` can record
-the payment without that handler. The order is then paid but not delivered, so `check` must go on listing it.
+A *handler* is the application's callback that delivers what was paid for. A payment in the bank names its `on_done`
+handler in a label. After a restore of the database, `Outbox.adopt` or a changed `Outbox.add` can record the payment's
+*entry*, its row in the outbox, without that handler. The order is then paid but not delivered, so `Outbox.check` must
+keep listing it.
 
 Comparing an entry with its payment shows whether the handler was skipped, but `check` cannot look up every entry in the
 bank. So an entry whose handler differs from the label is flagged as a *suspect*, by a row in `bankd_checkpoints`. Older
@@ -55,10 +57,10 @@ async def _is_given_back(bank: Bank, leg: Transfer) -> bool:
     if leg.kind is not LegKind.HOLD:
         return leg.reversed > 0
     for row in (await bank.hold(leg.tx_id)).rows:
-        if row.kind is LegKind.RELEASE and row.memo != REPEATED_EXPIRY_MEMO:
+        if row.kind is LegKind.RELEASE and row.memo != REPEATED_EXPIRY_MEMO:  # A repair's release stands for an expiry.
             return True
         if row.kind is LegKind.CAPTURE:  # The rows of a hold do not show their refunds.
             capturing = await bank.transaction(row.tx_id)
-            if any(own.reversed for own in capturing.legs if own.tx_id == row.tx_id):
+            if any(capture.reversed for capture in capturing.legs if capture.tx_id == row.tx_id):
                 return True
     return False

@@ -1,4 +1,9 @@
-"""Finish pending entries that the process which added them has not sent, and check the outbox regularly."""
+"""The outbox's background worker: it sends the entries that were left pending, and regularly runs the check.
+
+This implements `Outbox.run` and `Outbox.flush`. An *entry* is a payment in the outbox. To *finish* it is to send it,
+and to record the outcome together with the changes of its *handler*, the application's callback. The entries that a
+handler adds are its *follow-ups*. Entries that share a *key* are finished in order.
+"""
 
 import threading
 import time
@@ -40,7 +45,8 @@ async def flush_with_follow_ups(sender: Sender[S], keys: frozenset[str] | None) 
 
     What an `on_refused` handler adds is left for the next call. It is often another attempt, which would fail now, too.
     """
-    left, stuck = await _remaining_ids(sender, keys), set[str]()
+    left = await _remaining_ids(sender, keys)
+    stuck = set[str]()
     for _ in range(ROUNDS_MAX):
         if stuck.issuperset(left) or any(sender.follow_ups.get(tx_id) == State.REFUSED for tx_id in left):
             break
@@ -69,8 +75,9 @@ async def flush(
 
     Raises Pending for a failure that the other entries would meet, too.
     """
-    waiting_keys: set[str] = set()
-    unfinished, after = set(), 0
+    waiting_keys: set[str] = set()  # the keys of unfinished entries; later entries with these keys must wait
+    unfinished = set()
+    after = 0
     while True:
         batch = await sender.entries.pending_after(after)
         for entry in batch:
@@ -99,6 +106,7 @@ async def try_to_finish(sender: Sender[S], entry: Entry) -> bool:
 
 
 def affects_all_entries(error: Pending) -> bool:
+    """Return whether the failure lies with the bank, the database or the client, and not with one entry."""
     cause = error.__cause__
     is_outage = not isinstance(cause, BankError) or isinstance(cause, TRY_LATER) or cause.code is Code.UNAUTHENTICATED
     return is_outage or error.reason == "BANK_BEHIND" or is_permanent(error)
@@ -119,12 +127,16 @@ def log_pending(error: Pending) -> None:
 
 @attrs.frozen
 class _Pause:
+    """The backoff of an entry that has failed. `ends_s` is a time of the monotonic clock."""
+
     duration_s: float
     ends_s: float
 
 
 @attrs.frozen
 class _Work:
+    """What the worker is doing, for the watchdog."""
+
     number: int  # tells a repetition of the same work from work that hangs
     description: str
 
@@ -134,10 +146,10 @@ class Worker(Generic[S]):
     """The state of one `run`. Pauses are kept in memory, so a deploy with a fixed handler retries at once."""
 
     _new_sender: Callable[[], Sender[S]]
-    _prefix: str
+    _prefix: str  # limits the check to a tenant's accounts; "" for all accounts
     _is_stopped: Callable[[], bool]
     _pauses: dict[str, _Pause] = attrs.field(factory=dict)
-    _check_at_s: float = 0.0
+    _check_at_s: float = 0.0  # when the next check is due, by the monotonic clock
     _work: _Work = _Work(0, "starting")
 
     @contextmanager
@@ -159,7 +171,7 @@ class Worker(Generic[S]):
         finally:
             ended.set()
 
-    def _begin(self, description: str) -> None:
+    def _note_work(self, description: str) -> None:
         self._work = _Work(self._work.number + 1, description)
 
     async def step(self) -> float:
@@ -169,18 +181,18 @@ class Worker(Generic[S]):
             self._pause(entry)
             sender.entries.database.recover()  # The handler may have met a dead connection, even to another database.
 
-        self._begin("reading the pending entries")
+        self._note_work("reading the pending entries")
         sender = self._new_sender()
         unfinished = await flush(sender, self._is_due, on_failure)
         self._pauses = {tx_id: pause for tx_id, pause in self._pauses.items() if tx_id in unfinished}
         if time.monotonic() < self._check_at_s or self._is_stopped():
             return POLL_S
         self._check_at_s = time.monotonic() + CHECK_INTERVAL_S  # A check that fails must not slow the sending.
-        self._begin("comparing the database with the bank")
+        self._note_work("comparing the database with the bank")
         await report_refusals(sender)
         yield_at_s = time.monotonic() + POLL_S
         if not await scan_bank(sender, self._prefix, lambda: time.monotonic() > yield_at_s):
-            self._check_at_s = 0.0
+            self._check_at_s = 0.0  # The scan is incomplete. Send the pending entries, and then resume it at once.
             return 0.0
         if not (result := await findings(sender)).ok:
             advice = " (call repair)" if result.only_in_sql or result.only_in_bank else ""
@@ -188,7 +200,7 @@ class Worker(Generic[S]):
         return POLL_S
 
     def _is_due(self, entry: Entry) -> bool:
-        self._begin(f"finishing {entry.tx_id}")
+        self._note_work(f"finishing {entry.tx_id}")
         is_new = 0 <= time.time_ns() - entry.added_ns < HEAD_START_NS
         is_paused = entry.tx_id in self._pauses and time.monotonic() < self._pauses[entry.tx_id].ends_s
         return not (is_new or is_paused or self._is_stopped())

@@ -1,4 +1,8 @@
-"""Define the tables. Programs may read `Balance` and `Transfer`, which the mirror fills. The others are internal."""
+"""Define the tables for Django.
+
+Applications may read `Balance` and `Transfer`, which the mirror copies from the bank. The other models exist only for
+the migrations. The outbox uses their tables through raw SQL, and sql/core/entries.py explains the columns.
+"""
 
 from django.db import models
 
@@ -46,6 +50,8 @@ class Transfer(models.Model):
 
 
 class Entry(models.Model):
+    """A payment in the outbox, with its outcome."""
+
     id = models.BigAutoField(primary_key=True)
     tx_id = models.TextField()
     format = models.IntegerField()
@@ -69,6 +75,8 @@ class Entry(models.Model):
 
 
 class Queued(models.Model):
+    """One key of a pending entry. Entries that share a key are sent in order."""
+
     pk = models.CompositePrimaryKey("entry", "key")
     entry = models.BigIntegerField()
     key = models.TextField()
@@ -80,6 +88,8 @@ class Queued(models.Model):
 
 
 class Key(models.Model):
+    """A row that is locked to get exclusive use of a key."""
+
     key = models.TextField(primary_key=True)
     used_ns = models.BigIntegerField()
 
@@ -89,6 +99,8 @@ class Key(models.Model):
 
 
 class Checkpoint(models.Model):
+    """A key-value pair, such as how far the mirror has read the bank."""
+
     name = models.TextField(primary_key=True)
     value = models.TextField()
 

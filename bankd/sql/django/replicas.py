@@ -1,7 +1,9 @@
 """Keep Django from reading the outbox's database through a replica, in a block of `begin` or in a handler.
 
-The rule and its reasons are those of core/routing.py. Django has no public way to change the routing for a while, so
-the outbox puts a router of its own before those of the application.
+A *block* is the body of `with outbox.begin()`, and a *handler* is the application's callback for a payment's outcome.
+Both must see what earlier handlers have committed, which a lagging replica may lack. core/routing.py has the whole
+rule. Django has no public way to change the routing for a while, so the outbox puts a router of its own before those of
+the application.
 """
 
 import threading
@@ -28,7 +30,7 @@ class _Transaction:
 
     alias: str
     routing: Routing
-    _known: dict[str, bool] = attrs.Factory(dict)  # whether the database uses each table, where that cannot change
+    _known: dict[str, bool] = attrs.Factory(dict)  # cached results of `uses_table`, except "never had a row"
 
     def uses_table(self, table: str) -> bool:
         """Return whether the database has this table, unless it provably never had a row."""
@@ -51,7 +53,7 @@ class _Router(threading.local):
     """Routes reads while this thread is in a transaction of an outbox. Otherwise it defers to the next router."""
 
     def __init__(self) -> None:
-        self.open: dict[str, _Transaction] = {}  # by alias
+        self.open: dict[str, _Transaction] = {}  # this thread's open outbox transactions, by database alias
 
     def db_for_read(self, model: Any, **hints: Any) -> str | None:
         if not (opened := self.open):
@@ -67,6 +69,7 @@ _ROUTER: Final = _Router()
 
 
 def _route(opened: dict[str, _Transaction], model: Any, hints: dict[str, Any]) -> str:
+    """Return the alias for a read: the application's usual choice, or an outbox's database in place of its replica."""
     usual: str = router.db_for_read(model, **hints)
     if usual in opened:
         return usual
@@ -74,7 +77,7 @@ def _route(opened: dict[str, _Transaction], model: Any, hints: dict[str, Any]) -
         if usual in (transaction.routing.replicas or ()):
             return alias
     for alias, transaction in opened.items():
-        if transaction.routing.replicas is None:
+        if transaction.routing.replicas is None:  # The application has not named its replicas, so guess.
             transaction.routing.warn_once()
             is_other_dialect = usual in connections and connections[usual].vendor != connections[alias].vendor
             may_be_replica = not is_other_dialect and _db_for_write(model, hints) == alias
@@ -98,7 +101,8 @@ def reading_own_writes(alias: str, routing: Routing) -> Iterator[None]:
     is_needed = router.routers or routing.replicas
     if is_needed and _ROUTER not in router.routers[:1]:  # A test that overrides the setting replaces the list.
         router.routers = [_ROUTER, *(other for other in router.routers if other is not _ROUTER)]
-    outer, _ROUTER.open = _ROUTER.open, {**_ROUTER.open, alias: _Transaction(alias, routing)}
+    outer = _ROUTER.open
+    _ROUTER.open = {**_ROUTER.open, alias: _Transaction(alias, routing)}
     try:
         yield
     finally:

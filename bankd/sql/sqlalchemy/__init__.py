@@ -1,4 +1,8 @@
-"""The outbox and the mirror for SQLAlchemy, blocking and async. They need the extra `sqlalchemy`."""
+"""The outbox and the mirror for SQLAlchemy, blocking and async. They need the extra `sqlalchemy`.
+
+The outbox sends the payments that the application has committed to its database. The mirror copies the bank's balances
+into that database. Their logic is in sql/core, where entries.py explains the outbox's tables.
+"""
 
 from collections.abc import Callable, Iterable
 from contextlib import AbstractAsyncContextManager
@@ -44,7 +48,7 @@ def add_tables(metadata: sa.MetaData) -> MirrorTables:
         return sa.Table(name, metadata, *columns, *parts, schema=sa.BLANK_SCHEMA)
 
     text, bigint, primary_key = sa.Text, sa.BigInteger, sa.PrimaryKeyConstraint
-    serial = sa.BigInteger().with_variant(sa.Integer, "sqlite")  # SQLite counts only in a column of this type.
+    serial = sa.BigInteger().with_variant(sa.Integer, "sqlite")  # SQLite auto-increments only an INTEGER column.
     table("bankd_checkpoints", primary_key("name"), name=text, value=text)
     table("bankd_keys", primary_key("key"), key=text, used_ns=bigint)
     table(

@@ -1,7 +1,9 @@
 """Give the outbox and the mirror a pool of SQLAlchemy connections beside that of the application.
 
-A request usually holds a connection when it calls `begin` or `send`. If these took a second one from the same pool, a
-burst of requests would hold all connections, and each would wait for another.
+A web request usually holds a connection when it calls the outbox's `begin` or `send`. If those methods took a second
+connection from the same pool, a burst of requests would hold all connections, and deadlock waiting for more.
+
+This relies on SQLAlchemy's internals. So sessions.py runs the `PROBES` first, and refuses a version on which they fail.
 """
 
 import os
@@ -42,12 +44,13 @@ def use_second_pool(session: Session) -> None:
 
     Passing `bind` to the session would not do, because the sessions of Flask-SQLAlchemy ignore it.
     """
-    get_bind, second = session.get_bind, cache(_second_engine)
+    get_bind = session.get_bind
+    second = cache(_second_engine)
     session.get_bind = lambda *args, **kwargs: second(get_bind(*args, **kwargs))  # type: ignore[method-assign]
 
 
 def _second_engine(bind: sa.Engine | sa.Connection) -> sa.Engine | sa.Connection:
-    # Other pools have no limit, or keep the one connection to a database in memory.
+    # Only a QueuePool can run out. Other pools have no limit, or keep the one connection to an in-memory database.
     if (
         isinstance(bind, sa.Connection | _SecondEngine)
         or not isinstance(bind.pool, sa.QueuePool)
@@ -66,10 +69,11 @@ def _is_in_memory(url: sa.URL) -> bool:
 
 
 def _second_pool(engine: sa.Engine) -> sa.Pool:
+    """Return this process's second pool for an engine, and create it at first use. A forked child gets its own."""
     while isinstance(engine, OptionEngine):
         engine = engine._proxied
     with _lock:
-        # A pool refers to its engine, so even a WeakKeyDictionary of pools would keep the engine alive.
+        # Store the pools on the engine. A pool refers to its engine, so even a WeakKeyDictionary would keep it alive.
         is_first = "_bankd_pools" not in vars(engine)
         pools: dict[int, sa.Pool] = vars(engine).setdefault("_bankd_pools", {})  # by the id of the process
         if is_first:

@@ -1,6 +1,9 @@
 """Keep a SQLAlchemy session of the outbox from reading its database through a replica.
 
-core/routing.py has the rule and its reasons. The outbox's database is where a write without a model goes.
+A lagging replica may lack the outcome of the previous payment, so reads in the outbox's transactions must go to the
+*primary*: the database that gets a write without a model. Reads of an unrelated second database keep their route.
+core/routing.py has the rule that tells the two apart. Below, the *router* is the application's `Session.get_bind`, and
+`usual` is the bind that it has chosen.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -36,10 +39,11 @@ class _Router:
     """Wraps the application's `get_bind`, and redirects reads from a replica to the primary, the outbox's database."""
 
     def __init__(self, session: Session, routing: Routing) -> None:
-        self._session, self._routing = session, routing
+        self._session = session
+        self._routing = routing
         self._get_usual_bind: Callable[..., Any] = session.get_bind
-        self._existing: dict[sa.TableClause, bool] = {}
-        self._used: set[sa.TableClause] = set()
+        self._existing: dict[sa.TableClause, bool] = {}  # whether the primary has each table
+        self._used: set[sa.TableClause] = set()  # the tables that may have had a row in the primary
 
     @cached_property
     def _primary(self) -> Any:
@@ -62,15 +66,17 @@ class _Router:
         return self._primary if self._seems_replica(usual, mapper, clause, options) else usual
 
     def _seems_replica(self, usual: Any, mapper: Any, clause: Any, options: dict[str, Any]) -> bool:
+        """Guess whether `usual` is a replica of the primary, and not a second database."""
         tables = _tables_of(mapper, clause)
         if not (self._writes_go_to_primary(mapper, clause, tables, options) and all(map(self._has_table, tables))):
             return False
-        if clause is None:  # A bulk INSERT or UPDATE asks for its model alone.
+        if clause is None:  # A bulk INSERT or UPDATE calls `get_bind` with only its model.
             return True
         if usual.dialect.name != self._primary.dialect.name:
             return False
         if not tables:
             return not self._is_routed_by_sql_text(usual, clause, options)
+        # If the primary never had a row in these tables, their data probably lives in a second database.
         is_unused = all(map(self._is_unused, [*tables, *_tables_of(None, clause)]))
         return not (is_unused and _only_reads_its_tables(clause))
 
@@ -108,9 +114,9 @@ class _Router:
             binds = (self._get_usual_bind(mapper=None, clause=read, **options) for _ in range(ROUTER_SAMPLES))
             return (bind is usual for bind in binds)
 
-        kinds: list[sa.Executable] = [sa.text("SELECT 1"), sa.text("SELECT 1").columns(), sa.select(1)]
+        probes: list[sa.Executable] = [sa.text("SELECT 1"), sa.text("SELECT 1").columns(), sa.select(1)]
         try:
-            if any(any(goes_there(read.execution_options(**_options_of(clause)))) for read in kinds):
+            if any(any(goes_there(read.execution_options(**_options_of(clause)))) for read in probes):
                 return False
         except Exception:  # The router may fail on probe statements that its application never runs.
             return False

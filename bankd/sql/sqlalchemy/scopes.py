@@ -1,7 +1,10 @@
 """Let an application's scoped session, such as `db.session` of Flask-SQLAlchemy, stand for a session of the outbox.
 
-The outbox never works in the request's own session, where an entry is visible before its commit. But a handler or a
-block of `begin` may use the scoped session, and those changes must commit with the outbox's transaction.
+The outbox never works in the web request's own session, where an added payment is visible before its commit. But
+application code also runs in the outbox's transactions: as a *block*, the body of `with outbox.begin()`, or as a
+*handler*, the callback for a payment's outcome. That code may use the scoped session, and its changes must commit with
+the outbox's transaction. So the scoped session resolves to the outbox's session for that time, and the request's
+session is *displaced*.
 
 This file, pools.py and replicas.py have all patches to SQLAlchemy's objects.
 """
@@ -52,14 +55,16 @@ class Scopes:
     @contextmanager
     def in_block(self, session: Any) -> Iterator[None]:
         """Keep a block of `begin` from committing while the request's session has changes that would be left out."""
-        own, guard = sync_session(session), _Guard(self._displaced[session])
+        outbox_session = sync_session(session)
+        guard = _Guard(self._displaced[session])
         with ExitStack() as stack:
-            stack.enter_context(listening(own, "before_commit", guard.before_commit))  # The block may commit itself.
-            for other in guard.displaced:
-                stack.enter_context(listening(other, "after_flush", guard.after_flush))
-                stack.enter_context(listening(other, "do_orm_execute", guard.before_statement))
+            # The block may call `commit` itself, so check at that point, too.
+            stack.enter_context(listening(outbox_session, "before_commit", guard.before_commit))
+            for request_session in guard.displaced:
+                stack.enter_context(listening(request_session, "after_flush", guard.after_flush))
+                stack.enter_context(listening(request_session, "do_orm_execute", guard.before_statement))
             yield
-        if own.in_transaction():
+        if outbox_session.in_transaction():
             guard.check()
         # Only warn: the block may have committed its entries, and an error would make the customer order again.
         elif guard.has_changes():
@@ -68,17 +73,19 @@ class Scopes:
     @contextmanager
     def in_handler(self, session: Any) -> Iterator[None]:
         """Make all known scoped sessions stand for the session of a handler."""
-        own = sync_session(session)
+        outbox_session = sync_session(session)
         with ExitStack() as stack:
             stack.enter_context(_standing_for(session, self._known))
             for scoped in self._given:
                 stack.enter_context(scoped.registry.createfunc.lending(session))
-            if self._known:  # Their `remove` closes the session, which would roll the outcome back.
-                own.close = lambda: None  # type: ignore[method-assign]
-                stack.callback(delattr, own, "close")
-            if len(self._known) > len(self._given):  # In 0.6.0, a handler had to commit such a scoped session.
-                own.commit = own.flush  # type: ignore[method-assign]
-                stack.callback(delattr, own, "commit")
+            if self._known:  # `scoped.remove()` closes the session, which would roll the outcome back.
+                outbox_session.close = lambda: None  # type: ignore[method-assign]
+                stack.callback(delattr, outbox_session, "close")
+            # In 0.6.0, a handler had to commit a scoped session that the outbox was not made with. Keep such handlers
+            # working, by turning their commit into a flush.
+            if len(self._known) > len(self._given):
+                outbox_session.commit = outbox_session.flush  # type: ignore[method-assign]
+                stack.callback(delattr, outbox_session, "commit")
             yield
 
 
@@ -140,6 +147,7 @@ class _SessionOfScope:
 
     @contextmanager
     def lending(self, session: object) -> Iterator[None]:
+        """Give `session` to each scope that this thread or task opens meanwhile."""
         lent = self._lent.setdefault(caller := current_caller(), [])
         lent.append(session)
         try:
@@ -204,7 +212,8 @@ def _registry_can_be_patched() -> bool:
 
 
 def _session_can_be_patched() -> bool:
-    scoped, called = scoped_session(sessionmaker()), list[str]()
+    scoped = scoped_session(sessionmaker())
+    called = list[str]()
     vars(scoped()).update(commit=lambda: called.append("commit"), close=lambda: called.append("close"))
     scoped.commit()
     scoped.remove()

@@ -1,4 +1,8 @@
-"""Run the transactions of the outbox and the mirror in SQLAlchemy's sessions, and refuse set-ups that cannot work."""
+"""Run the transactions of the outbox and the mirror in SQLAlchemy's sessions, and refuse set-ups that cannot work.
+
+The two adapters here implement `Database` (sql/core/database.py), which documents their methods. A *handler* is the
+application's callback for a payment's outcome, and runs in the transaction that records that outcome.
+"""
 
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, suppress
@@ -48,7 +52,7 @@ class _Sessions(Database[S]):
         self._scopes = Scopes(scoped)
         self._routing = Routing(checked_replicas(named_replicas, (sa.Engine, AsyncEngine), "engines"))
 
-    def _connect(self, session: Session) -> None:
+    def _patch_binds(self, session: Session) -> None:
         replicas.read_own_writes(session, self._routing)
         pools.use_second_pool(session)
 
@@ -60,7 +64,14 @@ class _Sessions(Database[S]):
 
     def open_session(self) -> Any:
         caller = current_caller()
-        return next((own.session for own in _open.get() if own.database is self and own.caller == caller), None)
+        return next(
+            (
+                opened.session
+                for opened in _open_transactions.get()
+                if opened.database is self and opened.caller == caller
+            ),
+            None,
+        )
 
     def guard_block(self, session: S) -> AbstractContextManager[None]:
         return self._scopes.in_block(session)
@@ -68,26 +79,28 @@ class _Sessions(Database[S]):
     @contextmanager
     def _entered(self, session: S) -> Iterator[None]:
         """Refuse a second transaction of the same caller, which could wait forever for the locks of the first."""
-        outer = _open.get()
-        if any(own.database is self for own in outer):
+        outer = _open_transactions.get()
+        if any(opened.database is self for opened in outer):
             message = "in a block of begin or a handler, only add and has work (make this call after the commit)"
             raise _NotCommitted(message)
-        _open.set(inner := [*outer, _Open(self, session, current_caller())])
+        _open_transactions.set(inner := [*outer, _OpenTransaction(self, session, current_caller())])
         try:
             with self._scopes.in_transaction(session):
                 yield
         finally:
-            inner.clear()
-            _open.set(outer)
+            inner.clear()  # Child tasks share this list, and so learn that the transaction has ended.
+            _open_transactions.set(outer)
 
 
 class BlockingDatabase(_Sessions[Session]):
-    client_class, factory_class, scoped_class = SyncBankClient, sessionmaker, scoped_session
+    client_class = SyncBankClient
+    factory_class = sessionmaker
+    scoped_class = scoped_session
     errors = (SQLAlchemyError,)
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Session]:
-        self._connect(session := self._factory())
+        self._patch_binds(session := self._factory())
         with self._entered(session), session, session.begin():
             yield session
 
@@ -103,7 +116,9 @@ class BlockingDatabase(_Sessions[Session]):
 
 
 class AsyncDatabase(_Sessions[AsyncSession]):
-    client_class, factory_class, scoped_class = BankClient, async_sessionmaker, async_scoped_session
+    client_class = BankClient
+    factory_class = async_sessionmaker
+    scoped_class = async_scoped_session
 
     def __init__(self, sessions: Any, named_replicas: object = None) -> None:
         super().__init__(sessions, named_replicas)
@@ -116,7 +131,7 @@ class AsyncDatabase(_Sessions[AsyncSession]):
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[AsyncSession]:
         session = self._factory()
-        self._connect(session.sync_session)
+        self._patch_binds(session.sync_session)
         with self._entered(session):
             async with session, session.begin():
                 yield session
@@ -139,15 +154,15 @@ class _NotCommitted(LookupError, RuntimeError):
     """A call came before the commit. `send` promises a LookupError for that, and Django raises a RuntimeError."""
 
 
-class _Open(NamedTuple):
-    database: object
+class _OpenTransaction(NamedTuple):
+    database: object  # the adapter that has opened it
     session: object
-    caller: object
+    caller: object  # the task or thread
 
 
 # The transactions that are open in this thread or task. A task inherits the list of its parent, and so sees when the
 # parent's transaction has ended.
-_open: ContextVar[Sequence[_Open]] = ContextVar("bankd.sql", default=())
+_open_transactions: ContextVar[Sequence[_OpenTransaction]] = ContextVar("bankd.sql", default=())
 
 
 def _check_patches() -> None:

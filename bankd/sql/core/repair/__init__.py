@@ -1,5 +1,8 @@
 """Make the database and the bank agree after a restore of either, or of both.
 
+This implements `Outbox.repair`. The bank has *decided* an id once it has paid or refused it. A *handler* is the
+application's callback for that outcome. Each step has a module:
+
 1. `recording` finds the transactions that the bank has decided and the database has not recorded. It marks their ids
    (marks.py), so that no sender runs their handlers out of order.
 2. `replaying` resends the payments that the bank has lost. `expiries` deals with holds that have expired meanwhile.
@@ -27,11 +30,13 @@ from bankd.sql.core.sender import Sender
 
 
 async def repair(run: Run, senders: Sequence[Sender[Any]]) -> Repair:
-    approved, asked = {sender: await approved_ids(run, sender) for sender in senders}, {}
+    """Repair the outboxes of one bank, each of which has one of the `senders`."""
+    approved = {sender: await approved_ids(run, sender) for sender in senders}
+    asked = {}
     recorders = [Recorder(run, sender) for sender in senders]
     for recorder in recorders:
         await recorder.find()
-    expiries = await replay(run, senders)
+    expiries = await replay(run, senders)  # None if the replay has stopped at a question
     for sender, recorder in zip(senders, recorders, strict=True):
         if expiries is not None and await recorder.record_all():
             asked[sender] = await finish(run, sender, approved[sender], expiries)

@@ -1,4 +1,9 @@
-"""Build the question about a payment that the restored bank would decide differently. Nothing here moves money."""
+"""Build the question about a payment that the restored bank would decide differently. Nothing here moves money.
+
+A repair resends the payments that the bank has lost in a restore. If one would now be refused, or move other amounts,
+replaying.py stops and asks the operator. The `Question` has the cause, and in `answer` the advice on what to do.
+`entry` is always the outbox's row for the payment, and `result` is what the bank makes of it now.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -30,17 +35,25 @@ async def question_about(
 
     `is_recorded` means that the result comes from a real write and not from a trial, so the id is used up.
     """
-    named, others = await expired_holds_named_by(bank, entry), []
-    question = _question(entry, result, is_recorded=is_recorded, lacks_hold=bool(named))
+    named_holds = await expired_holds_named_by(bank, entry)
+    other_holds = []
+    question = _question(entry, result, is_recorded=is_recorded, lacks_hold=bool(named_holds))
+    # An expiry frees reserved money. So even a hold that the entry does not name can change its amounts, or fail a
+    # balance check.
     if entry.state == State.LOST and (result.ok or isinstance(result.error, errors.CheckFailed)):
-        others = [hold for hold in await _expired_of_sources(bank, entry, result) if hold not in named]
-    left = {hold.id: await expiries.held_before(entry, hold) for hold in named + others if entry.state == State.LOST}
-    holds = named + [hold for hold in others if left[hold.id]]
+        other_holds = [hold for hold in await _expired_of_sources(bank, entry, result) if hold not in named_holds]
+    left = {
+        hold.id: await expiries.held_before(entry, hold)
+        for hold in named_holds + other_holds
+        if entry.state == State.LOST
+    }
+    holds = named_holds + [hold for hold in other_holds if left[hold.id]]
     return Question(entry.tx_id, f"{question}; {_describe_holds(holds, left)}", question.answer) if holds else question
 
 
 def _question(entry: Entry, result: Transaction, *, is_recorded: bool, lacks_hold: bool) -> Question:
-    cause, dismiss = resending.difference(entry, result), f"dismiss({entry.tx_id!r})"
+    cause = resending.difference(entry, result)
+    dismiss = f"dismiss({entry.tx_id!r})"
     fix = next((fix for kind, fix in _FIXES.items() if isinstance(result.error, kind)), "fix the cause")
     if lacks_hold and type(result.error) is errors.InsufficientFunds:
         fix = (
@@ -58,6 +71,7 @@ def _question(entry: Entry, result: Transaction, *, is_recorded: bool, lacks_hol
             f"pay only what is missing with the bank's client and a new id, and call {dismiss}"
         )
         return Question(entry.tx_id, f"the bank has decided this id in another way: {cause}", answer)
+    # `result.leg` counts from 1, and is 0 if no single leg was refused.
     is_extension = result.legs[max(result.leg - 1, 0)].kind is LegKind.EXTEND
     if is_extension and isinstance(result.error, errors.HoldNotOpen):
         answer = (

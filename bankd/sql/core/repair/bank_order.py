@@ -1,8 +1,9 @@
 """Sort transactions into the order in which the bank has decided them.
 
-Transactions of one log entry share their index and their time. Only the change feed shows their order: each change has
-a *place* within its log entry. The place is the same in the feed of every account, so a tenant, which must read account
-by account, still gets one order across all its prefixes.
+A repair needs that order to run the application's handlers again (recording.py). Transactions of one log entry share
+their index and their time. Only the change feed shows their order: each change has a *place*, its ordinal number within
+the log entry. The place is the same in the feed of every account. So a tenant, which may read only its own accounts and
+one at a time, still gets one order across all of them.
 """
 
 import heapq
@@ -28,7 +29,7 @@ class BankOrder:
 
     _run: Run
     _bank: Bank
-    _indexes: list[int] = attrs.field(factory=list)  # a heap
+    _indexes: list[int] = attrs.field(factory=list)  # a heap of the keys of `_waiting`
     _waiting: dict[int, dict[str, Transaction]] = attrs.field(factory=dict)  # by log index and id
     _places: dict[str, int] = attrs.field(factory=dict)  # of each id within its log entry
 
@@ -44,19 +45,20 @@ class BankOrder:
         """Remove and return the earliest transaction with its id, or return None if the queue is empty."""
         if not self._indexes:
             return None
-        together = self._waiting[self._indexes[0]]
-        if len(together) == 1:
+        same_index = self._waiting[self._indexes[0]]
+        if len(same_index) == 1:
             return self._waiting.pop(heapq.heappop(self._indexes)).popitem()
-        for tx_id, transaction in together.items():
+        for tx_id, transaction in same_index.items():
             if tx_id not in self._places:
                 await self._read_places(transaction)
                 self._places.setdefault(tx_id, 0)  # Only a refusal can be missing from every account's history.
-        first = min(together, key=self._places.__getitem__)
-        return first, together.pop(first)
+        first = min(same_index, key=self._places.__getitem__)
+        return first, same_index.pop(first)
 
     async def _read_places(self, transaction: Transaction) -> None:
         """Read the change feed of a transaction's log entry, and remember the place of each transaction in it."""
-        account, limit = self._run.own_account(transaction.legs), FIRST_PAGE_ROWS
+        account = self._run.own_account(transaction.legs)
+        limit = FIRST_PAGE_ROWS
         after: str | int = transaction.index - 1
         while True:
             try:

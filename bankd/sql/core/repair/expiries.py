@@ -1,6 +1,8 @@
 """Reproduce the original effect of lost payments on holds, although the payments are resent at a later time.
 
-There are two cases:
+A *lost* payment is an outbox entry that was paid, and that the bank lacks after a restore from a backup. replaying.py
+resends these payments, and asks `Expiries` what to do about their holds. A hold is *due* at its expiry time. There are
+two cases:
 
 - The bank has lost the hold. Resending it starts a new lifetime. If the original lifetime is over, the repair inserts a
   `Release` among the resent payments, at the point where the hold had expired.
@@ -56,10 +58,10 @@ class Release(Entry):
 class _HoldHistory:
     """What the lost payments did to one hold, judged by their original times."""
 
-    leg: Leg  # the first that names the hold
+    leg: Leg  # the first lost leg that places the hold or refers to it
     position: int  # of that leg's payment, among the lost ones
-    survivor: Hold | None  # the hold as the bank has it
-    due_ns: int
+    survivor: Hold | None  # the hold in the restored bank; None if the bank has lost it
+    due_ns: int  # its original expiry time, or _NEVER_NS
     is_ended: bool = False  # by a capture or a release
     # The position of the last payment that found the hold open. A release must come after it, even if an earlier
     # resend has given that payment a time after `due_ns`.
@@ -80,11 +82,11 @@ class Expiries:
 
     _run: Run
     _bank: Bank
-    _lost: Senders
+    _lost: Senders  # the lost payments in their original order, each with the sender of its outbox
     _histories: dict[str, _HoldHistory] = attrs.field(factory=dict)
     _changes: dict[str, dict[str, Any]] = attrs.field(factory=dict)  # the `changed:` rows, by hold and payment
     _ended: set[str] = attrs.field(factory=set)  # the holds whose marker this run has written, or would write
-    _now_ns: int = 0  # by the bank's clock
+    _now_ns: int = 0  # by the bank's clock; 0 until it is first needed
 
     async def read(self, senders: Sequence[Sender[Any]]) -> None:
         """Build the history of each hold from the lost payments, and from the `changed:` rows of earlier runs."""
@@ -121,7 +123,8 @@ class Expiries:
             due_ns = 0 if survivor is None else survivor.expires_ns or _NEVER_NS
             history = self._histories[hold] = _HoldHistory(leg, position, survivor, due_ns)
             for tx_id, change in self._changes.get(hold, {}).items():
-                history.taken[tx_id], history.due_ns = change["taken"], max(history.due_ns, change["due_ns"])
+                history.taken[tx_id] = change["taken"]
+                history.due_ns = max(history.due_ns, change["due_ns"])
         return self._histories[hold]
 
     async def _store(self, sender: Sender[Any], prefix: str, rows: dict[str, Any]) -> None:
@@ -144,8 +147,10 @@ class Expiries:
 
     async def _stored_releases(self, sender: Sender[Any], lost_ids: set[str]) -> dict[str, Any]:
         """Store an `expired:` row for each lost hold of an outbox that needs a release. Return all rows, by hold id."""
-        database, lost = sender.entries.database, list(self._lost)
+        database = sender.entries.database
+        lost = list(self._lost)
         stored = {hold: json.loads(row) for hold, row in (await database.rows_named(_RELEASE_PREFIX)).items()}
+        # The running maximum is sorted, as bisect needs.
         times = list(accumulate((entry.bank_ns for entry in lost), max))
         new = {}
         for hold, history in self._histories.items():
@@ -153,6 +158,8 @@ class Expiries:
             has_expired = not history.is_ended and history.due_ns <= max(self._now_ns, times[-1])
             is_stored = hold in stored and stored[hold]["after"] in lost_ids
             if is_placed_again and has_expired and not is_stored and self._lost[lost[history.position]] is sender:
+                # The release follows the last payment before the hold was due, but never precedes one that found it
+                # open.
                 last_before = lost[bisect_left(times, history.due_ns, history.last_open_position + 1) - 1]
                 accounts = {"source": history.leg.source, "target": history.leg.target}
                 new[hold] = {"after": last_before.tx_id, "currency": history.leg.values.get("currency", ""), **accounts}
@@ -226,19 +233,19 @@ class Expiries:
         rows: dict[Sender[Any], dict[str, Any]] = {}
         by_hold: dict[str, list[Leg]] = {}
         for entry, sender in resent.items():
-            for hold, steps in self._adapted_legs_by_hold(entry).items():
+            for hold, hold_legs in self._adapted_legs_by_hold(entry).items():
                 history = self._histories[hold]
-                history.taken[entry.tx_id] = sum(map(_taken_by, steps))
+                history.taken[entry.tx_id] = sum(map(_taken_by, hold_legs))
                 row = rows.setdefault(sender, {}).setdefault(entry.tx_id, {"holds": {}})
                 row["holds"][hold] = {"taken": history.taken[entry.tx_id], "due_ns": history.due_ns}
-                by_hold.setdefault(hold, []).extend(steps)
+                by_hold.setdefault(hold, []).extend(hold_legs)
         for sender, changes in rows.items():
             await self._store(sender, _CHANGE_PREFIX, changes)
         markers = []
-        for hold, steps in by_hold.items():
-            if any(map(_is_final, steps)) or self._histories[hold].left <= 0:
+        for hold, hold_legs in by_hold.items():
+            if any(map(_is_final, hold_legs)) or self._histories[hold].left <= 0:
                 self._ended.add(hold)
-                check = legs.check(self._run.own_account(steps) or steps[0].source, balance_max=BALANCE_MAX)
+                check = legs.check(self._run.own_account(hold_legs) or hold_legs[0].source, balance_max=BALANCE_MAX)
                 markers.append(TransactionRequest([check], lost_end_id(hold), "a hold had ended before a restore"))
         for result in await self._bank.submit_many(markers) if markers and not self._run.is_dry else ():
             requests.decided(result)
@@ -253,10 +260,10 @@ class Expiries:
             if self._needs_adapting(hold, leg):
                 by_hold.setdefault(hold, []).append(leg)
         return {
-            hold: steps
-            for hold, steps in by_hold.items()
+            hold: hold_legs
+            for hold, hold_legs in by_hold.items()
             if self._paid_ns(entry, hold) < self._histories[hold].due_ns
-            or any("beyond_hold" not in leg.values for leg in steps)
+            or any("beyond_hold" not in leg.values for leg in hold_legs)
         }
 
     def _needs_adapting(self, hold: str, leg: Leg) -> bool:
@@ -310,8 +317,8 @@ def _charged_reservation(entry: Entry) -> str:
 
 
 def _captured_by_legs(entry: Entry) -> list[str]:
-    steps = _legs_of_holds(entry)
-    return [hold for _, hold, leg in steps if leg.kind is LegKind.CAPTURE and "beyond_hold" not in leg.values]
+    hold_legs = _legs_of_holds(entry)
+    return [hold for _, hold, leg in hold_legs if leg.kind is LegKind.CAPTURE and "beyond_hold" not in leg.values]
 
 
 def as_resent(entry: Entry, payment: Transaction) -> Entry:
@@ -346,10 +353,11 @@ def _without_holds(entry: Entry, accounts: dict[int, str], amounts: Sequence[int
 def _legs_of_holds(entry: Entry) -> Iterator[tuple[int, str, Leg]]:
     """Yield each leg that places or changes a hold, with its number from 0 on, and the id of the hold."""
     may_have_holds = '"hold":' in entry.request and requests.has_legs(entry)  # Decoding is slow.
-    steps = list(requests.decode(entry).legs) if may_have_holds else []
-    for number, leg in enumerate(steps):
+    entry_legs = list(requests.decode(entry).legs) if may_have_holds else []
+    for number, leg in enumerate(entry_legs):
         if leg.kind is LegKind.HOLD:
-            yield number, f"{entry.tx_id}#{number + 1}" if len(steps) > 1 else entry.tx_id, leg
+            # A hold has the id of the leg that placed it: "order#2", or just "order" if that is the only leg.
+            yield number, f"{entry.tx_id}#{number + 1}" if len(entry_legs) > 1 else entry.tx_id, leg
         elif "hold" in leg.values:
             yield number, leg.values["hold"], leg
 
@@ -375,6 +383,7 @@ def _taken_by(leg: Leg) -> int:
 
 
 def _is_final(leg: Leg) -> bool:
+    """Return whether a leg ends its hold, whatever is left: it takes the rest, or captures without `keep_open`."""
     return "rest" in leg.values or (leg.kind is LegKind.CAPTURE and "keep_open" not in leg.values)
 
 

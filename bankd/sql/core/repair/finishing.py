@@ -1,5 +1,9 @@
 """Deal with the entries that are still unresolved once both stores have the same payments.
 
+This step of a repair follows the resending and the recording (repair/__init__.py). The *stores* are the SQL database
+and the bank. An *entry* is a payment in the outbox, and a *handler* is the application's callback for its outcome. A
+*mark* stores what the repair has decided about an entry (marks.py), and a *question* is for the operator.
+
 A handler that the repair has run again may have added a payment that the bank lacks. Either that payment was not yet
 sent before the restore, or it was paid under another id, because a deploy has changed the id or the id is random. No
 rule tells the two cases apart, so the repair asks. The operator dismisses the entry, or approves it with `send_new`.
@@ -35,16 +39,18 @@ async def finish(run: Run, sender: Sender[Any], approved: set[str], expiries: Ex
     Return the ids of the entries that need approval. The caller marks them as ASKED.
     """
     questions = await _questions_about_ended_entries(run, sender)
+    # Pending entries that depend on a payment which the operator has dismissed. They are never approved.
     orphans = {
-        entry.tx_id: gone
+        entry.tx_id: dismissed_id
         for entry in await _pending(run, sender)
-        if (gone := await _dismissed_dependency(sender, entry))
+        if (dismissed_id := await _dismissed_dependency(sender, entry))
     }
     await run.mark(sender, approved - orphans.keys(), Mark.APPROVED)
     await run.mark(sender, list(orphans), Mark.ASKED)
     failures = {} if run.is_dry else await _send_approved(run, sender, expiries)
     pending = await _pending(run, sender)
-    marked, new = await marks.read_all(sender.entries.database), []
+    marked = await marks.read_all(sender.entries.database)
+    needing_approval = []
     planned = _planned_expiries(run)
     for entry in pending:
         tx_id, mark = entry.tx_id, marked.get(entry.tx_id)
@@ -53,21 +59,21 @@ async def finish(run: Run, sender: Sender[Any], approved: set[str], expiries: Ex
             cause = f"it names {orphans[tx_id]}, which you have dismissed"
             questions.append(Question(tx_id, cause, f"call dismiss({tx_id!r}), and make it yourself with your new id"))
         elif mark is None or (run.is_dry and mark == Mark.DECIDED):
-            usual = "it is pending, and the background process will send it"
-            run.note("leave", tx_id, _advice_for_capture(expired, is_sent=False) if expired else usual)
+            default_detail = "it is pending, and the background process will send it"
+            run.note("leave", tx_id, _advice_for_capture(expired, is_sent=False) if expired else default_detail)
         elif run.is_dry and (mark == Mark.APPROVED or tx_id in approved):
             run.note("send", tx_id, _advice_for_capture(expired, is_sent=True) if expired else "")
         elif mark == Mark.APPROVED:
             cause = f"it is still pending: {failures.get(tx_id, 'the handlers keep adding entries')}"
             questions.append(Question(tx_id, cause, "fix the cause, and call repair again"))
         else:
-            new.append(tx_id)
+            needing_approval.append(tx_id)
             answer = f"if it was paid in another way, call dismiss({tx_id!r}); to pay it, call repair(send_new=True)"
             warning = f"; it will be refused, because {expired}, and that run says how to charge it" if expired else ""
             questions.append(Question(tx_id, "a handler has added it, and the bank lacks it", answer + warning))
     for question in questions:
         run.ask(question)
-    return new
+    return needing_approval
 
 
 def _planned_expiries(run: Run) -> dict[str, list[str]]:

@@ -1,5 +1,8 @@
 """Warn about follow-up payments that stay paid although their order was refunded.
 
+This is the last step of a repair after a restore of the database. A *handler* is the application's callback for the
+outcome of a payment. An *order* is the payment whose handler has added a follow-up.
+
 A *follow-up* is a payment that a handler adds. Its id usually begins with the id of the order. Suppose that an order's
 handler pays a royalty, and the handler of its refund takes the royalty back. When a repair runs them again, the first
 handler sees the later refund and skips the order. The second finds nothing delivered, and skips, too. So the royalty
@@ -58,10 +61,10 @@ async def _affected_follow_ups(run: Run, sender: Sender[Any]) -> dict[str, tuple
     lost_ids = {tx_id for tx_id, mark in marked.items() if mark == Mark.LOST}
     if run.from_start:
         lost_ids.update(await sender.entries.ids_adopted_from_unknown())
-    orders = await sender.entries.ended_among({stem for tx_id in lost_ids for stem in _order_ids(tx_id)})
+    orders = await sender.entries.ended_among({order_id for tx_id in lost_ids for order_id in _order_ids(tx_id)})
     affected: dict[str, tuple[Transaction, str]] = {}
     for tx_id in sorted(lost_ids):
-        for order in [orders[stem] for stem in _order_ids(tx_id) if stem in orders]:
+        for order in [orders[order_id] for order_id in _order_ids(tx_id) if order_id in orders]:
             cause = await _why_skipped(sender, order)
             payment = await _recorded_payment(sender, tx_id) if cause else None
             # Warn only if the order was recorded after the restore. A mark shows that, but a worker or `adopt` leaves
@@ -73,7 +76,7 @@ async def _affected_follow_ups(run: Run, sender: Sender[Any]) -> dict[str, tuple
     # The handler of a royalty does not see the order's refund, so it adds its own follow-ups again, such as an agent's
     # fee. They are not LOST, but they stay paid for the same reason as the royalty.
     for tx_id in sorted(marked.keys() - affected.keys()):
-        causes = [affected[stem][1] for stem in _order_ids(tx_id) if stem in affected]
+        causes = [affected[parent_id][1] for parent_id in _order_ids(tx_id) if parent_id in affected]
         if causes and (payment := await _recorded_payment(sender, tx_id)) is not None:
             affected[tx_id] = payment, causes[0]
     return affected

@@ -1,5 +1,10 @@
 """Record what the bank has decided and the database lacks, and run the handlers in the bank's order. This pays nothing.
 
+This is the part of a repair that deals with a restored database (repair/__init__.py). The bank has *decided* an id once
+it has paid or refused it. A *handler* is the application's callback for that outcome. To *adopt* a payment is to
+rebuild its outbox entry from the bank's record. A *tombstone* is a refused transaction that only uses up the id of an
+entry that ended unpaid. A *mark* keeps other processes from sending an entry meanwhile (marks.py).
+
 The step for an id depends on its row in `bankd_outbox`, and on what the bank has under the id:
 
 the row of the id                               the bank has                  step
@@ -38,10 +43,12 @@ class Recorder(Generic[S]):
     """Records the missing outcomes of one outbox. Call `find`, and then `record_all`."""
 
     def __init__(self, run: Run, sender: Sender[S]) -> None:
-        self._run, self._sender, self._entries = run, sender, sender.entries
+        self._run = run
+        self._sender = sender
+        self._entries = sender.entries
         self._order = BankOrder(run, sender.bank)
-        self._decided_ids: set[str] = set()
-        self._last_pending = 0
+        self._decided_ids: set[str] = set()  # all ids that were ever queued in `_order`
+        self._last_pending = 0  # the highest row id that `_look_up_pending` has read
         # The names that have an `on_done` handler.
         self._on_done = [name for name, present in sender.handlers.by_name.items() if State.DONE in present]
         self._handled: set[str] = set()  # the ids whose handlers this run has called, or would call
@@ -49,7 +56,8 @@ class Recorder(Generic[S]):
 
     async def find(self) -> None:
         """Queue and mark the transactions that the bank has decided, and whose outcome the database lacks."""
-        run, prefixes = self._run, self._run.prefixes or ("",)
+        run = self._run
+        prefixes = self._run.prefixes or ("",)
         run.report("comparing the stores", 0, 1)
         pending = await self._entries.ids_in(State.PENDING)
         # Mark all pending entries first, or a worker could run a handler out of order during the lookups.
@@ -90,7 +98,7 @@ class Recorder(Generic[S]):
                 entry = await self._entries.find(tx_id)
                 if entry is not None and entry.state != State.UNKNOWN:
                     break
-                if (await self._handler_and_data(entry, payment))[0]:
+                if (await self._handler_and_data(entry, payment))[0]:  # Its handler could run, so it is not overtaken.
                     break
                 self._run.note("wait", tx_id)
             except _Overtaken as question:
@@ -131,7 +139,7 @@ class Recorder(Generic[S]):
                 if await self._entries.find(tx_id) == entry:
                     raise
             except BankError as error:
-                if "handler" not in error.metadata:
+                if "handler" not in error.metadata:  # Only the failure of a handler becomes a question.
                     raise
                 # The error's own advice is for a sender, and can contradict the question's.
                 log.error("the handler %r of %s has failed", error.metadata["handler"], tx_id, exc_info=error.__cause__)
@@ -148,10 +156,10 @@ class Recorder(Generic[S]):
                 return await self._finish(entry, entry, refusal)
             async with self._entries.transaction() as session:
                 mark = await marks.read(self._entries.database, session, tx_id)
-            if (same := await self._as_decided(entry, decided)) is not None:
+            if (matching := await self._as_decided(entry, decided)) is not None:
                 if mark == Mark.LOST and decided.ok:
                     await self._check_not_overtaken(decided, entry.handler, repr(json.loads(entry.data)), entry)
-                return await self._finish(entry, same, decided.error or decided)
+                return await self._finish(entry, matching, decided.error or decided)
             if not is_own:
                 conflict = id_conflict(f"the bank has another transaction with the id {tx_id}", tx_id)
                 return await self._finish(entry, entry, conflict)
@@ -182,6 +190,7 @@ class Recorder(Generic[S]):
         return same
 
     async def _finish(self, stored: Entry, entry: Entry, outcome: Outcome) -> bool:
+        """Record an outcome, and replace the row `stored` by `entry`. Return False if the row has changed."""
         if not self._run.is_dry:
             recorded = await self._sender.record(entry, outcome, None, replaces=stored, is_awaited=False)
             if recorded is None:
@@ -196,6 +205,7 @@ class Recorder(Generic[S]):
 
     async def _adopt(self, entry: Entry | None, payment: Transaction) -> bool:
         tx_id = payment.tx_id
+        # A dry run calls no handler, so it must guess: an id such as "order:fee" is added by the handler of "order".
         if self._run.is_dry and (parent := tx_id.rpartition(":")[0]) in self._handled:
             self._handled.add(tx_id)
             self._run.note("record", tx_id, f"if the handler of {parent} adds it again")
@@ -225,7 +235,8 @@ class Recorder(Generic[S]):
         """
         idle_names = [name for name in self._sender.handlers.by_name if name not in self._on_done]
         if handler in self._on_done and (later := await self._entries.first_handled_after(payment.index, idle_names)):
-            deliver, refund = _adopt_call(payment.tx_id, handler, data), _give_up_advice(payment.tx_id, entry)
+            deliver = _adopt_call(payment.tx_id, handler, data)
+            refund = _give_up_advice(payment.tx_id, entry)
             answer = f"to deliver it, call {deliver}; if that would undo a later order, {refund}"
             raise _Overtaken(payment.tx_id, f"the later payment {later.tx_id} is delivered already", answer)
 

@@ -3,6 +3,10 @@
 This builds on the search for an order in resending.py. It adds expired holds (expiries.py), tenants, and the *plan*,
 which is what `repair(dry_run=True)` returns.
 
+A payment *differs* if the bank would now refuse it, or move other amounts, and otherwise it *fits*. An entry is
+*adapted* if its legs were rewritten because their hold has expired. A `Question` stops the repair, and tells the
+operator what to decide. "Order" always means a sequence here.
+
 The work is a queue of *groups*. A group has either the payments of one log entry, or the releases of the holds that
 expired after them. Each round takes some groups from the front, checks them with a dry run, and sends them at once.
 """
@@ -60,7 +64,7 @@ async def replay(run: Run, senders: Sequence[Sender[Any]]) -> Expiries | None:
 
 
 class _SearchTooLong(Exception):
-    pass
+    """A plan has used up its budget of dry-run transactions."""
 
 
 @attrs.define(eq=False)
@@ -83,9 +87,14 @@ class _Plan:
 
 
 class _Replayer:
+    """Resends the lost payments of one repair, round by round."""
+
     def __init__(self, run: Run, senders: Sequence[Sender[Any]], lost: resending.Senders, expiries: Expiries) -> None:
         self.left = {entry.tx_id: entry for entry in lost}  # not resent yet; with their stored legs, not adapted
-        self._run, self._senders, self._lost, self._bank = run, senders, lost, senders[0].bank
+        self._run = run
+        self._senders = senders
+        self._lost = lost
+        self._bank = senders[0].bank
         self._plan = _Plan(self._bank, REPEATS_MIN + REPEATS_EACH_MAX * len(lost))
         self._dry_run = self._plan.dry_run if run.is_dry else self._bank.dry_run
         self._expiries = expiries
@@ -113,7 +122,7 @@ class _Replayer:
     async def _make_groups(self) -> None:
         await self._expiries.read(self._senders)
         releases = await self._expiries.releases(self._senders)
-        groups = [releases.get("", [])]
+        groups = [releases.get("", [])]  # These releases come before all payments.
         for _, entries in groupby(self._lost, lambda entry: entry.resend_rank):
             group = [await self._expiries.adapted(entry) for entry in entries]
             groups += [group, [release for entry in group for release in releases.get(entry.tx_id, [])]]
@@ -121,7 +130,8 @@ class _Replayer:
 
     def _window(self) -> list[list[Entry]]:
         """Return the groups that one round may take."""
-        window, size = [], 0
+        window = []
+        size = 0
         for group in takewhile(lambda group: all(entry.has_request for entry in group), self._groups):
             window.append(group)
             size += len(group)
@@ -133,8 +143,10 @@ class _Replayer:
 
     async def _next_order(self) -> list[Entry]:
         """Take the next groups, and return their entries in an order that reproduces the original amounts."""
-        window, self._next_id = self._window(), self._groups[0][0].tx_id
+        window = self._window()
+        self._next_id = self._groups[0][0].tx_id
         differences = await resending.differences_in(self._dry_run, [*chain(*window)])
+        # Take the leading groups in which no lost payment differs. If the first group has one, search for an order.
         if fitting := list(takewhile(resending.only_lost(differences).keys().isdisjoint, window)):
             taken = [entry for _ in fitting for entry in self._groups.popleft()]
             return [entry for entry in taken if entry not in differences]  # A hold that has ended needs no release.
@@ -162,7 +174,7 @@ class _Replayer:
             if others := [one for one in self._groups.popleft() if one not in released]:
                 self._groups.appendleft(others)
             return released
-        for entry, result in differences.items():
+        for entry, result in differences.items():  # Ask about the first difference, if there is one.
             await self._check_refunded_captures(entry)
             question = await self._question(entry, result)
             is_about_money = result.ok or isinstance(result.error, errors.InsufficientFunds | errors.InvalidReversal)
@@ -287,7 +299,7 @@ class _Replayer:
         await self._run.mark(sender, [pending.tx_id], Mark.DECIDED)
 
     def _has_hidden_limits(self, entry: Entry) -> bool:
-        """Whether a tenant's payment also names foreign accounts, whose limits its dry run ignores (K49)."""
+        """Whether a tenant's payment has both own and foreign accounts. Its dry run ignores foreign limits (K49)."""
         if not self._run.prefixes or isinstance(entry, Release):
             return False
         return {name.startswith(self._run.prefixes) for name in _accounts_of(entry)} == {True, False}
@@ -298,17 +310,18 @@ class _Replayer:
         This is a real write under a spare id, with an extra last leg that always fails. So no money moves, and the
         payment's own id stays unused. If the bank gets as far as that leg, the others have passed.
         """
-        request, tx_id = requests.decode(entry), spare_id(entry.tx_id, f"try:{secrets.token_hex(8)}")
-        steps = [_renamed(leg, entry.tx_id, tx_id) for leg in request.legs]
-        if len(steps) == LEGS_MAX:
+        request = requests.decode(entry)
+        tx_id = spare_id(entry.tx_id, f"try:{secrets.token_hex(8)}")
+        trial_legs = [_renamed(leg, entry.tx_id, tx_id) for leg in request.legs]
+        if len(trial_legs) == LEGS_MAX:
             cause = "it has too many legs to be tried under a spare id"
             raise Question(entry.tx_id, cause, "call repair with an admin's client, and without prefixes")
-        steps.append(legs.check(self._run.own_account(steps) or "", balance_min=BALANCE_MAX))
-        trial = TransactionRequest(steps, tx_id, "tried for a repair", value_date=request.value_date)
+        trial_legs.append(legs.check(self._run.own_account(trial_legs) or "", balance_min=BALANCE_MAX))
+        trial = TransactionRequest(trial_legs, tx_id, "tried for a repair", value_date=request.value_date)
         result = await requests.submit(self._bank, trial)
         # The trial may also fail because a crashed or concurrent run has already resent the payment, which used up the
         # money or the limit. That needs no question.
-        if result.leg != len(steps) and await self._bank.get_transaction(entry.tx_id) is None:
+        if result.leg != len(trial_legs) and await self._bank.get_transaction(entry.tx_id) is None:
             raise await self._question(entry, result)
 
     async def _record(self, paid: dict[Entry, Transaction]) -> None:

@@ -1,4 +1,8 @@
-"""Hold the arguments of one repair, and the steps that it has taken."""
+"""Hold the arguments of one repair, and the steps that it has taken.
+
+A *repair* reconciles the SQL database with the bank after a restore. All modules of this package share one `Run`. Its
+steps become the report that the operator reads.
+"""
 
 from collections.abc import Collection, Iterable
 from typing import Any
@@ -21,18 +25,20 @@ class Question(Exception):
 
     def __init__(self, tx_id: str, cause: str, answer: str, *, is_about_plan: bool = False) -> None:
         super().__init__(cause)
-        self.tx_id, self.answer, self.is_about_plan = tx_id, answer, is_about_plan
+        self.tx_id = tx_id
+        self.answer = answer
+        self.is_about_plan = is_about_plan
 
 
 @attrs.frozen(eq=False)
 class Run:
     """One call of `repair`. `is_dry` and `sends_new` are its arguments `dry_run` and `send_new`."""
 
-    prefixes: tuple[str, ...]  # empty unless the caller is a tenant
+    prefixes: tuple[str, ...]  # the id prefixes of a tenant's accounts; empty if the caller may use all accounts
     is_dry: bool
     sends_new: bool
-    from_start: bool
-    report: Report
+    from_start: bool  # Scan the bank's whole history, and not only the part after the last check.
+    report: Report  # the progress callback
     steps: list[RepairStep] = attrs.field(factory=list)
 
     def note(self, action: Action, tx_id: str, detail: str = "") -> None:
@@ -45,6 +51,7 @@ class Run:
         self.note("ask", question.tx_id, f"{question} ({when}{question.answer})")
 
     async def mark(self, sender: Sender[Any], tx_ids: Collection[str], mark: Mark) -> None:
+        """Store a mark on these outbox entries, which says whether they may be sent. A dry run stores nothing."""
         if tx_ids and not self.is_dry:
             async with sender.entries.transaction() as session:
                 await marks.put(sender.entries.database, session, tx_ids, mark)
