@@ -1,5 +1,9 @@
 """Decide when a timeline gets a base, and store it with its history files.
 
+A *timeline* is one gapless history of the bank in the backup archive, and begins with an object called ORIGIN. A *base*
+is a snapshot from which a restore replays the timeline's log. *History files* hold the older rows that the snapshot
+refers to. Methods that return `Work` are generators, which yield their blocking I/O to the calling thread.
+
 Invariant: a base is stored only after its history files, and after the timeline's log has reached its index.
 
 Invariant: a timeline's first base contains every write that the bank had when the timeline's ORIGIN was stored. Until
@@ -23,7 +27,7 @@ from bankd.storage.archive.store import ObjectCold
 from bankd.storage.history.format import file_name
 from bankd.storage.replica.jobs import Work, io_step
 
-# A base is due after any of these. They bound the time of a restore.
+# A new base is due after this many rows, log objects or nanoseconds. These limits bound the time of a restore.
 BASE_ROWS: Final = 1_000_000
 BASE_OBJECTS: Final = 10_000
 BASE_AGE_NS: Final = 86_400 * 10**9
@@ -39,6 +43,8 @@ class _Fetched(NamedTuple):
 
 @attrs.define(eq=False)
 class BaseSaver:
+    """The shipper's job `save_base`. Each round audits the timeline, downloads a snapshot, or stores it."""
+
     _source: LogSource
     _catalog: Catalog
     _clocks: Clocks
@@ -49,6 +55,7 @@ class BaseSaver:
 
     @property
     def awaited_index(self) -> int:
+        """The index that the archived log must reach before the downloaded snapshot can be stored, or 0."""
         return 0 if self._fetched is None else self._fetched.state.log_index
 
     def is_due(self, shipment: Shipment | None) -> bool:
@@ -57,13 +64,14 @@ class BaseSaver:
             return False
         if not shipment.is_restorable or shipment.at_base is None or self._must_repair:
             return True
-        then, now = shipment.at_base, shipment.buffer.stored
-        is_old = now.time_ns - then.time_ns >= BASE_AGE_NS and now.digest != then.digest
-        is_far = now.rows - then.rows >= BASE_ROWS or shipment.objects_since_base >= BASE_OBJECTS
-        return now.index > shipment.base and (is_old or is_far)
+        at_base = shipment.at_base
+        now = shipment.buffer.stored
+        is_old = now.time_ns - at_base.time_ns >= BASE_AGE_NS and now.digest != at_base.digest
+        has_grown = now.rows - at_base.rows >= BASE_ROWS or shipment.objects_since_base >= BASE_OBJECTS
+        return now.index > shipment.base and (is_old or has_grown)
 
     def save(self, shipment: Shipment | None) -> Work[bool]:
-        """Do one round of the job `save_base`."""
+        """Do one round of the job, and return whether the next round should follow at once."""
         if self._fetched is not None and self._fetched.shipment is shipment:
             return (yield from self._store(*self._fetched))
         self._fetched = None
@@ -107,10 +115,12 @@ class BaseSaver:
         try:
             first = (yield from self._catalog.summary(shipment.timeline, later[0])) if later else None
         except ArchiveDamaged:
-            first, shipment.objects_since_base = None, BASE_OBJECTS  # A restore needs a base after the damage.
+            first = None
+            shipment.objects_since_base = BASE_OBJECTS  # Make a base due: a restore needs one after the damage.
         shipment.at_base = shipment.buffer.stored if first is None else first.before
 
     def _fetch(self, shipment: Shipment) -> Work[None]:
+        """Download a snapshot into `_fetched`, and upload the history files that the archive lacks."""
         if shipment.base:
             # Forcing a new snapshot makes the node compact its log. So accept an existing snapshot if it is at least
             # halfway from the last base to the end of the archived log.
@@ -119,13 +129,13 @@ class BaseSaver:
             at_least = (yield from io_step(partial(self._source.read_log, NO_ENTRIES))).applied_index
         state = yield from io_step(partial(self._source.state, at_least))
         fetched_at_s = self._clocks.monotonic_s()
-        is_cold = (yield from self._catalog.listing(objects.FILES)) if state.files else {}
-        doubtful = [file for file in state.files if self._must_repair or file_name(file) not in is_cold]
-        for done, file in enumerate(doubtful, 1):
+        is_cold_by_name = (yield from self._catalog.listing(objects.FILES)) if state.files else {}
+        to_store = [file for file in state.files if self._must_repair or file_name(file) not in is_cold_by_name]
+        for done, file in enumerate(to_store, 1):
             yield from self._store_history_file(file, state)
-            self.progress = done, len(doubtful)
-        if any(is_cold.values()):
-            shipment.is_audited = False
+            self.progress = done, len(to_store)
+        if any(is_cold_by_name.values()):
+            shipment.is_audited = False  # A file is in cold storage. The next audit fails if a restore needs it.
         self._must_repair = False
         self._fetched = _Fetched(shipment, state, fetched_at_s)
 

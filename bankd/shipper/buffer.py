@@ -1,6 +1,11 @@
 """Hold the log entries that were read from the bank, until they are in the archive.
 
-A node keeps only a short log. So the shipper reads on while a put is slow or the store is down, up to BYTES_MAX.
+A node keeps only a short log. So the shipper keeps reading while an upload is slow or the store is down, up to
+BYTES_MAX.
+
+A `LogPage` is one response of the bank: some entries, and a description of its newest state. A `Point` is the state
+after one entry. Its `digest` is the ledger's running hash, and `last_write` is the digest after the last client write.
+Its `stamp` identifies that write, and every write that was acknowledged before `seen_ns` is included.
 
 Invariant: the entries follow `stored` without a gap, and end at `end`.
 """
@@ -35,6 +40,7 @@ class Part:
         return sum(map(len, self.bodies)) + ENTRY_BYTES * len(self.bodies)
 
     def after(self, index: int) -> "Part":
+        """Return the entries after this log index."""
         first = max(len(self.bodies) - (self.end.index - index), 0)
         return Part(self.end, self.terms[first:], self.types[first:], self.bodies[first:], self.digests[first:])
 
@@ -45,6 +51,7 @@ def last_write_after(before: Point, page: LogPage) -> bytes:
     A page has the index of only the bank's newest client write. If that index is beyond the page or missing, a write
     cannot be told from a repeated request, so every entry with a command counts as a write.
     """
+    # The number of entries at the start of the page that may be client writes. Search them backwards.
     may_have_written = min((page.write_index or page.applied_index) - before.index, len(page.bodies))
     for offset in reversed(range(may_have_written)):
         if has_command(page.types[offset], page.bodies[offset]):
@@ -58,14 +65,17 @@ def newest_point(page: LogPage, asked_ns: int, last_write: bytes, before: Point)
     The read is linearizable, so this state includes every write that was acknowledged before `asked_ns`.
     """
     is_idle = last_write == before.last_write
+    # Keep the stamp if it is still that of the last write. Otherwise take the page's, or fall back on the old one.
     stamp = before.stamp if is_idle and before.stamp and before.stamp.is_last else page.stamp or before.earlier_stamp
     write_seen_ns = before.write_seen_ns if is_idle and before.write_seen_ns else asked_ns
     return Point(page.applied_index, page.digest, page.time_ns, asked_ns, page.rows, last_write, stamp, write_seen_ns)
 
 
 class Buffer:
+    """The entries that are waiting to be uploaded, in one `Part` for each page that was read."""
+
     def __init__(self, stored: Point) -> None:
-        self.stored = stored  # the end of the timeline's log
+        self.stored = stored  # the state at the end of the archived log
         self.size_bytes = 0
         self._parts: list[Part] = []
         self._ahead: Point | None = None  # a newest state that the bank has reported, and the buffer has not reached
@@ -91,7 +101,9 @@ class Buffer:
             self.stored = end
 
     def _end_of(self, page: LogPage, asked_ns: int) -> Point:
-        before, last_write = self.end, last_write_after(self.end, page)
+        """Return the state after the page's last entry. `asked_ns` is the time at which the page was requested."""
+        before = self.end
+        last_write = last_write_after(self.end, page)
         newest = newest_point(page, asked_ns, last_write, before)
         index = before.index + len(page.bodies)
         if index == newest.index:
@@ -102,7 +114,8 @@ class Buffer:
         # `rows` once the buffer has passed it.
         passed = before
         if self._ahead is None or self._ahead.index <= index:
-            passed, self._ahead = self._ahead or before, newest
+            passed = self._ahead or before
+            self._ahead = newest
         writes = [body for kind, body in zip(page.types, page.bodies, strict=True) if kind == EntryType.COMMANDS]
         time_ns = time_of_batch(writes[-1]) if writes else before.time_ns
         stamp = newest.stamp if page.write_index <= index else before.earlier_stamp
@@ -127,6 +140,7 @@ class Buffer:
     def digest_at(self, index: int) -> bytes | None:
         """Return the digest after an entry that follows `stored`, or None if it has not been read yet."""
         assert index > self.stored.index, f"entry {index} has left the buffer"
+        # The subscript is negative, and counts from the end of the part: -1 is the entry at `part.end.index`.
         return next((part.digests[index - part.end.index - 1] for part in self._parts if index <= part.end.index), None)
 
     def drop_through(self, end: Point) -> None:

@@ -1,5 +1,8 @@
 """Compare a bank with its archive, and so find the facts that verdict.py needs.
 
+A *timeline* is one gapless history in the backup archive, and a *base* is a snapshot in it. Restores and copies of a
+bank can leave several timelines. A *folder* is the data directory of an embedded bank, whose shipper keeps notes there.
+
 The main question is whether the bank has all writes of a *head*: a timeline that no other timeline supersedes. Log
 indexes cannot answer it, because every restart adds an entry. Instead, a history is identified by the digest after its
 last client write (`Point.last_write`). There are three sources of evidence, the strongest first:
@@ -65,15 +68,15 @@ class ArchiveComparison:
     # checked, or is inconclusive.
     recorded: dict[int, bool | None]
     stamped: list[Point]  # the state right after each such write that the bank has
-    marks: Marks
+    marks: Marks  # the archive's objects FORKS (rival timelines) and CHOICE (the last `keep`)
     left_at: Position | None  # where the bank's last shipper stopped, from the notes; None: it has never shipped here
     # The state at `left_at`, or the restored state if the bank has not shipped yet. None if there is neither, or if the
     # bank's log or the archive is an older copy that does not match the notes.
     checkpoint: Point | None
-    restore: RestoreNote | None
-    restored: Point | None  # see `Notes`
+    restore: RestoreNote | None  # set if the bank was restored from this archive
+    restored: Point | None  # the state that the bank was restored to, also from a file or another archive (see `Notes`)
     now: Point  # the bank's newest state, after the archive was read
-    archive: str
+    archive: str  # its path or URL
     folder: str  # of the bank; empty for a server
     restored_from: Timeline | None  # the source of `restore`, if it was read; only `is_archived` uses this
 
@@ -106,15 +109,19 @@ class ArchiveComparison:
         return self.restore is not None and self.own_or_former is None and self.restore.could_not_give(timeline)
 
     def has_all(self, head: Timeline) -> bool:
+        """Return whether the bank counts as having all writes of a head. Inconclusive evidence counts as yes."""
         return self.row_of(head) not in LACKS_WRITE
 
     def row_of(self, head: Timeline) -> Row:
         """Return the rule that decides whether the bank has all writes of a head."""
-        recorded, is_damaged = self.recorded.get(head.number), head.end.last_write == UNKNOWN_DIGEST
+        recorded = self.recorded.get(head.number)
+        is_damaged = head.end.last_write == UNKNOWN_DIGEST
         if is_damaged and recorded:
             return Row.HAS_STAMP
         if recorded is not False and (row := self._row_by_history(head)) is not None:
             return row
+        # The head is not in the bank's history. Only a bank that was just restored may still be excused: one that has
+        # no timeline yet, and a generation above 0.
         if self.own_or_former is not None or not self.generation:
             row = Row.LACKS_STAMP if recorded is False else Row.OTHER_HISTORY
         elif self.restore is not None:
@@ -130,7 +137,8 @@ class ArchiveComparison:
         `own` may be a guess. If it has grown beyond the checkpoint, and nothing proves that the bank has those writes,
         a conclusion from it is NO_STAMP (unknown).
         """
-        own, archived = self.own, self._newest_archived
+        own = self.own
+        archived = self._newest_archived
         if head.end.last_write == self.now.last_write:
             return Row.SAME_WRITES
         is_before_lost_origin = own is not None and own.origin is None and head.number < own.number
@@ -144,7 +152,8 @@ class ArchiveComparison:
 
     def _row_by_time(self, head: Timeline) -> Row:
         """Return the row for a bank that has never seen this archive, as after a restore from a file."""
-        restored, end = self.restored, head.end
+        restored = self.restored
+        end = head.end
         if head.generation >= self.generation or (restored and self.marks.choice.time_ns > restored.seen_ns):
             return Row.SINCE_RESTORE  # That restore or `keep` may have given up a write that this bank has.
         if self.is_proven(head):
@@ -196,6 +205,7 @@ class ArchiveComparison:
 
     @property
     def has_keep_since_restore(self) -> bool:
+        """Whether an operator has run `keep` since this bank was restored from the archive."""
         return self.restore is not None and 0 < self.restore.as_of_ns < self.marks.choice.time_ns
 
     @property
@@ -207,6 +217,7 @@ class ArchiveComparison:
         return fitting[-1] if all(map(self.is_later_restore, fitting)) else None
 
     def is_later_restore(self, timeline: Timeline) -> bool:
+        """Return whether a timeline belongs to a bank of a later generation that was restored from this archive."""
         origin = timeline.origin
         return timeline.generation > self.generation and origin is not None and origin.has_restore_note
 
@@ -249,7 +260,9 @@ class ArchiveComparison:
         | 6   | the end has further writes                          | if the bank has written since the checkpoint |
         | 7   | the end lies before the checkpoint                  | if the bank left it there: objects are lost  |
         """
-        relation, checkpoint, end = self.relations[timeline.number], self.checkpoint, timeline.end
+        relation = self.relations[timeline.number]
+        checkpoint = self.checkpoint
+        end = timeline.end
         if timeline.generation != self.generation or relation is Relation.DIFFERS:  # 1 and 2
             return False
         if relation in HAD_STATE:  # 3
@@ -268,7 +281,9 @@ class ArchiveComparison:
         The stamp cannot show this. A newer file contains all writes of an older one, so the bank may have the stamp,
         too.
         """
-        restored, end, stamp = self.restored, timeline.end, timeline.end.stamp
+        restored = self.restored
+        end = timeline.end
+        stamp = timeline.end.stamp
         if restored is None or self.left_at is not None or stamp is None or not stamp.is_last:
             return False
         start = end if timeline.origin is None else timeline.origin.start
@@ -288,9 +303,9 @@ class ArchiveComparison:
         """Return whether `later` is this bank's continuation of `own`, and not the timeline of an idle copy."""
         if later.number <= own.number or (later.is_replaced and not own.is_replaced):
             return False
-        if (then := later.then(own)) is None:
+        if (own_end_at_origin := later.then(own)) is None:
             return True
-        return not then.differs and Fork(own.number, later.number) not in self.marks.forks
+        return not own_end_at_origin.differs and Fork(own.number, later.number) not in self.marks.forks
 
     # The evidence
 
@@ -377,6 +392,7 @@ class ArchiveComparison:
     @property
     def _is_restorable(self) -> bool:
         """Whether a sound timeline ends with exactly the bank's writes."""
+        # Without a base, a timeline has no `start`.
         sound = [one for one in self.timelines if one.start and not one.damages and not one.is_replaced]
         return any(timeline.end.last_write == self.now.last_write for timeline in sound)
 
@@ -404,7 +420,9 @@ class ArchiveComparison:
             return False
         if source.start is None or source.damages:  # The folder may be the last copy of these writes.
             return False
-        return any(then.timeline == source.number and then.index <= source.end.index for then in restore.ends)
+        return any(
+            noted_end.timeline == source.number and noted_end.index <= source.end.index for noted_end in restore.ends
+        )
 
     def with_forks(self, pairs: frozenset[Fork]) -> "ArchiveComparison":
         marks = attrs.evolve(self.marks, forks=pairs)

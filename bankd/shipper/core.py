@@ -1,5 +1,9 @@
 """Decide what a shipper reads from the bank and puts into the archive, and when.
 
+The *shipper* makes a continuous backup. The archive holds *timelines*: gapless histories of the bank, each with *log
+objects* (runs of log entries) and *bases* (snapshots). A timeline's object CURRENT says how far it reaches. A
+`Shipment` is the state of the work on one timeline, and a `Point` is the bank's state after one log entry.
+
 There are three jobs, so that none waits for another:
 
     read         asks the bank for the entries after the buffer
@@ -65,13 +69,14 @@ class Answer(NamedTuple):
     ticket: int
     end: Point | None = None  # None: the bank has no account
     conflict: NodeError | None = None
-    timeline: int = 0
+    timeline: int = 0  # the number of the timeline that has the writes; 0 if the shipper has joined none
 
 
 class Shipper:
     """The three jobs. They raise as the `LogSource`, the `Catalog` and the `Joiner` do.
 
-    With `repair`, the shipper begins a new timeline, and replaces a damaged BANK and damaged history files.
+    With `repair`, the shipper begins a new timeline. It also replaces damaged history files, and a damaged BANK, the
+    object that says whose archive this is.
     """
 
     def __init__(
@@ -85,13 +90,13 @@ class Shipper:
         *,
         repair: bool = False,
     ) -> None:
-        self.shipment: Shipment | None = None
+        self.shipment: Shipment | None = None  # None until a timeline is joined
         self.counters = Counters()
         self.joiner = Joiner(source, catalog, clocks, notes, warn, repair)
         self.bases = BaseSaver(source, catalog, clocks, self.counters, repair)
         self.restorable: Point | None = None  # the newest state that a restore is known to give; index 0: no account
         self.lost_ns = 0  # when the archive was last found to have lost that state
-        self.answer = Answer(0)
+        self.answer = Answer(0)  # the latest confirmation, which waiting callers poll
         self.is_prepared = False  # The archive was found to be new, or this bank's.
         self._source = source
         self._catalog = catalog
@@ -100,7 +105,7 @@ class Shipper:
         self._warn = warn
         self._interval_s = interval_s
         self._last_ticket = 0
-        self._final_ticket: float = inf
+        self._final_ticket: float = inf  # the ticket of `finish`; inf until that is called
         self._prepared: tuple[ArchiveComparison | None, float] = None, -inf  # what `prepare` has read, and when
         self._judged_ticket = 0  # the last ticket that was issued before the bank was compared with the archive
         self._dormant_until_s = -inf
@@ -143,7 +148,8 @@ class Shipper:
         shipment = self.shipment
         if shipment is None or shipment.has_ended or shipment.buffer.is_full:
             return False
-        end, ticket = shipment.buffer.end, self._last_ticket
+        end = shipment.buffer.end
+        ticket = self._last_ticket
         asked_s, asked_ns = self._clocks.monotonic_s(), self._clocks.wall_ns()
         page = yield from io_step(partial(self._source.read_log, end.index))
         # `ship` may have called `skip_to` during the read. The page is then stale.
@@ -161,6 +167,7 @@ class Shipper:
         return is_busy or has_new_tickets
 
     def _last_read_ticket(self, shipment: Shipment) -> int:
+        """Return the newest ticket that a read has already mapped to a log index."""
         return shipment.goals[-1].ticket if shipment.goals else self.answer.ticket
 
     # Shipping
@@ -170,14 +177,16 @@ class Shipper:
             return (yield from self._join())
         if shipment.damage is not None:
             self._warn(f"{self._catalog.store.location} is damaged: {shipment.damage}")
-            self.joiner.damaged, self.shipment = shipment.timeline, None
+            self.joiner.damaged = shipment.timeline
+            self.shipment = None
             self._note_loss()
             return True
         if shipment.is_behind(position := self._notes.position()):
             shipment.skip_to(position)
             self._note_restorable(shipment)
-        ticket = shipment.stored_ticket
-        must_renew, must_put = self._is_renewal_due(shipment, ticket), self._is_put_due(shipment)
+        ticket = shipment.stored_ticket  # 0 if no ticket is ready to be confirmed
+        must_renew = self._is_renewal_due(shipment, ticket)
+        must_put = self._is_put_due(shipment)
         if not (ticket or must_renew or must_put):
             if shipment.has_ended:
                 self._drop_shipment()
@@ -202,14 +211,17 @@ class Shipper:
         self.restorable, self.shipment = self.covered, None
 
     def _accept_archive(self) -> Work[ArchiveComparison | None]:
-        ticket, asked_ns = self._last_ticket, self._clocks.wall_ns()
+        ticket = self._last_ticket
+        asked_ns = self._clocks.wall_ns()
         comparison = yield from self.joiner.prepare()
-        self.is_prepared, self._judged_ticket = True, ticket
+        self.is_prepared = True
+        self._judged_ticket = ticket
         if comparison is None:  # A bank without an account has nothing to lose.
             self.restorable, self.answer = Point(0, UNKNOWN_DIGEST, seen_ns=asked_ns), Answer(ticket)
         return comparison
 
     def _join(self) -> Work[bool]:
+        """Compare the bank with the archive, and set `shipment` if there is a timeline to continue or to begin."""
         if (yield from self._stays_dormant()):
             return False
         (comparison, prepared_at_s), self._prepared = self._prepared, (None, -inf)
@@ -217,7 +229,8 @@ class Shipper:
             comparison = yield from self._accept_archive()
         self.joiner.dormant_at = None
         if comparison is not None and self.joiner.stays_dormant(comparison):
-            self.joiner.dormant_at, self._dormant_until_s = comparison.now, self._clocks.monotonic_s() + RENEW_S
+            self.joiner.dormant_at = comparison.now
+            self._dormant_until_s = self._clocks.monotonic_s() + RENEW_S
             self.answer = Answer(self._judged_ticket, comparison.now, self.joiner.conflict)
             return True
         if comparison is None or (timeline := (yield from self.joiner.join(comparison))) is None:
@@ -232,6 +245,8 @@ class Shipper:
             is_audited=not base,
             site=timeline.site,
         )
+        # A timeline without a base cannot be restored. `restorable` stays valid only after a gap or a restart, where
+        # the previous timeline still has that state.
         if not base and (timeline.origin is None or timeline.origin.reason not in ("gap", "restart")):
             self._note_loss()
         self._notes.note_position(self.shipment.position)
@@ -240,7 +255,8 @@ class Shipper:
     def _stays_dormant(self) -> Work[bool]:
         """Return whether a dormant bank (`ArchiveComparison.is_dormant`) can skip this round.
 
-        It is compared with the archive again after a client write, for a new ticket, and every RENEW_S seconds.
+        A bank is *dormant* if it is an idle copy that must upload nothing. It is compared with the archive again after
+        a client write, for a new ticket, and every RENEW_S seconds.
         """
         if (before := self.joiner.dormant_at) is None:
             return False
@@ -296,7 +312,10 @@ class Shipper:
         return True
 
     def _put(self, shipment: Shipment) -> Work[None]:
-        before, part, began_s = shipment.buffer.stored, shipment.buffer.next_object(), self._clocks.monotonic_s()
+        """Upload the oldest buffered entries as one log object, or accept the object that is already there."""
+        before = shipment.buffer.stored
+        part = shipment.buffer.next_object()
+        began_s = self._clocks.monotonic_s()
         first = before.index + 1
         # If there is no previous serial, as after objects of version 0.4, start at `first`. That is larger than any
         # earlier serial, so completeness.py cannot overlook a hole because two serials happen to match its count.
@@ -309,7 +328,8 @@ class Shipper:
             if part.end.last_write != before.last_write and shipment.site != self._notes.site:
                 # Renew CURRENT at once. `bankctl backup list` must show the folder that wrote last, or an operator
                 # could stop the wrong bank.
-                shipment.site, shipment.renewed_at_s = self._notes.site, -inf
+                shipment.site = self._notes.site
+                shipment.renewed_at_s = -inf
         elif (other := (yield from self._matching_summary(shipment, first))) is not None:
             summary = other
         else:
@@ -349,5 +369,6 @@ class Shipper:
             self.restorable = shipment.buffer.stored
 
     def _note_loss(self) -> None:
+        """Note that the archive may no longer be able to restore the state in `restorable`."""
         if self.restorable is not None:
             self.restorable, self.lost_ns = None, self._clocks.wall_ns()

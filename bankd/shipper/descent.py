@@ -1,5 +1,9 @@
 """Find out whether the archive still has the writes of a folder whose own timeline is pruned.
 
+A *folder* is the data directory of an embedded bank. If it is outdated, a new restore may replace it, but only if that
+loses no write. A *timeline* is one gapless history in the backup archive, and a *head* is a timeline that no other
+supersedes. Each has an ORIGIN object, which records its first state, and where the earlier timelines ended then.
+
 A prune never deletes an ORIGIN, so the ancestry of the timelines can still be traced. A timeline is an *heir* of the
 folder if it began with the folder's last write, or with all writes of an earlier heir. The folder's writes are safe if
 an heir is a head that can be restored.
@@ -23,7 +27,7 @@ def can_restore(catalog: Catalog, comparison: ArchiveComparison) -> Work[bool]:
         return False
     if comparison.is_archived:
         return True
-    first = 1 if comparison.left_at is None else comparison.left_at.timeline
+    first = 1 if comparison.left_at is None else comparison.left_at.timeline  # where the folder last shipped
     numbers = range(first, comparison.next_number)
     origins = yield from together(*[_origin(catalog, number) for number in numbers])
     heirs: set[int] = set()
@@ -32,6 +36,7 @@ def can_restore(catalog: Catalog, comparison: ArchiveComparison) -> Work[bool]:
             continue
         if origin.start.last_write == comparison.now.last_write or _continues(origin, heirs):
             heirs.add(number)
+    # A timeline has a `start` only if it has an intact snapshot to restore from.
     return any(head.number in heirs and head.start and not head.damages for head in comparison.heads)
 
 
@@ -46,10 +51,10 @@ def _continues(origin: Origin, numbers: Collection[int]) -> bool:
     """Return whether the timeline of `origin` began with all writes that one of the timelines `numbers` had then."""
     # Equal last writes prove nothing without `lacks_no_write`. If a restore skipped a timeline that had no base, the
     # entry for that timeline may carry the restored bank's own last write (`_before_writes_of` in joining.py).
-    for then in [then for then in origin.earlier if then.timeline in numbers and then.lacks_no_write]:
+    for earlier in [earlier for earlier in origin.earlier if earlier.timeline in numbers and earlier.lacks_no_write]:
         # After a restore, `lacks_no_write` may only mean that a person has given those writes up.
-        is_same_bank = generation_of(then.index) == generation_of(origin.start.index) and not then.differs
-        is_after_gap = is_same_bank and not then.is_inherited and origin.reason == "gap"
-        if then.last_write == origin.start.last_write or is_after_gap:
+        is_same_bank = generation_of(earlier.index) == generation_of(origin.start.index) and not earlier.differs
+        is_after_gap = is_same_bank and not earlier.is_inherited and origin.reason == "gap"
+        if earlier.last_write == origin.start.last_write or is_after_gap:
             return True
     return False

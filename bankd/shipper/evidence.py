@@ -1,7 +1,12 @@
 """Read what comparison.py needs from the archive, the bank and the notes.
 
+A *timeline* is one gapless history in the backup archive. The *notes* are what the bank's shipper remembers, such as
+`left_at`, the position where it stopped. A `Point` is the state after one log entry. Its `digest` is the ledger's
+running hash, and `last_write` is the digest after the last client write. Nodes forget old digests, but can recompute a
+write's *stamp*, a hash of its index, time and id.
+
 Usually only a few timelines are read, however many there are: the two newest, the one that the bank last shipped to or
-was restored from, and those that FORKS and CHOICE name.
+was restored from, and those named in the archive's *marks*: FORKS (rival timelines) and CHOICE (an operator's pick).
 """
 
 from collections.abc import Iterator
@@ -28,6 +33,7 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
     timelines, marks = yield from _read_timelines(catalog, left_at, notes.restore, generation_of(page.applied_index))
     yield from io_step(partial(notes.find_restore, origin_times(timelines)))
     restored_from = yield from _read_restored_from(catalog, timelines, left_at, notes.restore)
+    # The checkpoint is the last state that the notes vouch for, unless the bank's log contradicts it.
     if left_at is None:
         checkpoint = None if notes.restore is None else notes.restore.start
     else:
@@ -36,16 +42,23 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
     relations, recorded = {}, {}
     for timeline in timelines:
         relations[timeline.number], recorded[timeline.number] = yield from _relate(source, timeline.end)
+    # Find the newest state that the bank is known to have had. If no client has written since, the bank's current state
+    # inherits its `last_write`, and so compares as equal to it.
     own_digests = page.digest, page.last_write
-    had = [one.end for one in timelines if relations[one.number] in HAD_STATE or one.end.digest in own_digests]
+    ends_in_history = [
+        one.end for one in timelines if relations[one.number] in HAD_STATE or one.end.digest in own_digests
+    ]
     stamped = [*_after_last_writes([one for one in timelines if one.may_be_the_bank and recorded[one.number]])]
     covered = yield from _last_covered(source, notes)
-    known = furthest([*had, *stamped, checkpoint, last_seen, covered])
+    known = furthest([*ends_in_history, *stamped, checkpoint, last_seen, covered])
     now, _ = yield from newest_since(source, known, write_index=page.write_index)
     if left_at is not None and all(timeline.number != left_at.timeline for timeline in timelines):
         checkpoint = None  # The notes say nothing about an older copy of the archive, which lacks their timeline.
-    of_notes, places = (left_at, checkpoint, notes.restore, notes.restored), (catalog.store.location, notes.site.folder)
-    return ArchiveComparison(timelines, relations, recorded, stamped, marks, *of_notes, now, *places, restored_from)
+    from_notes = (left_at, checkpoint, notes.restore, notes.restored)
+    locations = (catalog.store.location, notes.site.folder)
+    return ArchiveComparison(
+        timelines, relations, recorded, stamped, marks, *from_notes, now, *locations, restored_from
+    )
 
 
 def newest_since(
@@ -82,8 +95,8 @@ def _after_last_writes(timelines: list[Timeline]) -> Iterator[Point]:
 def _last_covered(source: LogSource, notes: Notes) -> Work[Point | None]:
     """Return the state in the folder's last report of progress, if the bank has or had that state.
 
-    A dormant bank ships nothing, so its noted position gets stale. Its progress report is still updated, and links a
-    more recent digest to the same `last_write`.
+    A dormant bank, an idle copy, ships nothing, so its noted position gets stale. Its progress report is still updated,
+    and links a more recent digest to the same `last_write`.
     """
     covered = None if (progress := notes.progress()) is None else progress.covered
     if covered is None or not covered.write_digest:
@@ -103,10 +116,10 @@ def _read_timelines(
     elif restore is not None:
         wanted.add(restore.source)
     read = partial(catalog.timeline, may_stop_at_hole=left_at is not None)
-    found: list[Timeline] = yield from together(*[read(number) for number in numbers if number in wanted])
-    further = _further_numbers(found, generation) - wanted
-    found += yield from together(*[read(number) for number in numbers if number in further])
-    return [attrs.evolve(one, marks=marks) for one in sorted(found, key=lambda one: one.number)], marks
+    timelines: list[Timeline] = yield from together(*[read(number) for number in numbers if number in wanted])
+    further = _further_numbers(timelines, generation) - wanted
+    timelines += yield from together(*[read(number) for number in numbers if number in further])
+    return [attrs.evolve(one, marks=marks) for one in sorted(timelines, key=lambda one: one.number)], marks
 
 
 def _read_restored_from(
@@ -119,8 +132,8 @@ def _read_restored_from(
     if restore is None:
         return None
     by_number = {timeline.number: timeline for timeline in timelines}
-    left = None if left_at is None else by_number.get(left_at.timeline)
-    if restore.source in by_number or left is None or left.has_had_base:
+    last_shipped = None if left_at is None else by_number.get(left_at.timeline)
+    if restore.source in by_number or last_shipped is None or last_shipped.has_had_base:
         return by_number.get(restore.source)
     return (yield from catalog.timeline(restore.source))
 
@@ -142,19 +155,20 @@ def _relate(source: LogSource, point: Point) -> Work[tuple[Relation, bool | None
         if (own_hash := (yield from io_step(partial(source.stamp_hash_at, stamp.index)))) is None:
             return relation, None
         has_stamp = own_hash == stamp.hash
+    # The stamp of an earlier write can disprove that the bank has the last write, but cannot prove it.
     return (relation, stamp.is_last or None) if has_stamp else (Relation.DIFFERS, False)
 
 
-def _further_numbers(found: list[Timeline], generation: int) -> set[int]:
+def _further_numbers(timelines: list[Timeline], generation: int) -> set[int]:
     """Return the numbers of the additional timelines to read.
 
     If the newest ORIGIN is lost, these are all earlier timelines. Otherwise it is the last earlier timeline of the
-    bank's own generation, which may be far back if other copies have been restored since.
+    bank's own generation (the log between two restores), which may be far back if other copies were restored since.
     """
-    if not found:
+    if not timelines:
         return set()
-    newest = found[-1]
+    newest = timelines[-1]
     if newest.origin is None:
         return set(range(1, newest.number))
-    alike = [one.timeline for one in newest.origin.earlier if generation_of(one.index) == generation]
-    return set(alike[-1:])
+    same_generation = [one.timeline for one in newest.origin.earlier if generation_of(one.index) == generation]
+    return set(same_generation[-1:])

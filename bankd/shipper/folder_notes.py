@@ -1,6 +1,7 @@
 """Persist a shipper's notes in the bank's folder, so that they survive a restart and other processes can read them.
 
-storage/files/shipper_files.py lists the files.
+The *shipper* copies a bank's log into a backup archive. Its *notes* say where it stopped, how it is doing, and whether
+the bank was restored. notes.py documents the methods, and storage/files/shipper_files.py lists the files.
 
 The position and the progress are hints. They are overwritten in place and rarely synced. A reader ignores one whose
 checksum is wrong. A note that cannot be written is dropped, because a full disk is no reason to stop the backup.
@@ -30,10 +31,12 @@ from bankd.storage.files.replaced_note import Replacement, read_replacement, wri
 
 @attrs.frozen
 class ArchiveNote:
-    location: str
+    """The content of the `.archive` file: what a folder knows about one archive."""
+
+    location: str  # the archive's path or URL
     has_shipped: bool = False
-    mount: bytes = b""
-    restore: RestoreNote | None = None
+    mount: bytes = b""  # the mount point above a local archive, to detect that its disk is missing; otherwise empty
+    restore: RestoreNote | None = None  # set if the folder was restored from this archive
 
 
 class ProcessNotes(Notes):
@@ -56,7 +59,7 @@ class ProcessNotes(Notes):
 class FolderNotes(ProcessNotes):
     """A shipper's notes on an archive, kept in the bank's folder.
 
-    `location` is that of the `Store`. No file is made before the first note.
+    `location` is the archive's path or URL. No file is made before the first note.
     """
 
     def __init__(self, location: str, folder: Path) -> None:
@@ -74,7 +77,9 @@ class FolderNotes(ProcessNotes):
         if self._note is None:
             self.has_shipped = os.path.exists(self.lock_path)
         else:
-            self.has_shipped, self._mount, self.restore = self._note.has_shipped, self._note.mount, self._note.restore
+            self.has_shipped = self._note.has_shipped
+            self._mount = self._note.mount
+            self.restore = self._note.restore
 
     def _find_stem(self) -> Path:
         """Return the path of the note files without their suffix. Avoid I/O on the archive's disk, which may hang.
@@ -193,6 +198,7 @@ def _file_name(location: str) -> str:
 
 
 def _is_folder(location: str) -> bool:
+    """Return whether the archive is a local directory, and not a URL."""
     return os.path.isabs(location)
 
 

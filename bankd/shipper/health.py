@@ -1,4 +1,9 @@
-"""Say what is wrong with a backup, and decide when that is worth a warning."""
+"""Say what is wrong with a backup, and decide when that is worth a warning.
+
+threads.py runs the shipper's jobs, which copy the bank's log into an archive, and reports each round to `Health`. There
+are two kinds of problem. The backup is *behind* if jobs fail, hang or lag. It has a *conflict* if a restore might give
+another copy of the bank instead of this one.
+"""
 
 from collections import Counter
 from collections.abc import Callable
@@ -29,15 +34,15 @@ class Health:
     _clocks: Clocks
     _warn: Callable[[str], None]
     _inform: Callable[[str], None]
-    failure_counts: Counter[str] = attrs.field(factory=Counter)
-    working_since_s: float = inf  # when this shipper got the lock of its folder
+    failure_counts: Counter[str] = attrs.field(factory=Counter)  # by the name of the job
+    working_since_s: float = inf  # when this process became the active shipper; inf until then
     asked_at_s: float = inf  # when `ship` sent the request that is in flight; inf if there is none
     warns_of_conflict: bool = True  # False while a command may end with the conflict as its error
     _failures: dict[str, Exception] = attrs.field(factory=dict)  # of the jobs whose last round failed
     _failing_since_s: float = inf
     # The type of the conflict at the last warning, and the time of that warning. None once the backup has recovered.
     _warned: tuple[type, float] | None = None
-    _timeline: int = 0
+    _timeline: int = 0  # the number of the archive's timeline that was last logged
 
     def note_round(self, job: str, error: Exception | None) -> None:
         if error is None:
@@ -55,16 +60,21 @@ class Health:
 
     def progress(self) -> Progress:
         failure = self.failure
+        # An error from the bank may only be an election, so `_why_behind` reports it after a delay.
         error = self._core.joiner.conflict or (None if isinstance(failure, BankError) else failure)
         problem = self._why_behind() if error is None else describe(error)
         return Progress(self._core.covered, problem, self._clocks.wall_ns(), self._core.lost_ns)
 
     def _why_behind(self) -> str | None:
-        now_s, failure, covered = self._clocks.monotonic_s(), self.failure, self._core.covered
+        """Say why the backup is behind, or return None if it is not."""
+        now_s = self._clocks.monotonic_s()
+        failure = self.failure
+        covered = self._core.covered
         if failure is not None and now_s >= self._failing_since_s + WARN_AFTER_S:
             return describe(failure)
         if now_s >= self.asked_at_s + HANG_S:
             return f"a request for {self._location} has had no answer for over {HANG_S:g} s"
+        # `covered` is the newest state that can be restored. Lag from before this shipper took over does not count.
         age_s = (self._clocks.wall_ns() - (self._core.lost_ns if covered is None else covered.seen_ns)) / 1e9
         behind_s = min(age_s, now_s - self.working_since_s)
         if behind_s <= self._interval_s + BEHIND_S:
@@ -89,7 +99,8 @@ class Health:
             self._inform(f"the backup to {self._location} works again")
 
     def _warn_rarely(self, warning: str) -> None:
-        kind, now_s = type(self._core.joiner.conflict), self._clocks.monotonic_s()
+        kind = type(self._core.joiner.conflict)
+        now_s = self._clocks.monotonic_s()
         if self._warned is None or self._warned[0] is not kind or now_s >= self._warned[1] + WARN_AGAIN_S:
             self._warned = kind, now_s
             self._warn(warning)

@@ -1,5 +1,10 @@
 """Accept an archive for a bank, and continue the bank's timeline in it or begin a new one.
 
+A *timeline* is one gapless history in the backup archive, a *base* is a snapshot in it, and a *head* is a timeline that
+no other supersedes. Names in capitals are objects of the archive. BANK says whose archive it is. Each timeline's ORIGIN
+says how it began. FORKS lists rival timelines, and CHOICE the one that an operator has picked with `bankctl backup
+keep`. A *folder* is the data directory of an embedded bank.
+
 A bank continues a timeline only if its digest at the timeline's last index is the archive's, and a node still has the
 entries after that. So histories are never mixed.
 
@@ -65,11 +70,11 @@ class Joiner:
     # (verdict.py), however late the store responds, unless another process is already running the bank.
     is_opening: bool = True
     is_kept: bool = False  # An operator has chosen this bank with `keep`, so it is never refused.
-    damaged: int = 0  # a timeline that must not be continued, although its ends are sound
+    damaged: int = 0  # the number of a timeline with damage between its ends, which must not be continued; 0: none
     conflict: NodeError | None = None  # why a restore does not give this bank
     dormant_at: Point | None = None  # the bank's newest state, while it is dormant (`ArchiveComparison.is_dormant`)
     _joined: ArchiveComparison | None = None  # the archive as this shipper has last accepted it
-    _is_probed: bool = False
+    _is_probed: bool = False  # The store has passed the test of its conditional puts.
     # The location is empty and usable. Only the bank is polled until it has an account.
     _waits_for_account: bool = False
     _stalled: tuple[int, float] = (0, 0.0)  # the last index of a COMPACTED timeline, and when it was first seen
@@ -97,10 +102,12 @@ class Joiner:
             return None
         comparison = yield from self._compare()
         if (replacement := (yield from self._update_refusal(comparison))) is not None:
-            self.conflict, error = error_of(replacement, comparison), error_of(replacement, comparison)
+            self.conflict = error_of(replacement, comparison)
+            error = error_of(replacement, comparison)
             error.can_restore = yield from can_restore(self._catalog, comparison)
             raise error
-        self.conflict, self.is_opening = conflict_of(comparison), False
+        self.conflict = conflict_of(comparison)
+        self.is_opening = False
         if not isinstance(self.conflict, BankReplaced):
             yield from self._probe_once()
             yield from io_step(self._notes.note_archive)
@@ -110,7 +117,8 @@ class Joiner:
         """Return why the folder must refuse writes, or None. Update the folder's note, and make its node reread it."""
         if self.is_kept or not comparison.folder:
             return None
-        notes, noted = self._notes, self._notes.replacement()
+        notes = self._notes
+        noted = self._notes.replacement()
         is_running = not self.is_opening or notes.is_running()
         refusal = refusal_while_running(comparison) if is_running else refusal_at_opening(comparison)
         if refusal is None and noted is not None and not is_lifted(noted, comparison):
@@ -126,12 +134,14 @@ class Joiner:
             raise noted.error_of_folder(self._notes.site.folder)
 
     def _read_bank(self) -> Work[Bank | None]:
+        """Read the object BANK, or return None for a new archive. A repair rewrites a damaged one."""
         try:
             return (yield from self._catalog.bank())
         except ArchiveDamaged:
             if not self._must_repair:
                 raise
-        own, comparison = (yield from self._first_account()), (yield from self._compare())
+        own = yield from self._first_account()
+        comparison = yield from self._compare()
         if own is None or (comparison.timelines and comparison.own is None and not self._notes.has_shipped):
             raise ArchiveForeign(
                 f"{objects.BANK} in {self._catalog.store.location} is damaged, and no timeline there has the history "
@@ -163,6 +173,7 @@ class Joiner:
             self._is_probed = True
 
     def _first_account(self) -> Work[FirstAccount | None]:
+        """Return the bank's first account, which identifies the bank, or None if it has no account."""
         return (yield from io_step(partial(self._source.read_log, NO_ENTRIES))).first_account
 
     def _compare(self) -> Work[ArchiveComparison]:
@@ -222,14 +233,17 @@ class Joiner:
         for head in comparison.heads:
             if comparison.row_of(head) is Row.BACK_TO_FILE:
                 self._warn(loss_of(head, comparison))
-        self._must_repair, self.damaged = False, 0
+        self._must_repair = False
+        self.damaged = 0
         timeline = Timeline(
             number, origin, None, bases=(), start=None, end=start, last_object=0, marks=comparison.marks
         )
-        timelines, relations = [*comparison.timelines, timeline], {**comparison.relations, number: Relation.CONTINUES}
+        # Update the comparison as if the archive had been read again, now with the new timeline.
+        timelines = [*comparison.timelines, timeline]
+        relations = {**comparison.relations, number: Relation.CONTINUES}
         left_at = Position(number, start, last_object=0, serial=0, base=0)
-        begun = attrs.evolve(comparison, timelines=timelines, relations=relations, left_at=left_at)
-        yield from self._accept(attrs.evolve(begun, checkpoint=start, now=start))
+        updated = attrs.evolve(comparison, timelines=timelines, relations=relations, left_at=left_at)
+        yield from self._accept(attrs.evolve(updated, checkpoint=start, now=start))
         return timeline
 
     def _accept(self, comparison: ArchiveComparison) -> Work[ArchiveComparison]:
@@ -237,19 +251,22 @@ class Joiner:
 
         FORKS also tells other shippers which timelines to read besides the newest.
         """
-        sides = [head.number for head in comparison.heads_after]
-        seen = comparison.reports | {Fork(*pair) for pair in combinations(sides, 2)}
+        head_numbers = [head.number for head in comparison.heads_after]
+        seen = comparison.reports | {Fork(*pair) for pair in combinations(head_numbers, 2)}
         # A timeline with a lost ORIGIN looks like a fork until it is repaired. Do not record it as one.
-        doubtful = {one.number for one in comparison.timelines if one.origin is None}
-        pairs = comparison.marks.forks | {pair for pair in seen if pair.later not in doubtful}
+        without_origin = {one.number for one in comparison.timelines if one.origin is None}
+        pairs = comparison.marks.forks | {pair for pair in seen if pair.later not in without_origin}
         # Remove obsolete pairs only when every head has a write of its own. An idle head may have been overtaken since
         # the comparison, by a confirmed write in an older timeline. Shippers and restores read that older timeline only
         # while FORKS names it, so removing its pair could hide the write.
         if not any(head.is_idle for head in comparison.heads):
-            pairs = frozenset(pair for pair in pairs if pair in seen or pair.earlier in sides or pair.later in sides)
+            pairs = frozenset(
+                pair for pair in pairs if pair in seen or pair.earlier in head_numbers or pair.later in head_numbers
+            )
         if pairs != comparison.marks.forks:
             yield from self._catalog.replace(objects.FORKS, objects.encode(Forks(tuple(sorted(pairs)))))
-        self._joined, self.conflict = comparison.with_forks(pairs), conflict_of(comparison)
+        self._joined = comparison.with_forks(pairs)
+        self.conflict = conflict_of(comparison)
         return self._joined
 
     # Watching for other shippers
@@ -261,7 +278,8 @@ class Joiner:
         `is_thorough`, it always reads those two, and also looks for new log objects and first bases in other timelines.
         During a conflict, a thorough check always returns True.
         """
-        joined, catalog = self._joined, self._catalog
+        joined = self._joined
+        catalog = self._catalog
         assert joined is not None, "a timeline is joined first"
         if self.conflict is not None and is_thorough:
             return True
@@ -308,12 +326,19 @@ def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
         if comparison.passes_over(timeline):
             ends[timeline.number] = _before_writes_of(timeline, comparison)
             continue
-        number, end, counts = timeline.number, timeline.end, timeline in comparison.heads
-        lacks = counts and comparison.forks_from(timeline)
-        is_guess = counts and timeline is comparison.own and not comparison.is_proven(timeline)
-        differs = lacks or comparison.relations[number] is Relation.DIFFERS
+        number = timeline.number
+        end = timeline.end
+        is_head = timeline in comparison.heads
+        lacks_writes = is_head and comparison.forks_from(timeline)
+        is_guess = is_head and timeline is comparison.own and not comparison.is_proven(timeline)
+        differs = lacks_writes or comparison.relations[number] is Relation.DIFFERS
         ends[number] = Earlier(
-            number, end.index, end.digest, differs, lacks_no_write=not (lacks or is_guess), write_digest=end.last_write
+            number,
+            end.index,
+            end.digest,
+            differs,
+            lacks_no_write=not (lacks_writes or is_guess),
+            write_digest=end.last_write,
         )
     return tuple(ends[number] for number in sorted(ends))
 

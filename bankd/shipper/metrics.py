@@ -1,4 +1,8 @@
-"""Serve a shipper's metrics to Prometheus. They contain no account, amount or key, so the port needs no token."""
+"""Serve a shipper's metrics to Prometheus. They contain no account, amount or key, so the port needs no token.
+
+The *shipper* copies the bank's log into a backup archive. A *timeline* is one gapless history there. It consists of
+*log objects*, which are runs of log entries, and *bases*, which are snapshots.
+"""
 
 import time
 from collections.abc import Iterator
@@ -20,7 +24,10 @@ class ShipperMetrics(Collector):
 
     def collect(self) -> Iterator[Metric]:
         core = self._shipper.core
-        restorable, shipment, counters = core.restorable, core.shipment, core.counters
+        restorable = core.restorable
+        shipment = core.shipment
+        counters = core.counters
+        # If nothing can be restored, count the age from the start of this process, or from the loss of the backup.
         since_ns = max(self._started_ns, core.lost_ns) if restorable is None else restorable.seen_ns
         age_s = (time.time_ns() - since_ns) / 1e9
         index = 0 if restorable is None else restorable.index

@@ -2,6 +2,9 @@
 
 All nodes have the same entries and the same history files. So if one node has compacted an entry or has a corrupt file,
 another node may still supply it.
+
+The shipper, which makes the continuous backup, reads the bank through this module. source.py documents the methods.
+*History files* hold the ledger's older rows. A node serves a snapshot as one stream: the state, and then those files.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -63,7 +66,8 @@ class Nodes:
             reader.close()
 
     def _endpoints(self) -> list[str]:
-        known, failed = self._given_endpoints or known_endpoints(self._bank), self._failed
+        known = self._given_endpoints or known_endpoints(self._bank)
+        failed = self._failed
         return [one for one in known if one not in failed] + [one for one in failed if one in known]
 
     def _note_failure(self, endpoint: str) -> None:
@@ -81,11 +85,12 @@ class Nodes:
                 errors.append(error)
                 continue
             if not page.is_compacted:
-                if after + len(page.bodies) >= page.applied_index:
+                if after + len(page.bodies) >= page.applied_index:  # The reader has caught up.
                     self._read_timeout_s = READ_S
                 return page
             compacted.append(page)
         if compacted:
+            # No node has the entries. Prefer one that still knows its digest at `after`, which the caller compares.
             return max(compacted, key=lambda page: bool(page.digest_before))
         self._read_timeout_s = min(2 * self._read_timeout_s, READ_S_MAX)
         raise errors[0]
@@ -117,6 +122,7 @@ class Nodes:
             raise
         if (change := next(iter(page.changes), None)) is None:
             return b""
+        # A stamp hashes the id of the account that was opened, or else that of the transfer.
         name = change.account.account if change.account else change.transfer.tx_id if change.transfer else ""
         return stamp_hash(change.index, change.time_ns, name)
 
@@ -162,6 +168,7 @@ class Nodes:
         taken, header = self._snapshots[endpoint]
         if file not in header.files:
             raise damaged(Path(f"snapshot {taken.index}"), 0, f"the history file {file_name(file)} in its list")
+        # The history files end the stream, so count back from its end.
         begin = taken.size_bytes - sum(one.size_bytes for one in header.files[header.files.index(file) :])
         return fetch_history_file(partial(self._fetch, endpoint, taken), file, begin)
 
@@ -180,10 +187,11 @@ class Nodes:
 
 def fetch_history_file(fetch: Fetch, file: HistoryFile, begin: int) -> bytes:
     """Return the file at this byte of a snapshot's stream. Raises BankError, with DATA_LOSS if its hash is wrong."""
-    data, found = _fetch_bytes(fetch, begin, begin + file.size_bytes), content_hash()
-    found.update(data)
-    if found.digest() != file.content_id:
-        raise _data_loss(f"{file_name(file)} is damaged: its hash is {found.hexdigest()}")
+    data = _fetch_bytes(fetch, begin, begin + file.size_bytes)
+    hasher = content_hash()
+    hasher.update(data)
+    if hasher.digest() != file.content_id:
+        raise _data_loss(f"{file_name(file)} is damaged: its hash is {hasher.hexdigest()}")
     return data
 
 

@@ -1,4 +1,10 @@
-"""The state that a shipper remembers about its archive. folder_notes.py persists it in the bank's folder."""
+"""The state that a shipper remembers about its archive. folder_notes.py persists it in the bank's folder.
+
+The *shipper* copies a bank's log into a backup archive. Its notes help to tell the real bank from an outdated copy. A
+*timeline* is one gapless history in the archive, a *base* is a snapshot in it, and a *head* is a timeline that no other
+supersedes. A `Point` is the bank's state after one log entry. Its `last_write`, the ledger's hash after the last client
+write, identifies a history.
+"""
 
 import attrs
 
@@ -13,8 +19,8 @@ class RestoreNote:
 
     index: int
     ends: tuple[Earlier, ...]
-    origins: tuple[int, ...] = ()  # the `origin_times` of the archive
-    is_of_last_moment: bool = False
+    origins: tuple[int, ...] = ()  # the archive's `origin_times`, which identify it even under another path
+    is_of_last_moment: bool = False  # The restore asked for the latest state, and not for a point in time.
     start: Point | None = None  # the restored state, at `index`; None: version 0.6 or an earlier one wrote the note
     given_up: tuple[bytes, ...] = ()  # the last write of each head that the restore has discarded on purpose
     as_of_ns: int = 0  # the `newest_time_ns` of the archive; 0: version 0.6 or an earlier one wrote the note
@@ -27,13 +33,13 @@ class RestoreNote:
     @property
     def source(self) -> int:
         """The newest timeline that ended with the restored writes, or 0."""
-        return max((then.timeline for then in self.ends if then.last_write == self.last_write), default=0)
+        return max((end.timeline for end in self.ends if end.last_write == self.last_write), default=0)
 
     def could_not_give(self, timeline: Timeline) -> bool:
         """Return whether a timeline has writes that this restore saw, and had to leave out for lack of a base."""
         if timeline.has_had_base or self.given_up or timeline.end.last_write == self.last_write:
             return False
-        return any((then.timeline, then.last_write) == (timeline.number, timeline.end.last_write) for then in self.ends)
+        return any((end.timeline, end.last_write) == (timeline.number, timeline.end.last_write) for end in self.ends)
 
     def accounts_for(self, head: Timeline, next_number: int, *, lacks_write: bool) -> bool:
         """Return whether the restore explains any difference between the bank and this head.
@@ -45,11 +51,12 @@ class RestoreNote:
         `next_number` is the number that the archive's next timeline would get.
         """
         is_older = head.end.last_write == self.last_write or any(
-            then.timeline >= next_number or (then.timeline == head.number and head.end.index < then.index)
-            for then in self.ends
+            end.timeline >= next_number or (end.timeline == head.number and head.end.index < end.index)
+            for end in self.ends
         )
-        known = self.given_up if self.start is not None else [then.last_write for then in self.ends]
-        is_given_up = head.end.last_write in known or (self.start is None and head.end.digest in known)
+        # A note of version 0.6 or earlier lacks `given_up`, so the ends of all timelines count as discarded.
+        discarded = self.given_up if self.start is not None else [end.last_write for end in self.ends]
+        is_given_up = head.end.last_write in discarded or (self.start is None and head.end.digest in discarded)
         return is_given_up or (is_older and not (lacks_write and self.is_of_last_moment))
 
 
@@ -59,16 +66,18 @@ class Position:
 
     timeline: int
     end: Point
-    last_object: int
-    serial: int
-    base: int
+    last_object: int  # the first log index in the last log object, which names that object; 0: there is none
+    serial: int  # the sequence number of that object; 0: not known
+    base: int  # the log index of the newest base; 0: there is none
 
 
 @attrs.frozen
 class Progress:
+    """The active shipper's status, for the other processes that use the bank's folder."""
+
     covered: Point | None  # the newest state that a restore is known to give
-    problem: str | None
-    noted_ns: int
+    problem: str | None  # why the backup is behind or in conflict; None if it is healthy
+    noted_ns: int  # when this report was made
     lost_ns: int = 0  # when the archive was last found to have lost what it had covered
 
 
@@ -76,7 +85,7 @@ class Notes:
     """Notes in memory, which subclasses may persist. No method raises, or waits for the store."""
 
     def __init__(self, site: Site) -> None:
-        self.site = site
+        self.site = site  # the host and the folder where this shipper runs
         self.has_shipped = False
         self.restore: RestoreNote | None = None
         # The state that the bank was restored to. The restore may discard writes that were archived up to its

@@ -1,6 +1,10 @@
 """Turn a verdict into an error for the operator, and into the note (`Replacement`) that blocks a folder's writes.
 
-This module also decides when such a note is lifted.
+The *verdict* says whether a bank is up to date with its backup archive (verdict.py). A *folder* is the data directory
+of an embedded bank. A *timeline* is one gapless history in the archive, and a *head* is a timeline that no other
+supersedes. An operator picks one of several heads with `bankctl backup keep`.
+
+This module also decides when a folder's note is lifted.
 
 The operator may act on an error minutes later, when either copy of the bank may have accepted more payments. So no
 advice assumes that a copy has stayed idle.
@@ -57,7 +61,7 @@ def error_of(replacement: Replacement, comparison: ArchiveComparison) -> BankRep
         # that would keep the copy instead of this bank.
         own = comparison.own_or_former if comparison.verdict is Verdict.REPLACED else comparison.own
         return replacement.error_of_server(None if own is None else own.number)
-    if comparison.may_open:  # Only the note is in the way.
+    if comparison.may_open:  # The archive would let the folder open, but an earlier note still blocks it.
         replacement = attrs.evolve(replacement, why=f"its file {REPLACED} says that {replacement.why}")
     return replacement.error_of_folder(comparison.folder)
 
@@ -100,6 +104,7 @@ def _superseded_by(other: Timeline, comparison: ArchiveComparison) -> Replacemen
     if other.origin is not None and comparison.is_later_restore(other):
         began = f"began timeline {other.number} at {rfc3339(other.origin.start.seen_ns)}"
         return _note(comparison, other.number, f"a restored {where} {began}")
+    # `left_at` is None if the folder has never shipped to this archive.
     if comparison.is_overruled_rewind or (comparison.has_keep_since_restore and comparison.left_at is None):
         why = f"the {where} was kept or has taken over since this folder was restored, in {extent}"
         return _note(comparison, other.number, why)

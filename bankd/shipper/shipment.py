@@ -1,4 +1,9 @@
-"""The state of a shipper's work on one timeline, and the check that the archive still matches that state."""
+"""The state of a shipper's work on one timeline, and the check that the archive still matches that state.
+
+A *timeline* is one gapless history in the backup archive. It has an ORIGIN object, *log objects* (runs of log entries),
+*bases* (snapshots), and a CURRENT object that says how far it reaches. A *ticket* is the sequence number of a caller
+that waits for its writes to be archived. core.py has the three jobs that use this state: read, ship and save_base.
+"""
 
 from collections import deque
 from collections.abc import Iterable
@@ -35,19 +40,19 @@ class Shipment:
 
     timeline: int
     buffer: Buffer
-    last_object: int
-    serial: int  # of the last log object
+    last_object: int  # the first log index in the last log object, which names that object; 0: there is none
+    serial: int  # the sequence number of the last log object; 0: not known
     base: int  # the index of the newest base that the stored log has reached, or 0
     is_audited: bool  # What earlier shippers have stored was found to be complete.
     damage: ArchiveDamaged | None = None  # why the timeline must be given up
-    has_ended: bool = False  # The bank cannot continue it.
+    has_ended: bool = False  # The bank cannot continue this timeline.
     goals: deque[Goal] = attrs.field(factory=lambda: deque(maxlen=GOALS_MAX))  # not confirmed yet, ascending
     intact_for_ticket: int = 0  # the newest ticket that was issued before the last successful `is_stored` check
-    # The site that shipped the last client write, for CURRENT. An idle copy must not replace it with its own site.
+    # The host and folder that shipped the last client write, for CURRENT. An idle copy must not put its own here.
     site: Site | None = None
     read_at_s: float = -inf  # the start time of the last successful read into the buffer
-    put_at_s: float = -inf
-    renewed_at_s: float = -inf
+    put_at_s: float = -inf  # the start time of the last upload of a log object; -inf: none yet
+    renewed_at_s: float = -inf  # when CURRENT was last written; -inf makes the next write due
     at_base: Point | None = None  # the state at about the base; None: not looked up yet
     objects_since_base: int = 0
 
@@ -69,7 +74,9 @@ class Shipment:
         """Take note of the newest of these bases that the stored log has reached."""
         newest = max((index for index in bases if index <= self.buffer.stored.index), default=0)
         if newest > self.base:
-            self.base, self.at_base, self.renewed_at_s = newest, None, -inf
+            self.base = newest
+            self.at_base = None
+            self.renewed_at_s = -inf
 
     def is_behind(self, other: Position | None) -> TypeGuard[Position]:
         return other is not None and other.timeline == self.timeline and other.end.index > self.buffer.stored.index
@@ -79,7 +86,8 @@ class Shipment:
         if self.buffer.digest_at(position.end.index) == position.end.digest:
             self.buffer.drop_through(position.end)
         else:  # Nothing is confirmed until a read shows that the bank had this state.
-            self.buffer, self.read_at_s = Buffer(position.end), -inf
+            self.buffer = Buffer(position.end)
+            self.read_at_s = -inf
             self.goals.clear()
         self.objects_since_base += position.serial - self.serial if self.serial else 1
         self.last_object, self.serial = position.last_object, position.serial
@@ -121,5 +129,6 @@ def _has_base(catalog: Catalog, position: Position) -> Work[bool]:
     conditional puts would succeed. A prune deletes a base before its log, so it is enough to check the base.
     """
     if position.base:
+        # One byte shows that it exists.
         return bool((yield from catalog.get(objects.base_name(position.timeline, position.base), 1)))
     return min((yield from catalog.bases(position.timeline)), default=0) <= position.end.index

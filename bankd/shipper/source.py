@@ -1,4 +1,7 @@
-"""What a shipper needs from the bank that it copies, and from the clocks of its machine."""
+"""What a shipper needs from the bank that it copies, and from the clocks of its machine.
+
+The *shipper* copies a bank's log into a backup archive. nodes.py implements `LogSource` for a running bank.
+"""
 
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
@@ -9,7 +12,7 @@ from bankd.core.ledger.spilled import HistoryFile
 
 
 class State(NamedTuple):
-    """A snapshot without its history files."""
+    """A snapshot at `log_index`. `data` lacks the history `files`, which hold the ledger's older rows."""
 
     log_index: int
     files: tuple[HistoryFile, ...]
@@ -20,19 +23,22 @@ class LogSource(Protocol):
     """A bank. All methods block, and raise BankError."""
 
     def read_log(self, after: int) -> LogPage:
-        """Return the entries after an index. The page says "compacted" only if no node that answers has them."""
+        """Return the entries after an index. With NO_ENTRIES as the index, only describe the newest state.
+
+        The page says "compacted" only if no reachable node has the entries.
+        """
 
     def stamp_hash_at(self, index: int) -> bytes | None:
         """Return `Stamp.hash` of the first write at or after `index`, or b"" if there is no such write.
 
-        Return None if a damaged history file prevents the lookup.
+        That is a hash of the write's index, time and id. Return None if a damaged history file prevents the lookup.
         """
 
     def state(self, at_least: int) -> State:
-        """Return a sound snapshot that covers this index. A node takes one only if its newest is older."""
+        """Return a verified snapshot at this log index or later. A node takes a new one only if it must."""
 
     def history_file(self, file: HistoryFile, at_least: int) -> bytes:
-        """Return the sound content of a file that the snapshot with this index lists."""
+        """Return the verified content of a history file that the snapshot at the index `at_least` lists."""
 
 
 class Clocks(NamedTuple):

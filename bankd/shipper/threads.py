@@ -1,5 +1,8 @@
 """Run the three jobs of a shipper, each in a thread, and try again after their failures.
 
+The jobs (core.py) read the bank's log, upload it to the backup's store, and save *bases*, which are snapshots. One
+*round* of a job is a generator, which yields each blocking call as a *step*.
+
 The threads share one lock. A thread holds it while it runs the core, and releases it during each I/O step. So the jobs
 interleave at exactly the same points as in the simulation. The threads are daemons, so that a store that hangs cannot
 keep the program from exiting.
@@ -61,19 +64,22 @@ class RunningShipper:
         may_ship: Callable[[], bool] = lambda: True,
         repair: bool = False,
     ) -> None:
-        self._nodes, clocks = Nodes(bank), Clocks(real_monotonic, time.time_ns)
+        self._nodes = Nodes(bank)
+        clocks = Clocks(real_monotonic, time.time_ns)
         self.core = Shipper(self._nodes, Catalog(store), clocks, notes, warn, interval_s, repair=repair)
         # Carry over the last covered state. evidence.py needs it, and our first progress report would overwrite it.
         if (earlier := notes.progress()) is not None:
             self.core.restorable = earlier.covered
         self.health = Health(self.core, store.location, interval_s, clocks, warn, inform)
         self.is_stopped = False
-        self._bank, self._store, self._notes = bank, store, notes
+        self._bank = bank
+        self._store = store
+        self._notes = notes
         self._may_ship = may_ship
         self._lock = threading.Lock()  # Ctrl-C can leave a Condition locked in `with`, but not a plain lock.
         self._pause = threading.Condition(self._lock)
         self._tickets: set[int] = set()  # of the callers who still wait
-        self._running = 0
+        self._running = 0  # the number of live threads; the last one to end closes the resources
         self._hurry_until_s = -inf
         self._steps_s = deque([0.0], maxlen=STEPS_TIMED)
         self._noted: tuple[object, float] = None, -inf  # the last progress in the notes, and its time
@@ -141,7 +147,8 @@ class RunningShipper:
     def _repeat(self, job: Callable[[], Work[bool]]) -> None:
         with self._lock:
             self._running += 1
-            retry_s, retry_s_max = POLL_S, BASE_RETRY_S_MAX if job == self.core.save_base else RETRY_S_MAX
+            retry_s = POLL_S
+            retry_s_max = BASE_RETRY_S_MAX if job == self.core.save_base else RETRY_S_MAX
             while not self.is_stopped:
                 try:
                     has_more, failure = self._run_round(job), None
@@ -205,9 +212,9 @@ class RunningShipper:
         self.health.working_since_s = min(self.health.working_since_s, now_s)
         self.health.report()
         progress = self.health.progress()
-        gist = progress.covered and progress.covered.index, progress.problem is None
-        if gist != self._noted[0] or now_s >= self._noted[1] + NOTE_PROGRESS_S:
-            self._noted = gist, now_s
+        summary = progress.covered and progress.covered.index, progress.problem is None
+        if summary != self._noted[0] or now_s >= self._noted[1] + NOTE_PROGRESS_S:
+            self._noted = summary, now_s
             self._notes.note_progress(progress)
 
 

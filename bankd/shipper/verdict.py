@@ -19,6 +19,9 @@ bank. Only client writes count: restarts, snapshots, reports and expiries change
 | REPLACED | is refused                                     | takes no more writes             |
 
 comparison.py finds the facts, and refusal.py words the errors. docs/internals/backup.md has worked examples.
+
+A write is *unshipped* if it is not in the backup archive yet. A *rewind* is a restore to an earlier point in time. A
+*stamp* is a hash that identifies one write. `wait` is `bank.backup.wait`, and a bank *opens* with `open_bank`.
 """
 
 from enum import Enum, auto
