@@ -30,6 +30,7 @@ class Unreadable(Exception):
 
     @property
     def expected(self) -> str:
+        """The text that follows "expected" in a report of damage."""
         return f"readable bytes, not an error of the disk ({self.reason})"
 
 

@@ -10,22 +10,22 @@ from bankd.storage.files.identity import Identity
 from bankd.storage.replica.account_totals import AccountTotals, CurrencyTotal
 from bankd.types import LogIndex
 
-# File states, as the JSON output spells them. Files in the last three states are not checked, see verify.py.
-# A segment may also be sealed, open or unused.
+# File states, as the JSON output spells them. Files in the last three states are not checked, see verify.py. A log
+# segment may also be "sealed" (complete), "open" (still appended to) or "unused".
 SOUND: Final = "sound"
 DAMAGED: Final = "damaged"
 UNREADABLE: Final = "unreadable"
-SET_ASIDE: Final = "set aside"
+SET_ASIDE: Final = "set aside"  # an old or damaged file that was renamed or moved, and is no longer used
 NOT_READ_BACK: Final = "not memory"  # a temporary file, or one that the node can rebuild
 NOT_CHECKED: Final = "not checked"
 
 
 @attrs.frozen
 class Finding:
-    """A damage or a note, which takes one line of the report. `file` is relative to the data directory."""
+    """One line of the report: damage, or a harmless note. `file` is relative to the data directory."""
 
     file: str
-    offset: int | None
+    offset: int | None  # in bytes; None if the finding has no single location
     message: str
 
     def __str__(self) -> str:
@@ -43,7 +43,7 @@ class FileLine:
     file: str
     size: int
     state: str
-    batches: int | None = None
+    batches: int | None = None  # the number of write batches in a log segment; None for other files
     indexes: tuple[LogIndex, LogIndex] | None = None
 
 

@@ -68,19 +68,19 @@ class SurvivorUnusable(NodeError):
 
 @attrs.frozen(eq=False)
 class Survivor:
-    """The data of a stopped node. `agreed_index`: the log is certainly committed up to there."""
+    """The data of the stopped node with which the new cluster begins."""
 
     identity: Identity
     configuration: Configuration
     addresses: Mapping[NodeId, str]
     ledger: Ledger
     summary: LedgerSummary
-    history: HistoryFiles  # that the ledger needs
+    history: HistoryFiles  # the files with the ledger's older rows
     last_term: Term  # of the entry at `last_index`
-    agreed_index: LogIndex
-    commands_bytes: int
+    agreed_index: LogIndex  # The log is certainly committed up to this index.
+    commands_bytes: int  # the size of all commands so far, for the snapshot's header
     version: int  # the cluster version
-    set_aside: str  # names a log that was set aside and goes further; empty if there is none
+    set_aside: str  # a warning about a log that was set aside and goes further; empty if there is none
 
     @property
     def last_index(self) -> LogIndex:
@@ -96,7 +96,8 @@ def run(config: Config, *, give_up: str | None, dry_run: bool) -> int:
       NotConfirmed, SurvivorUnusable, FileUnusable, DataDirForeign, DataDirLocked, DataDirUnusable: nothing was changed.
       DiskFailed, DiskFull: the directory holds the old cluster or the new one, whole.
     """
-    disk, path = OsDisk(), Path(config.node.data_dir)
+    disk = OsDisk()
+    path = Path(config.node.data_dir)
     if not path.is_dir():
         raise FileUnusable(f"{path} is not a directory (correct node.data_dir, or mount its disk)")
     with closing(disk.lock(path)):
@@ -126,7 +127,8 @@ def check_survivor(config: Config) -> Survivor:
     path = Path(config.node.data_dir)
     require_data_dir(path)
     report, replay = examine(path)
-    identity, start = report.identity, report.start
+    identity = report.identity
+    start = report.start
     snapshot = start.snapshot
     last_index = replay.ledger.applied_index
     last_term = snapshot.term if snapshot is not None and snapshot.index == last_index else report.log.last_term
@@ -171,7 +173,8 @@ def _describe_log_set_aside(path: Path, last_term: Term, last_index: LogIndex) -
 
 def require_lost_quorum(survivor: Survivor, config: Config) -> None:
     """Raise SurvivorUnusable unless this node is a member, and the members that answer are not a majority."""
-    name, configuration = survivor.identity.node_id, survivor.configuration
+    name = survivor.identity.node_id
+    configuration = survivor.configuration
     if name not in configuration.members:
         raise SurvivorUnusable(
             f"{name} was removed from its cluster, and lacks all later writes (use a node that is still a member)"
@@ -189,7 +192,7 @@ def require_lost_quorum(survivor: Survivor, config: Config) -> None:
 
 
 def _answering(survivor: Survivor, config: Config) -> frozenset[NodeId]:
-    """Return the other members that are running. A node that is refilling its log cannot vote, so it is left out."""
+    """Return the other members that are running, except those that cannot vote until they regain a lost log."""
     identity = survivor.identity
     # If nodes have moved, the addresses in the log are out of date, so also try those in the PEERS file.
     moved = PeerStarts(OsDisk(), Path(config.node.data_dir)).addresses
@@ -238,7 +241,8 @@ def create_cluster(survivor: Survivor, config: Config, disk: Disk, new_u64: Call
     )
     state = survivor.ledger.freeze()
     blocks = map(encode_block, state.blocks(state.spilled))
-    # Only known peers may refill this node if its directory is damaged later. So far it knows only itself.
+    # If this node's directory is damaged later, only known peers may send it the data again. So far it knows only
+    # itself.
     known_peers = {old_identity.node_id: Start(identity.directory_id, boots=0, nonce=0)}
     options = wal_options(config, new_u64)
     source = survivor.history.source
@@ -252,7 +256,9 @@ def create_cluster(survivor: Survivor, config: Config, disk: Disk, new_u64: Call
 
 
 def _warnings(survivor: Survivor, path: Path) -> Iterator[str]:
-    identity, configuration, ledger = survivor.identity, survivor.configuration, survivor.ledger
+    identity = survivor.identity
+    configuration = survivor.configuration
+    ledger = survivor.ledger
     voters = sorted(configuration.voters | configuration.voters_outgoing)
     uncertain_entries = survivor.last_index - survivor.agreed_index
     summary = survivor.summary

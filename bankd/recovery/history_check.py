@@ -4,7 +4,8 @@ History files store the ledger's older rows, and each file name contains a hash 
 no id may occur twice in the whole history. The rows must also add up to the holds that the ledger has at the end of the
 log.
 
-`snapshot_check` reads the transfers in these files, and adds them up.
+`bankd verify` runs these checks. `snapshot_check` reads the transfers in these files, and adds them up. Rows that have
+moved from memory into the files are called *spilled*. *Requests* are the recorded openings of accounts.
 """
 
 from collections import Counter
@@ -50,6 +51,7 @@ def check_files(data_dir: Path, listed: Collection[str]) -> tuple[list[FileLine]
         damage = None
         with closing(open_read_only(path)) as opened:
             try:
+                # The hash is computed in steps, and the last item is the result.
                 actual_id = list(HistoryReader(path, BackupFile(path, opened)).content_id())[-1]
                 if actual_id != content_id:
                     damage = Finding(file, 0, "expected the content that its name says")
@@ -81,7 +83,8 @@ def with_ids_checked(snapshot: SnapshotCheck) -> SnapshotCheck:
 
 def find_repeated_id(ledger: Ledger, files: HistoryFiles) -> Finding | None:
     """Return the damage if an id in the history files occurs a second time, there or in memory."""
-    state, spilled = ledger.freeze(), ledger.spilled
+    state = ledger.freeze()
+    spilled = ledger.spilled
     if spilled is None:
         return None
 
@@ -135,7 +138,7 @@ def find_wrong_hold(ledger: Ledger, files: HistoryFiles) -> Finding | None:
     try:
         for number in range(len(files.files)):
             for block in files.reader(number).blocks():
-                if "kind" in block.optional:
+                if "kind" in block.optional:  # Without this column, a block has only plain transfers.
                     check.add(block.entries(), block.rows())
         for entries, rows in rows_in_memory(state):
             check.add(entries, rows)

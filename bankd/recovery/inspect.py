@@ -44,9 +44,10 @@ from bankd.storage.snapshots.format import MAGIC as SNAPSHOT_MAGIC
 from bankd.storage.snapshots.format import log_position_in
 from bankd.types import ClusterId, LogIndex
 
+# HOLDS means "contains", and is unrelated to the ledger's holds.
 _HEADINGS: Final = ("SEG", "OFFSET", "BATCH", "INDEX", "TERM", "TYPE", "BYTES", "HOLDS")
 _WIDTHS: Final = (3, 8, 6, 7, 4, 10, 6, 0)  # a wider cell moves the rest of its line
-_WORDS: Final = ("TYPE", "HOLDS")  # These columns are aligned left, and the numeric columns right.
+_TEXT_COLUMNS: Final = ("TYPE", "HOLDS")  # These columns are aligned left, and the numeric columns right.
 
 
 @attrs.frozen
@@ -131,7 +132,10 @@ def _segments(path: Path) -> list[Path]:
 
 
 def _files_in(path: Path, subdirectory: str, suffixes: tuple[str, ...], content: str, singular: str) -> list[Path]:
-    """The files with this suffix in a directory, or in that subdirectory of a data directory."""
+    """The files with this suffix in a directory, or in that subdirectory of a data directory.
+
+    `content` and `singular` are the nouns for the error if there is no such file, such as "log" and "segment".
+    """
     directory = path / subdirectory if is_directory(path / subdirectory) else path
     names = [name for name in list_names(directory) if name.endswith(suffixes) and not name.startswith(".")]
     if directory.name == subdirectory:  # A node ignores other names there. In a folder of backups any name will do.
@@ -177,7 +181,9 @@ def _cell(number: int | None) -> str:
 
 def _line(cells: tuple[str, ...]) -> str:
     columns = zip(cells, _WIDTHS, _HEADINGS, strict=True)
-    padded = [f"{cell:<{width}}" if heading in _WORDS else f"{cell:>{width}}" for cell, width, heading in columns]
+    padded = [
+        f"{cell:<{width}}" if heading in _TEXT_COLUMNS else f"{cell:>{width}}" for cell, width, heading in columns
+    ]
     return "  ".join(padded).rstrip()
 
 
@@ -220,10 +226,10 @@ def _snapshots(path: Path) -> Iterator[SnapshotCheck]:
         yield with_ids_checked(check_snapshot(path, str(path)))
         return
     for file in _files_in(path, SNAPSHOTS, SNAPSHOT_SUFFIXES, "snapshot", "snapshot"):
-        yield check_own_snapshot(file, str(file), _owner(file.parent.parent / META))
+        yield check_own_snapshot(file, str(file), _cluster_id_in(file.parent.parent / META))
 
 
-def _owner(meta: Path) -> ClusterId | None:
+def _cluster_id_in(meta: Path) -> ClusterId | None:
     identity = inspect_meta(read_file(meta)).identity if meta.is_file() else None
     return None if identity is None else identity.cluster_id
 

@@ -2,8 +2,8 @@
 
 The rules are those of a starting node (storage/log/recovery.py). Two things are different:
 
-- the check continues after damage, at the next valid batch. Properties that depend on the whole preceding log
-  (indexes, terms, where the next segment must begin) is checked up to the first damage only;
+- the check continues after damage, at the next valid batch. Properties that depend on the whole preceding log (indexes,
+  terms, where the next segment must begin) are checked up to the first damage only;
 - the zeros after a seal (the record that closes a segment) are checked as well. No node reads them, but they were zeros
   when they were written.
 
@@ -35,6 +35,9 @@ class LogCheck(LogReader):
 
     `stops` is the reason why a node would refuse to start with this log, if that reason comes before the first damage.
     `locations` maps each log index to its file and the offset of its batch.
+
+    `LogReader` calls the hooks `read_batch`, `damaged` and `foreign`. From it come `is_readable` (no damage so far),
+    `end` (where the last segment ended), `torn` (an unfinished write) and `unused` (a segment that was never begun).
     """
 
     def __init__(self, owner: Owner | None) -> None:
@@ -93,7 +96,8 @@ class LogCheck(LogReader):
             self.stops = why
 
     def _check_segment(self, path: Path, data: bytes, *, is_last: bool) -> None:
-        damages_before, torn_before = len(self.damages), self.torn
+        damages_before = len(self.damages)
+        torn_before = self.torn
         self._batches, self._indexes = 0, []
         self.read_segment(path, data, is_last=is_last)
         state = "open"
@@ -112,9 +116,9 @@ class LogCheck(LogReader):
 
     def _check_after_seal(self, path: Path, data: bytes, offset: int) -> None:
         if not is_zero(data, offset):
-            at = len(data) - len(data[offset:].lstrip(b"\0"))
-            expected = f"zeros after the seal, not {shown(data, at)}"
-            self.damages.append(Finding(f"{WAL}/{path.name}", at, f"expected {expected}"))
+            first_nonzero = len(data) - len(data[offset:].lstrip(b"\0"))
+            expected = f"zeros after the seal, not {shown(data, first_nonzero)}"
+            self.damages.append(Finding(f"{WAL}/{path.name}", first_nonzero, f"expected {expected}"))
 
     def _note(self, path: Path, offset: int | None, message: str) -> None:
         self.notes.append(Finding(f"{WAL}/{path.name}", offset, message))

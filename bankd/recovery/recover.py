@@ -47,7 +47,7 @@ from bankd.storage.log.recovery import FIRST_INDEX
 from bankd.storage.replica.start import as_joining
 from bankd.storage.snapshots.format import log_position_in
 
-LEADER_ELECTION_TIMEOUTS: Final = 10  # A healthy majority elects a leader within this many timeouts (V1)
+LEADER_ELECTION_TIMEOUTS: Final = 10  # A healthy majority elects a leader within this many timeouts (rule V1).
 STATUS_S: Final = 3.0  # the timeout of a status request
 PAUSE_S: Final = 1.0  # the delay between retries
 # How often a join may be refused. Seed nodes refuse it until they learn that the old member was removed.
@@ -216,20 +216,22 @@ def why_no_leader(config: Config, answers: Answers) -> str:
     )
 
 
-def require_lost_node(config: Config, leader: NodeStatus, begun: Identity | None) -> None:
-    """Check that this node has lost its data. `begun` is the result of `find_earlier_attempt`.
+def require_lost_node(config: Config, leader: NodeStatus, earlier: Identity | None) -> None:
+    """Check that this node has lost its data. `earlier` is the result of `find_earlier_attempt`.
 
     Raises:
       NotRecovered: the node is not lost, or this is the wrong machine.
       DataDirUnusable: the directory is outdated, or belongs to another cluster or to a removed member.
     """
-    name, path, member = config.node.id, config.node.data_dir, member_in(config, leader)
-    if begun is not None and begun.cluster_id != leader.cluster_id:
+    name = config.node.id
+    path = config.node.data_dir
+    member = member_in(config, leader)
+    if earlier is not None and earlier.cluster_id != leader.cluster_id:
         raise not_empty(
-            path, f"it belongs to cluster {begun.cluster_id:016x}, and {leader.node_id} to {leader.cluster_id:016x}"
+            path, f"it belongs to cluster {earlier.cluster_id:016x}, and {leader.node_id} to {leader.cluster_id:016x}"
         )
     if member is None:
-        if begun is not None and not _is_blank(OsDisk(), Path(path)):
+        if earlier is not None and not _is_blank(OsDisk(), Path(path)):
             raise DataDirUnusable(
                 f"{name} was removed with the data directory {path}, which cannot rejoin. Nothing was changed: "
                 f"move it away with {shell_command('mv', path, f'{path}.removed')}, and run this command again"
@@ -242,11 +244,13 @@ def require_lost_node(config: Config, leader: NodeStatus, begun: Identity | None
             f"{name} is running, and has lost nothing: {where} (check that this is the right machine; "
             f"if it is, stop {name} first)"
         )
-    if begun is not None and begun.id_given and member.identity != begun.directory_id:
+    # `member.identity` is the id of the data directory that the cluster knows. `id_given` means that this directory was
+    # not created from `cluster.bootstrap`.
+    if earlier is not None and earlier.id_given and member.identity != earlier.directory_id:
         raise not_empty(path, f"it is an older one: {name} has used another directory since")
-    if begun is not None and member.voter and member.identity == begun.directory_id:
+    if earlier is not None and member.voter and member.identity == earlier.directory_id:
         raise NotRecovered(f"{name} votes with this data directory (start it with `bankd serve`)")
-    if begun is None and not member.voter and config.node.role == "voter":
+    if earlier is None and not member.voter and config.node.role == "voter":
         raise NotRecovered(
             f'{name} is a learner (set node.role = "learner" and run this command again; or, to make it a voter, run '
             f"{shell_command('bankctl cluster remove-node', name)} first)"

@@ -1,5 +1,8 @@
 """Run the entries of a log through a ledger, as every node does, and check that the balances add up.
 
+`bankd verify` and `bankd force-new-cluster` do this with the files of a stopped node. The *digest* is the ledger's
+running hash, and a snapshot is *sound* if it has no damage.
+
 The replay begins where a node may begin: with an empty ledger if the log goes back to its first entry, or with the
 oldest sound snapshot that the log continues. Every later snapshot is compared with the state that the log gives at its
 index: digest, members, row by row. If one differs, that is damage, and the replay continues from the snapshot,
@@ -47,7 +50,7 @@ class Replay:
     """The ledger that a replay builds, with the notes and the damage that it finds."""
 
     ledger: Ledger = attrs.field(factory=Ledger)
-    history: HistoryFiles = attrs.field(factory=lambda: HistoryFiles(NoHistory(), ()))  # of the ledger
+    history: HistoryFiles = attrs.field(factory=lambda: HistoryFiles(NoHistory(), ()))  # the ledger's older rows
     # For each snapshot file that matches the replayed state: the log index from which the replay led to it.
     equal_from: dict[str, LogIndex] = attrs.field(factory=dict)
     notes: list[Finding] = attrs.field(factory=list)
@@ -55,7 +58,7 @@ class Replay:
     configuration: bytes | None = None  # the newest Raft configuration so far, encoded
     version: int = CLUSTER_VERSION_FIRST  # the cluster version, which never decreases
     commands_bytes: int = 0  # in all entries so far
-    _begun_at: LogIndex = LogIndex(0)
+    _replayed_from: LogIndex = LogIndex(0)  # the index of the last snapshot that was loaded or matched; 0: none
     _lacks_history: bool = False  # a history file of the ledger is known to be damaged
 
     def load_snapshot(self, snapshot: SnapshotCheck) -> None:
@@ -67,7 +70,8 @@ class Replay:
             return
         assert snapshot.header is not None
         self._lacks_history = snapshot.lacks_history
-        self._begun_at, self.configuration = snapshot.index, snapshot.header.configuration
+        self._replayed_from = snapshot.index
+        self.configuration = snapshot.header.configuration
         self.version = max(self.version, decode_configuration(snapshot.header.configuration)[0].version)
         self.commands_bytes = snapshot.header.commands_bytes
 
@@ -98,7 +102,7 @@ class Replay:
                 self._compare(uncompared.popleft())
 
     def summary(self) -> LedgerSummary:
-        """Sum up the ledger. Wrong balances are damage, too (M1, M2)."""
+        """Sum up the ledger. Balances that do not add up to 0, or are illegally negative, are damage (M1, M2)."""
         ledger = self.ledger
         totals = add_up_accounts(ledger.freeze())
         other_rows = ledger.other_row_count
@@ -133,8 +137,8 @@ class Replay:
             self._record_reread_damage(snapshot, damage)
             return
         if expected is None:
-            self.equal_from[snapshot.file] = self._begun_at
-            self._begun_at = snapshot.index
+            self.equal_from[snapshot.file] = self._replayed_from
+            self._replayed_from = snapshot.index
         else:
             self.damages.append(Finding(snapshot.file, None, f"expected {expected}"))
             self.load_snapshot(snapshot)

@@ -33,7 +33,7 @@ from bankd.recovery.start_forecast import Start
 from bankd.storage.files.identity import Identity
 from bankd.types import LogIndex, Term
 
-_LABEL: Final = 9  # the width of the label column
+_LABEL_WIDTH: Final = 9  # the width of the label column
 # Clearer state names for the text output. JSON keeps the original names for compatibility.
 _STATE_WORDS: Final = {NOT_READ_BACK: "temporary", SET_ASIDE: "old, not used"}
 _HEADINGS: Final = ("FILE", "BYTES", "BATCHES", "INDEXES", "STATE")
@@ -61,12 +61,14 @@ class SnapshotLine:
 
 @attrs.frozen
 class Report:
+    """The result of checking one data directory."""
+
     data_dir: str
-    identity: Identity | None
+    identity: Identity | None  # from the file META; None if that is missing or damaged
     files: Sequence[FileLine]
     snapshots: Sequence[SnapshotLine]
     log: LogSummary
-    start: Start
+    start: Start  # what a node would do if it started with this directory
     ledger: LedgerSummary
     notes: Sequence[Finding]
     damages: Sequence[Finding]
@@ -83,13 +85,16 @@ class Report:
 
 def as_text(report: Report) -> str:
     lines = [f"{report.data_dir}: {_describe_owner(report.identity)}", "", *_table(report.files), ""]
-    lines += [f"{label:<{_LABEL}}{text}" for label, text in _facts(report)]
+    lines += [f"{label:<{_LABEL_WIDTH}}{text}" for label, text in _facts(report)]
     return "\n".join(lines)
 
 
 def as_json(report: Report) -> Json:
     """Return the report for `-o json`. Scripts rely on this format."""
-    identity, log, ledger, totals = report.identity, report.log, report.ledger, report.ledger.totals
+    identity = report.identity
+    log = report.log
+    ledger = report.ledger
+    totals = report.ledger.totals
     return {
         "data_dir": report.data_dir,
         "sound": report.is_sound,
@@ -131,16 +136,19 @@ def _describe_owner(identity: Identity | None) -> str:
 def _facts(report: Report) -> Iterator[tuple[str, str]]:
     log, ledger = report.log, report.ledger
     for line in report.snapshots:
-        yield "snapshot", _snapshot(line)
+        yield "snapshot", _describe_snapshot(line)
     after = f" after index {log.base_index}" if log.base_index else ""
-    yield "log", f"{counted(log.entries, 'entry', 'entries')}{after}, {log.replaced} of them replaced; {_end(log)}"
+    yield (
+        "log",
+        f"{counted(log.entries, 'entry', 'entries')}{after}, {log.replaced} of them replaced; {_describe_log_end(log)}",
+    )
     yield "vote", f"in term {log.hard_state.term} for {log.hard_state.voted_for or 'no node'}"
     yield "ledger", f"{holdings(ledger.accounts, ledger.transfers, ledger.other_rows)}; {ledger.totals}"
     for total in ledger.totals.currencies if ledger.totals.has_currencies else ():
         yield "currency", currency_text(total)
     if ledger.totals.holds:
         yield "holds", ledger.totals.holds_text
-    yield "digest", f"{ledger.digest.hex()} after index {ledger.index}{_doubt(report)}"
+    yield "digest", f"{ledger.digest.hex()} after index {ledger.index}{_digest_caveat(report)}"
     yield "start", report.start.sentence
     for note in report.notes:
         yield "note", str(note)
@@ -149,12 +157,12 @@ def _facts(report: Report) -> Iterator[tuple[str, str]]:
     yield "verdict", _verdict(report)
 
 
-def _end(log: LogSummary) -> str:
+def _describe_log_end(log: LogSummary) -> str:
     is_empty = log.last_index == log.base_index
     return "it is empty" if is_empty else f"the last has index {log.last_index} and term {log.last_term}"
 
 
-def _snapshot(line: SnapshotLine) -> str:
+def _describe_snapshot(line: SnapshotLine) -> str:
     snapshot = line.snapshot
     if snapshot.lacks_history:
         return f"{snapshot.index} of term {snapshot.term}: a history file is damaged"
@@ -169,7 +177,7 @@ def _snapshot(line: SnapshotLine) -> str:
     return f"{snapshot.index} of term {snapshot.term}: {contents}{agrees}"
 
 
-def _doubt(report: Report) -> str:
+def _digest_caveat(report: Report) -> str:
     """Return a caveat for the digest if it covers log entries. Unlike a snapshot, these may be uncommitted."""
     is_committed = report.start.snapshot is not None and report.start.snapshot.index == report.ledger.index
     return "" if is_committed else ", if all its entries are committed: a log does not show that"

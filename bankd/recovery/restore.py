@@ -28,7 +28,7 @@ def run(file: Path, config: Config, *, as_table: bool) -> int:
 
 
 def run_from_archive(archive: str, target: Target, config: Config, *, as_table: bool) -> int:
-    """Restore one moment of a continuous backup. Raises as `Archive.restore` does."""
+    """Restore a continuous backup to the point in time `target`. Raises as `Archive.restore` does."""
     if len(config.cluster.bootstrap) > 1:
         raise UsageError(
             "all nodes of a cluster must be restored from the same bytes "
@@ -42,12 +42,12 @@ def run_from_archive(archive: str, target: Target, config: Config, *, as_table: 
         first, *rest = _as_text(node, archive, config)
         show_outcome("\n".join([first, f"reached  {reached}", *rest]))
     else:
-        moment = {
+        reached_fields = {
             "timeline": str(reached.timeline),
             "reached_index": str(reached.index),
             "time": rfc3339(reached.time_ns),
         }
-        show_outcome(json.dumps(_as_json(node, archive, config) | moment))
+        show_outcome(json.dumps(_as_json(node, archive, config) | reached_fields))
     return Exit.OK
 
 

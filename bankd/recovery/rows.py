@@ -1,5 +1,8 @@
 """The content of a log's files as rows: one for each segment header, each record, and each damage.
 
+`bankd inspect wal` prints these rows. A *segment* is one file of the write-ahead log, and a *batch* is a group of
+records that were written together.
+
 This module does no I/O. A row describes its content twice: as JSON fields (`holds`, which is unrelated to the ledger's
 holds) and as a short summary (`text`). Rows show what the bytes say, whichever node wrote them. Bytes that cannot be
 read have a row that says what was expected there.
@@ -39,12 +42,12 @@ DAMAGE = "damage"
 class LogFileRow:
     """One line of `inspect wal`. `offset` is that of the header, or of the batch that holds the record."""
 
-    sequence: int | None
+    sequence: int | None  # the number of the segment; None if neither its name nor its header has it
     offset: int
     kind: str
     text: str
     holds: Json
-    batch: int | None = None
+    batch: int | None = None  # This and the next fields are None where they do not apply.
     index: int | None = None
     term: int | None = None
     size: int | None = None  # of the body
@@ -73,7 +76,7 @@ def segment_rows(data: bytes, path: Path, sequence: int | None) -> Iterator[LogF
         position = first_position(data, header)
     if position is not None:
         for scanned in scan(data, position):
-            yield from _found_rows(sequence, scanned)
+            yield from _batch_rows(sequence, scanned)
 
 
 def _header_row(header: SegmentHeader, owner: Owner) -> LogFileRow:
@@ -89,7 +92,7 @@ def _header_row(header: SegmentHeader, owner: Owner) -> LogFileRow:
     return LogFileRow(header.sequence, 0, "header", text, fields, size=SECTOR_BYTES)
 
 
-def _found_rows(sequence: int | None, scanned: Found) -> Iterator[LogFileRow]:
+def _batch_rows(sequence: int | None, scanned: Found) -> Iterator[LogFileRow]:
     position = scanned.position
     match scanned:
         case Sound():
@@ -119,7 +122,7 @@ def _record_rows(sequence: int | None, position: BatchPosition, records: tuple[R
 def _record_row(record: Record) -> LogFileRow:
     match record:
         case Entry():
-            text, fields = _held(record)
+            text, fields = _describe_entry(record)
             kind = record.type.name.lower()
             return LogFileRow(None, 0, kind, text, fields, index=record.index, term=record.term, size=len(record.body))
         case HardState():
@@ -137,7 +140,7 @@ def _record_row(record: Record) -> LogFileRow:
             assert_never(record)
 
 
-def _held(entry: Entry) -> tuple[str, Json]:
+def _describe_entry(entry: Entry) -> tuple[str, Json]:
     """Return a summary and JSON fields for the body of an entry."""
     match entry.type:
         case EntryType.COMMANDS:

@@ -1,5 +1,6 @@
 """Check the small files of a data directory: META, REFILL, PEERS, COPY, and `wal/STATE`, the copy of term and vote.
 
+- META says which node and cluster the directory belongs to.
 - REFILL marks a node that has lost log entries, and must get them from a leader again. A damaged marker still counts
   (storage/log/damaged_log.py).
 - PEERS lists the peers that this node has met. A start ignores a damaged one (storage/peer_starts.py).
@@ -37,7 +38,8 @@ STATE_FILE: Final = f"{WAL}/{STATE}"
 class FileCheck(Generic[T]):
     """The result of checking one small file.
 
-    `lines` is empty if the file is missing. `content` is None if the file is missing or unreadable.
+    `lines` has the file's row in the report of `bankd verify`, and is empty if the file is missing. `content` is None
+    if the file is missing or unreadable.
     """
 
     file: str
@@ -101,19 +103,20 @@ def check_state(data_dir: Path, log: LogCheck, owner: Owner | None) -> FileCheck
     Directories of old releases lack this file.
     """
 
-    def wrongs(state: StateFound) -> Iterator[str]:
+    def problems_of(state: StateFound) -> Iterator[str]:
+        """Yield each problem in words that follow "expected"."""
         if state.doubt is not None:
             yield state.doubt
         if state.newest is not None and owner not in (None, state.newest.owner):
             yield f"a copy of {owner}, not of {state.newest.owner}"
         lost = find_lost_vote(log.hard_state, state) if log.is_readable else None
         if lost is not None:
-            log.is_readable = False  # a start sets such a log aside
+            log.is_readable = False  # A starting node would not use a log that has lost a term or a vote.
             yield lost
 
     def decode(data: bytes, path: Path) -> tuple[StateFound, Iterable[str]]:
         state = inspect_state(data, path)
-        return state, wrongs(state)
+        return state, problems_of(state)
 
     return _check(data_dir, STATE_FILE, decode, offset=None)
 

@@ -1,6 +1,9 @@
 """Read a complete snapshot, and say what it holds and whether it is sound: bytes, rows, sums, header.
 
 For a damaged snapshot, the result has the offset of the damage, and the header if the header is intact.
+
+`bankd verify` and `bankd inspect` use this module. A snapshot lists *history files*, which hold the rows that the
+ledger has *spilled* from memory to disk. A *start* is the startup of a node with the checked directory.
 """
 
 import weakref
@@ -69,9 +72,11 @@ class SnapshotCheck:
 
     def load(self) -> tuple[Ledger, HistoryFiles]:
         """Reread the snapshot into a ledger. Raises SnapshotDamaged if its bytes have changed since the check."""
+        # The ids of a damaged history file cannot be read from it, so reuse the node's own index of them.
         ids_directory = self.path.parent.parent / HISTORY if self.lacks_history else None
         reader = open_snapshot(self.path)
-        history, files = BackupHistory(reader), reader.header.files
+        history = BackupHistory(reader)
+        files = reader.header.files
         # A single-file backup contains its history, so the file stays open while the history is in use.
         weakref.finalize(history, reader.close)
         spilled = run_steps(Indexer(_temporary_store(ids_directory), history).add(files)) if files else None
@@ -189,6 +194,7 @@ def _has_same_transfers(reader: HistoryReader, state: FrozenState) -> bool:
 
 
 def _has_same_requests(reader: HistoryReader, state: FrozenState) -> bool:
+    """Do as `_has_same_transfers` does, for a file with the recorded requests to open accounts."""
     blocks = map(reader.requests_block, range(reader.first_row, reader.end_row, ROWS_MAX))
     return reader.first_row < state.first_request or all(
         block.rows() == state.request_rows(block.first_row, block.first_row + len(block)) for block in blocks

@@ -61,13 +61,13 @@ class Evidence:
     """The results of the file checks, from which the start is predicted."""
 
     identity: Identity | None  # None if META is missing or damaged
-    marker: FileCheck[RefillMarker]
+    marker: FileCheck[RefillMarker]  # the file REFILL, which exists while a node is refilling
     log: LogCheck
-    state: FileCheck[StateFound]
+    state: FileCheck[StateFound]  # the file `wal/STATE`, a copy of the term and vote
     snapshots: Sequence[SnapshotCheck]  # oldest first, including damaged ones
     met: frozenset[NodeId]  # the nodes in the file PEERS
     history_damaged: bool = False  # a history file is damaged or missing
-    original_address: str | None = None  # from the file COPY
+    original_address: str | None = None  # if the file COPY marks this as a copy: where the original node was running
 
     @property
     def newest(self) -> SnapshotCheck | None:
@@ -80,7 +80,7 @@ class Evidence:
         return None if marker is None or marker.has_new_log(self.log.last_sequence) else marker
 
     @property
-    def snapshots_stop(self) -> str | None:
+    def snapshots_obstacle(self) -> str | None:
         """Why the snapshots prevent a start, or None. A node does not read snapshots that it is about to discard."""
         if self.unfinished is not None and self.unfinished.state_is_void:
             return None
@@ -89,12 +89,12 @@ class Evidence:
         )
 
     @property
-    def log_stops(self) -> str | None:
+    def log_obstacle(self) -> str | None:
         """Why the log prevents a start, or None. A node does not read a log that REFILL marks for replacement."""
         return self.log.stops if self.unfinished is None else None
 
     @property
-    def state_stops(self) -> str | None:
+    def state_obstacle(self) -> str | None:
         """Why `wal/STATE`, the copy of the term and vote, prevents a start, or None."""
         state, identity = self.state, self.identity
         if state.content is None:
@@ -133,26 +133,27 @@ def forecast_start(evidence: Evidence) -> Start:
             f"this is a copy of the node that was found running at {evidence.original_address}; "
             f"if this one is the real node, stop the other permanently and delete the file {COPY}"
         )
-    if evidence.marker.lines and evidence.marker.content is None:
+    if evidence.marker.lines and evidence.marker.content is None:  # The file exists, but is unreadable.
         return _refused(f"the disk cannot read {evidence.marker.file}")
-    if (obstacle := evidence.snapshots_stop or evidence.log_stops) is not None:
+    if (obstacle := evidence.snapshots_obstacle or evidence.log_obstacle) is not None:
         return _refused(obstacle)
     facts = _start_facts(evidence, evidence.identity.node_id)
     decision = decide_start(facts)
     if decision.action is Action.REFUSE:
         return _refused(_with_advice(evidence, decision.refusal))
-    if evidence.state_stops is not None:
-        return _refused(evidence.state_stops)
+    if evidence.state_obstacle is not None:
+        return _refused(evidence.state_obstacle)
     if decision.action is Action.REPLACE_LOG:
         return _with_new_log(evidence, state_is_void=decision.state_is_void)
     description = _describe_start(evidence, decision.action)
-    if not evidence.marker.lines:
+    if not evidence.marker.lines:  # There is no REFILL file.
         return Start(Outcome.WHOLE, evidence.newest, f"{description}{_history_repair(facts, evidence.newest)}")
-    return Start(Outcome.REFILLING, evidence.newest, f"{description}, {_refilled(evidence.marker)}")
+    return Start(Outcome.REFILLING, evidence.newest, f"{description}, {_describe_refill(evidence.marker)}")
 
 
 def _start_facts(evidence: Evidence, node_id: NodeId) -> StartFacts:
-    log, newest = evidence.log, evidence.newest
+    log = evidence.log
+    newest = evidence.newest
     return StartFacts(
         node_id=node_id,
         voters=_voters(evidence) | evidence.met,
@@ -180,14 +181,15 @@ def _with_advice(evidence: Evidence, refusal: str) -> str:
 
 
 def _with_new_log(evidence: Evidence, *, state_is_void: bool) -> Start:
+    """Predict a start that replaces the log. With `state_is_void`, the node discards its snapshots, too."""
     if evidence.state_doubt is not None:
         return _refused(f"term and vote are in doubt (expected {evidence.state_doubt}), and it could vote twice")
     newest = None if state_is_void else evidence.newest
     after = "" if newest is None else f" after snapshot {newest.index}"
-    return Start(Outcome.REFILLING, newest, f"with an empty log{after}, {_refilled(evidence.marker)}")
+    return Start(Outcome.REFILLING, newest, f"with an empty log{after}, {_describe_refill(evidence.marker)}")
 
 
-def _refilled(marker: FileCheck[RefillMarker]) -> str:
+def _describe_refill(marker: FileCheck[RefillMarker]) -> str:
     why = None if marker.content is None else marker.content.reason
     return _REFILLED if why is None else f"{_REFILLED} (reason: {why})"
 

@@ -1,11 +1,12 @@
 """`bankd verify`: is everything in this data directory as it was written, and do the balances add up?
 
-The directory is locked for readers, so that no node changes it meanwhile. The report lists every file. Some are not
-checked: temporary ones, which no start reads; old ones, which a start has replaced; and unknown ones,
-which the verdict counts.
+A shared lock on the directory keeps nodes from changing it meanwhile. The report lists every file. Some are not
+checked: temporary files, which a starting node never reads; old files, which a node has replaced; and unknown files,
+which the report's last line counts.
 
-Snapshots are read first, row by row. Then the log is checked, and replayed: from the oldest snapshot that it continues,
-to its end.
+Snapshots are read first, row by row, with the *history files* that hold their older rows. Then the log is checked, and
+replayed from the oldest snapshot that it continues. The small files, such as META with the node's identity, come last.
+The report also predicts what a node would do if it started here (start_forecast.py).
 """
 
 import json
@@ -141,7 +142,7 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
             *state.lines,
             *map(_snapshot_file, snapshots),
             *history_files,
-            *_others(data_dir, checked_paths),
+            *_unchecked_files(data_dir, checked_paths),
         ],
         snapshots=[SnapshotLine(snapshot, replay.equal_from.get(snapshot.file)) for snapshot in snapshots],
         log=_summary(log),
@@ -178,7 +179,7 @@ def _check_rows(replay: Replay) -> list[Finding]:
 def _require_meta(meta: FileCheck[Identity], log: LogCheck, state: FileCheck[StateFound]) -> FileCheck[Identity]:
     """Count a missing META as damage if a node has written here. Otherwise the directory is only new."""
     is_written = log.damages or state.lines or any(line.batches for line in log.files)
-    if meta.lines or not is_written:
+    if meta.lines or not is_written:  # A check has `lines` only if its file exists.
         return meta
     missing = Finding(META, None, "expected the name of this log's owner, but the file is missing")
     return attrs.evolve(meta, damages=[missing])
@@ -224,6 +225,7 @@ def _missing_entries(log: LogCheck, snapshots: Sequence[SnapshotCheck]) -> list[
 
 
 def _notes(log: LogCheck, snapshots: Sequence[SnapshotCheck]) -> list[Finding]:
+    """Return a note if an intact log does not continue the newest snapshot. A starting node repairs that."""
     newest = newest_sound(snapshots)
     if log.damages or newest is None or begins_too_late(log, newest) or continues_snapshot(log, newest):
         return []
@@ -275,13 +277,16 @@ def _snapshot_file(snapshot: SnapshotCheck) -> FileLine:
     return FileLine(snapshot.path.name, snapshot.size, state, indexes=indexes)
 
 
-def _others(data_dir: Path, checked: Collection[Path]) -> list[FileLine]:
+def _unchecked_files(data_dir: Path, checked: Collection[Path]) -> list[FileLine]:
     """The files that are not checked."""
     paths = (path for path in sorted(data_dir.rglob("*")) if path.is_file() and path not in checked)
-    return [FileLine(str(path.relative_to(data_dir)), path.stat().st_size, _why_not(path, data_dir)) for path in paths]
+    return [
+        FileLine(str(path.relative_to(data_dir)), path.stat().st_size, _unchecked_state(path, data_dir))
+        for path in paths
+    ]
 
 
-def _why_not(path: Path, data_dir: Path) -> str:
+def _unchecked_state(path: Path, data_dir: Path) -> str:
     """Return the state to report for an unchecked file, which says why it was skipped."""
     top_level_name = path.relative_to(data_dir).parts[0]
     is_note = path.name in (LOCK, SERVER, RESTORE_TIME) or path.name.startswith(SHIPPER)
