@@ -39,7 +39,9 @@ def _adapt_to_web_frameworks(cls: type) -> None:
     adapt(cls)
 
 
-_result_adapters.append(_adapt_to_web_frameworks)  # This file runs before any class of a result exists.
+# Each result class runs these hooks when it is defined, so that web frameworks can serialize it. This file is imported
+# before any such class exists.
+_result_adapters.append(_adapt_to_web_frameworks)
 
 # Type checkers take this name as true. Importing it from `typing` would slow down every command. Without the
 # annotation, Jedi would skip the imports below, and editors would complete nothing.

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import attrs
 
-from bankd.node_errors import *  # noqa: F403 - this module offers all errors
+from bankd.node_errors import *  # noqa: F403 - this module re-exports all errors
 from bankd.values.json_result import Json, json_result
 from bankd.values.velocity_limits import Limit, LimitUse
 
@@ -123,6 +123,7 @@ def without_tokens(text: str) -> str:
     """
     if "bank_" not in text:
         return text
+    # The lookaheads require the length of a whole or shortened token, an upper-case letter and a lower-case letter.
     token = r"bank_(?=[\w-]{35}(?:[\w-]{7}[AEIMQUYcgkosw048])?(?![\w-]))(?=[\w-]*[A-Z])(?=[\w-]*[a-z])[\w-]+"
     return re.sub(token, "bank_[hidden]", text, flags=re.ASCII)
 
@@ -138,13 +139,13 @@ def _with_hidden_tokens(refusal: Refusal, *, needs_id: bool) -> Refusal:
     return attrs.evolve(refusal, message=without_tokens(refusal.message), metadata={**refusal.metadata, **hidden})
 
 
-def _limit_use(told: Mapping[str, str]) -> LimitUse | None:
+def _limit_use(metadata: Mapping[str, str]) -> LimitUse | None:
     """Return the velocity limit that the metadata of an error names, if any."""
-    if "period" not in told:
+    if "period" not in metadata:
         return None
-    amount, count = [int(told[name]) if name in told else None for name in ("limit_amount", "limit_count")]
-    limit = Limit(told["direction"], told["period"], amount, count, int(told["utc_offset_minutes"]))
-    return LimitUse(limit, int(told["used_amount"]), int(told["used_count"]), int(told["resets_ns"]))
+    amount, count = [int(metadata[name]) if name in metadata else None for name in ("limit_amount", "limit_count")]
+    limit = Limit(metadata["direction"], metadata["period"], amount, count, int(metadata["utc_offset_minutes"]))
+    return LimitUse(limit, int(metadata["used_amount"]), int(metadata["used_count"]), int(metadata["resets_ns"]))
 
 
 @json_result

@@ -267,6 +267,7 @@ class LocalCluster:
         deadline = time.monotonic() + START_S_MAX
         while (leader := self.leader()) is None:
             for node in self.nodes.values():
+                # A node that was killed on purpose is no failure.
                 if node.popen is not None and node.popen.poll() != -signal.SIGKILL:
                     self._check(node)
             if not any(node.running for node in self.nodes.values()):
@@ -294,6 +295,7 @@ class LocalCluster:
         if not statuses:
             return True
         is_new = all(status.data_dir_is_new and not status.accounts for status in statuses)
+        # If the nodes support different versions, do not wait for a raise.
         newest, *other_maximums = {status.cluster_version_max for status in statuses}
         current = max(CLUSTER_VERSION_FIRST, min(status.cluster_version for status in statuses))
         return is_new and not other_maximums and current < newest
@@ -311,10 +313,12 @@ class LocalCluster:
                 process.kill()
 
     def _check(self, process: Process) -> None:
+        """Raise ClusterFailed, with the end of its log, if a process has exited."""
         if not process.running:
             raise ClusterFailed(f"{process.name} ended; {process.log_path} says:\n{process.log_tail()}")
 
     def _pause(self, name: str, deadline: float) -> None:
+        """Sleep for one polling interval, or raise ClusterFailed if the deadline has passed."""
         if time.monotonic() > deadline:
             raise ClusterFailed(f"{name} is not ready after {START_S_MAX} s; the logs in {self.directory} say more")
         time.sleep(POLL_S)

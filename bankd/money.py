@@ -82,9 +82,9 @@ def split(minor: int, shares: Iterable[int | Decimal | Fraction]) -> list[int]:
         raise ValueError("at least one share must be more than 0")
     exact = [divmod(abs(minor) * weight, total) for weight in weights]
     parts = [part for part, _ in exact]
-    by_remainder = sorted(range(len(exact)), key=lambda place: -exact[place][1])
-    for place in by_remainder[: abs(minor) - sum(parts)]:
-        parts[place] += 1
+    by_remainder = sorted(range(len(exact)), key=lambda position: -exact[position][1])
+    for position in by_remainder[: abs(minor) - sum(parts)]:
+        parts[position] += 1
     return parts if minor >= 0 else [-part for part in parts]
 
 
@@ -120,7 +120,7 @@ def _exact(name: str, value: object, types: str) -> Decimal:
             why = ' (a float is not exact: write Decimal("0.10"))' if isinstance(value, float) else ""
             raise TypeError(f"{name} must be {types}, not {type(value).__name__}{why}")
         bound = 10**_DIGITS_MAX  # Converting a far longer int would take quadratic time.
-        value = Decimal(min(max(whole(name, value), -bound), bound))
+        value = Decimal(min(max(whole(name, value), -bound), bound))  # A clamped value still fails the check below.
     if not value.is_finite():
         raise ValueError(f"{name} must be a number, not {value:.20}")
     if value.adjusted() >= _DIGITS_MAX or int(value.as_tuple().exponent) < -_DIGITS_MAX:

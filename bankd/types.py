@@ -2,6 +2,9 @@
 
 Ids are plain strings and ints at run time (NewType), so the hot path pays nothing for their names.
 This module imports no higher layer. Codes such as K5 name rules in docs/reference/rules.md.
+
+A transaction consists of *legs*, which take effect together. The ledger's history records each transfer or leg as a
+*row*, even if it was refused. A *hold* reserves money until it is captured, released or expired.
 """
 
 from collections.abc import Callable
@@ -10,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NewType
 
 import attrs
 
-from bankd.values.classes import value_class as frozen  # its released name
+from bankd.values.classes import value_class as frozen  # Applications may import it by this name.
 from bankd.values.json_result import Json, json_result
 
 # Most of these names are listed only because existing applications may import them. Add no new internal name.
@@ -39,7 +42,7 @@ TimeNs = NewType("TimeNs", int)  # nanoseconds since 1970 UTC, stamped by a lead
 
 # The age of a stale read if no quorum has confirmed a leader to the node since it started.
 AGE_UNKNOWN_MS: Final = 2**63 - 1
-# A restore begins the log at a multiple of this. A cluster that commits 1,000 entries a second needs 30 years for them.
+# A restored bank begins its log at the next multiple of this. At 1,000 entries a second, one step lasts 30 years.
 INDEX_STEP: Final = 10**12
 
 # Amounts and balances are ints of minor units ("cents"); balances stay inside a signed 64-bit word.
