@@ -15,8 +15,8 @@ from bankd.base.text.units import format_money
 from bankd.client import BalanceChange, Prefix, RefundPlan, Transfer
 from bankd.client.rules.refunds.advice import Adviser, select_or_advise
 from bankd.client.rules.refunds.selection import Refund
-from bankd.client.rules.rows import hidden_waterfall_note
-from bankd.client.rules.totals import Sum, has_moved
+from bankd.client.rules.rows import has_all_legs, hidden_waterfall_note
+from bankd.client.rules.totals import Sum, has_moved, is_charge
 from bankd.errors import InvalidArgument, InvalidReversal, NotAllowed
 
 HEAD: Final = (Column("dry_run", YES_NO), Column("repeated", YES_NO), Column("denied", YES_NO))
@@ -68,6 +68,18 @@ class FlagAdviser(Adviser):
         advice = self.on_missing_amount(self.given)
         return usage(f"{payer if self.given.payer else '--pro-rata'} needs --amount", advice)
 
+    def _on_several_targets(self) -> str:
+        """Advise on an ambiguous --amount. Give no figures if its minor units depend on the missing --payer."""
+        paid = [*filter(has_moved, self.original.legs)]
+        is_unit_unknown = self.given.payer is None and len({leg.exponent for leg in paid}) > 1
+        allows_pro_rata = has_all_legs(self.original) and any(map(is_charge, paid))
+        if is_unit_unknown and allows_pro_rata:
+            return (
+                f"to let each leg return its share, {self.call(attrs.evolve(self.given, pro_rata=True))} in its own "
+                f"currency; that also refunds any other payers, so try it with {self.preview()} first"
+            )
+        return self.on_call(self.given)[0]
+
     @contextmanager
     def rewording(self) -> Iterator[None]:
         """Reword the errors of a refund, or of its dry run, in terms of bankctl's flags."""
@@ -85,7 +97,7 @@ class FlagAdviser(Adviser):
             if error.reason == "SEVERAL_TARGETS":
                 message = f"transaction {tx_id} paid several accounts, and --amount does not say which one pays back"
                 note = hidden_waterfall_note(filter(has_moved, self.original.legs))
-                raise usage(message + note, self.on_call(refund)[0]) from None
+                raise usage(message + note, self._on_several_targets()) from None
             if error.reason != "NOT_A_TRANSACTION":
                 select_or_advise(self)  # Repeat the selection of legs. If that failed, it now fails with our wording.
             raise

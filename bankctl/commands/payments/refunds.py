@@ -74,6 +74,8 @@ def reverse(
             _refuse_hold(original, recorded)
             if refund.lacks_amount:
                 raise FlagAdviser(recorded, refund).missing_amount()
+            if refund == Refund() and original == recorded.tx_id:
+                _warn_of_refunds(context, recorded)
         _warn_of_holds(context, original, recorded)
     if not isinstance(recorded, Transaction):
         if dry_run:
@@ -150,6 +152,17 @@ def _refuse_hold(original: str, recorded: Transaction) -> None:
         show = shell_command("bankctl hold show", original)
         hint = f"end it with bankctl hold release, or reverse one of its captures; see: {show}"
         raise usage(f"{original} is a hold, which moves no money", hint)
+
+
+def _warn_of_refunds(context: CommandContext, recorded: Transaction) -> None:
+    """Explain why a transaction that includes a refund cannot be reversed whole. The ledger records no cause."""
+    if not any(leg.reverses and has_moved(leg) for leg in recorded.legs):
+        return
+    if any(map(is_charge, recorded.legs)):
+        advice = "to refund what it charged, give --amount, --payer and --pro-rata, and try that with --dry-run first"
+    else:
+        advice = "to charge the money again, make a new payment"
+    context.printer.warn(f"{recorded.tx_id} includes a refund, which cannot be reversed ({advice})")
 
 
 def _warn_of_holds(context: CommandContext, original: str, recorded: Transfer | Transaction | None) -> None:

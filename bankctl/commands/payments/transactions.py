@@ -214,6 +214,8 @@ def advice(leg: Transfer, known: Background) -> str:
     match leg.reason:
         case Reason.HOLD_NOT_OPEN:  # a new id would not help
             return f"; see: {shell_command('bankctl hold show', leg.hold)}"
+        case Reason.INVALID_REVERSAL if not leg.available:
+            return f"; see: {shell_command('bankctl status', leg.reverses)}"
         case Reason.PERIOD_CLOSED:
             return f"{again}, with a value date in an open period"
         case Reason.ACCOUNT_EXPIRED if leg.sweep:

@@ -29,7 +29,7 @@ from bankctl.session.confirmation import ask_user
 from bankd.base.terminal.terminal import Progress
 from bankd.base.text.units import format_money
 from bankd.client import Payment, Reversal, UndoOutcome, UndoPlan, UndoResult
-from bankd.errors import Exit, InvalidArgument
+from bankd.errors import Exit, InvalidArgument, NotAllowed
 from bankd.types import PAYMENT_KINDS, LegKind
 
 RUN_AGAIN: Final = "run the same command again for the rest"
@@ -115,7 +115,7 @@ def reverse_selected(
             f"{_payments(len(captured_since))} not paid back, because a hold was captured in part meanwhile: "
             f"{_ids(captured_since)} ({RUN_AGAIN})"
         )
-    if done.refused:
+    if any(not isinstance(reversal.error, NotAllowed) for reversal in done.refused):
         printer.note("each run tries the refused ones again" + ("" if force else "; --force skips floors and freezes"))
     if done.refused or captured_since:
         return Exit.REFUSED

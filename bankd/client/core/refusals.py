@@ -270,9 +270,14 @@ def _limit_or_hold_cause(row: Transfer, reason: Reason, either: str, unit: str) 
         case Reason.CEILING_EXCEEDED if row.available is None:
             return f"{target} had no room for {needed} below its ceiling {unit}"
         case Reason.INVALID_REVERSAL if not row.available:
+            advice = (
+                "; if a payment both refunded and charged, refund the charge with amount, payer and pro_rata, "
+                "which also refunds any other payers"
+            )
             return (
                 f"nothing of transfer {row.reverses} could be reversed (all was returned, it had the limit of "
                 f"{REVERSALS_MAX} reversals, it moved no money between these accounts, or it is a reversal itself)"
+                f"{advice if row.legs > 1 else ''}"
             )
         case Reason.INVALID_REVERSAL:
             return f"{row.available} of transfer {row.reverses} was left to reverse, {row.amount} needed {unit}"

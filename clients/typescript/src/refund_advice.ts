@@ -49,8 +49,15 @@ function onCall(original: RecordedTransaction, given: RefundOptions, wanted: Ref
   if (rests instanceof BankError && rests.reason === 'PERMISSION_DENIED' && given.amount !== undefined) return onPayerAlone(original, given, given);
   if (rests instanceof BankError) return (rests.reason === 'PRICE_UNCLEAR' && onUnclearPrice(original, given, wanted)) || SEE_GUIDE;
   const others = otherPayers(original, wanted, rests);
-  const choices = others.length === 0 ? advice : `${onPayerAlone(original, given, wanted)}; or ${advice}, but that also refunds ${listed(others)}`;
-  return choices + (others.length === 0 ? '' : noteOfOtherTopUps(original, wanted, rests)) + noteOfInnerTopUp(original, wanted, rests);
+  const losses = noteOfInnerTopUp(original, wanted, rests) + noteOfPassThroughs(original, wanted, rests);
+  if (others.length === 0) return advice + losses;
+  const effects = `also refunds ${listed(others)}${noteOfOtherTopUps(original, wanted, rests)}${losses}`;
+  const alone = onPayerAlone(original, given, wanted);
+  // An exchange has the same legs as a friend who pays in another currency, so state both cases.
+  if (new Set(rests.map(({ currency }) => currency)).size > 1) {
+    return `if this is a currency exchange, or all legs should go back: ${advice}, which ${effects}; otherwise, ${alone}`;
+  }
+  return `${alone}; or ${advice}, but that ${effects}`;
 }
 
 function onPayerAlone(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions): string {
@@ -67,7 +74,8 @@ function onPayerAlone(original: RecordedTransaction, given: RefundOptions, wante
   const { txId, from, to, currency } = rests[0]!;
   const leg = written({ from: to, to: from, amount: wanted.amount, ...(currency && { currency }), reverses: txId });
   const labels = needsLabel(part, rests) ? `, ${written({ labels: { [LABEL]: TO_PAYER } })}` : '';
-  return `to refund this payer alone, at the cost of ${to}, call submit({ txId, legs: [legs.transfer({ ${leg} })]${labels} })`;
+  const merge = labels && ', and merge your own labels into these';
+  return `to refund this payer alone, at the cost of ${to}, call submit({ txId, legs: [legs.transfer({ ${leg} })]${labels} })${merge}`;
 }
 
 function onUnclearPrice(original: RecordedTransaction, given: RefundOptions, wanted: RefundOptions): string {
@@ -137,14 +145,24 @@ function noteOfInnerTopUp(original: RecordedTransaction, refund: RefundOptions, 
   return taken.length === 0 ? '' : `; that takes ${listed(taken)}, unless the payer is only the account that paid the price`;
 }
 
+/** The accounts that passed on all they got, but would lose money, as after a refund of one leg. */
+function noteOfPassThroughs(original: RecordedTransaction, refund: RefundOptions, rests: readonly Rest[]): string {
+  const [payers, kept] = [payersIn(original, refund.payer!), changesOf(original.legs.filter(isCharge))];
+  const losers = gainsOf(rests).filter(({ account, gain }) => gain < 0n && kept.get(account) === 0n && !payers.has(account));
+  const taken = losers.map(({ account, shown }) => `${shown} from ${account}`);
+  return taken.length === 0 ? '' : `; that takes ${listed(taken)}, which only passed money on: to avoid that, reverse single legs`;
+}
+
 /** Who else would get money, for the first accounts that the caller may name as the payer. */
 function noteOfPayers(original: RecordedTransaction, refund: RefundOptions): string {
   const sources = [...new Set(original.legs.filter(isCharge).map(({ from }) => from))];
   const notes: string[] = [];
   for (const payer of sources.slice(0, ACCOUNTS_TRIED_MAX)) {
     const rests = notes.length < PAYERS_SHOWN_MAX && planOf(original, { ...refund, payer });
-    const others = Array.isArray(rests) ? otherPayers(original, { ...refund, payer }, rests) : [];
-    if (others.length > 0) notes.push(`; with the payer ${payer}, that also refunds ${listed(others)}`);
+    if (!Array.isArray(rests)) continue;
+    const others = otherPayers(original, { ...refund, payer }, rests);
+    const losses = noteOfPassThroughs(original, { ...refund, payer }, rests);
+    if (others.length > 0) notes.push(`; with the payer ${payer}, that also refunds ${listed(others)}${losses}`);
   }
   return notes.length > 0 || sources.length > ACCOUNTS_TRIED_MAX ? `${notes.join('')}; try it with planRefund first` : '';
 }

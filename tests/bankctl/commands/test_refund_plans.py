@@ -105,3 +105,22 @@ def test_dry_run_is_refused_with_the_decimals_of_the_refund(reverse, bank, origi
         ran, _ = reverse(f"{original} {flags}")
         assert (ran.exit, figure in ran.err, "minor units" in ran.err) == (1, True, False), ran.err
         assert (f"{figure} above its floor" in ran.err) == (obstacle.source == "courier"), ran.err
+
+
+@pytest.mark.parametrize("amount", [40, 12000])
+def test_advice_has_no_figures_if_the_decimals_depend_on_the_payer(reverse, bank, amount):
+    bank.add_currency("HUF", exponent=0)
+    bank.submit([legs.open(name, floor=NO_FLOOR, currency="HUF") for name in ("cy", "inn")])
+    bank.submit([legs.transfer("ann", "shop", 60_00), legs.transfer("cy", "inn", 24000, currency="HUF")], tx_id="trip")
+    assert "also refunds any other payers, so try it with --dry-run" in reverse(f"trip --amount {amount}")[0].err
+    assert "also refunds 30.00 to ann" in reverse("trip --amount 12000 --payer cy")[0].err
+
+
+def test_transaction_that_includes_a_refund_gets_advice_that_works(reverse, bank):
+    refund = legs.transfer("shop", "ann", 10_00, reverses="picnic#1")
+    bank.submit([refund, legs.transfer("ann", "shop", 12_00)], tx_id="rebooking")
+    bank.reverse_transaction("lunch", tx_id="refund")
+    for original, advice in {"rebooking": "--amount, --payer and --pro-rata", "refund": "a new payment"}.items():
+        ran, _ = reverse(original)
+        assert (ran.exit, advice in ran.err, "try again" in ran.err) == (1, True, False), ran.err
+    assert reverse("rebooking --amount 12 --payer ann --pro-rata")[1] == [12_00, 0, -12_00, 0]

@@ -8,6 +8,7 @@ import pytest
 from bankctl.commands.payments import undo
 from bankd.client import SyncBankClient, legs
 from bankd.client.payments import undo as library
+from bankd.client.payments.row_cache import RowCache
 from bankd.client.transaction_operations import TransactionOperations
 from bankd.errors import Exit
 from tests.bankctl.harness import Keyboard, bankctl
@@ -78,11 +79,21 @@ def test_money_that_the_job_passed_on_comes_back_first(ask):
     assert (ask(UNDO).exit, balances(ask)) == (Exit.OK, [400, 0])
 
 
+def test_force_is_not_advised_for_hidden_legs(ask, monkeypatch):
+    keep = RowCache._keep
+    monkeypatch.setattr(
+        RowCache, "_keep", lambda cache, rows: keep(cache, [row for row in rows if row.target != "fees"])
+    )
+    ran = ask(UNDO)
+    assert (ran.exit, "an amount and its payer" in ran.out, "--force" in ran.err) == (Exit.REFUSED, True, False)
+
+
 def test_a_refused_one_is_listed_and_can_be_forced_later(ask):
     ask("transfer fees acct1 0.10")
     ran = ask(UNDO)
     assert (ran.exit, balances(ask)) == (Exit.REFUSED, [600, 40])
     assert ran.lines[2:] == ["refused: 1 payment, total 2.50", "  two  2.50  INSUFFICIENT_FUNDS: fees had 0.40"]
+    assert "--force" in ran.err
     assert ask("history fees --status insufficient-funds").lines == []
     assert (ask(f"{UNDO} --force").exit, balances(ask)) == (Exit.OK, [400, -10])
 

@@ -46,7 +46,8 @@ class Adviser:
         return f"{call}, payer=...) with the account that gets the amount" if needs_payer else f"{call})"
 
     def call_for_leg(self, leg: Transfer, amount: int, labels: Mapping[str, str]) -> str:
-        return f"call reverse({leg.tx_id!r}, {amount}{f', labels={labels}' if labels else ''})"
+        call = f"call reverse({leg.tx_id!r}, {amount}"
+        return f"{call}, labels={labels}), and merge your own labels into these" if labels else f"{call})"
 
     def reminder(self) -> str:
         return "; keep your tx_id and other arguments; only plan_refund pays nothing"
@@ -81,10 +82,7 @@ class Adviser:
         if refund.pro_rata and refund.payer is None:
             advice += self._note_of_payers(refund)
         elif refund.pro_rata:
-            if others := self._other_payers(refund):
-                advice = f"{self._on_payer_alone(refund)}; or {advice}, but that also refunds {_listed(others)}"
-                advice += self._note_of_other_top_ups(refund)
-            advice += self._note_of_inner_top_up(refund)
+            advice = self._with_side_effects(advice, refund)
         return advice + self.reminder(), metadata
 
     def with_advice(self, error: BankError) -> BankError:
@@ -108,6 +106,19 @@ class Adviser:
             if error.reason == "PRICE_UNCLEAR" and (clear := self._with_clear_price(smallest)):
                 return f"for the legs of {clear[0].party.name}, {self._on_largest(clear[0])}"
             return f"but no amount would work: {error}"
+
+    def _with_side_effects(self, advice: str, refund: Refund) -> str:
+        """Add who else gains or loses in a `pro_rata` refund, and how to refund its payer alone."""
+        losses = self._note_of_inner_top_up(refund) + self._note_of_pass_throughs(refund)
+        if not (others := self._other_payers(refund)):
+            return advice + losses
+        effects = f"also refunds {_listed(others)}{self._note_of_other_top_ups(refund)}{losses}"
+        alone = self._on_payer_alone(refund)
+        # An exchange has the same legs as a friend who pays in another currency, so state both cases.
+        if len({leg.currency for leg, _ in self._plan(refund)}) > 1:
+            case = "if this is a currency exchange, or all legs should go back"
+            return f"{case}: {advice}, which {effects}; otherwise, {alone}"
+        return f"{alone}; or {advice}, but that {effects}"
 
     def _on_largest(self, wanted: Refund) -> str:
         """Return advice that names the largest refundable amount. If no amount works, raise that BankError."""
@@ -205,6 +216,16 @@ class Adviser:
             f"; that takes {_listed(taken)}, unless the payer is only the account that paid the price" if taken else ""
         )
 
+    def _note_of_pass_throughs(self, refund: Refund) -> str:
+        """Warn about accounts that passed on all they got, but would lose money, as after a refund of one leg."""
+        charged = add_up([*filter(is_charge, self.original.legs)])
+        netted = {name for sums in charged for name in sums.got if sums.change(name) == 0}
+        netted -= refund.payers_in(self.original)  # `_note_of_inner_top_up` names these.
+        taken = [f"{money} from {name}" for name, gain, money in self._gains(refund) if gain < 0 and name in netted]
+        if not taken:
+            return ""
+        return f"; that takes {_listed(taken)}, which only passed money on: to avoid that, reverse single legs"
+
     def _note_of_payers(self, refund: Refund) -> str:
         """Say who else would get money, for the first accounts that the caller may name as the payer."""
         sources = [*dict.fromkeys(leg.source for leg in self.original.legs if is_charge(leg))]
@@ -212,7 +233,8 @@ class Adviser:
         for source in sources[:ACCOUNTS_TRIED_MAX]:
             named = attrs.evolve(refund, payer=(source,))
             if len(notes) < PAYERS_SHOWN_MAX and self._works(named) and (others := self._other_payers(named)):
-                notes.append(f"; with the payer {source}, that also refunds {_listed(others)}")
+                losses = self._note_of_pass_throughs(named)
+                notes.append(f"; with the payer {source}, that also refunds {_listed(others)}{losses}")
         is_unsure = len(sources) > ACCOUNTS_TRIED_MAX
         return f"{''.join(notes)}; try it with {self.preview()} first" if notes or is_unsure else ""
 
