@@ -43,6 +43,7 @@ def test_second_signal_ends_a_node_immediately(cluster):
     other.send(signal.SIGCONT)
 
 
+@pytest.mark.faults
 def test_leader_ended_by_sigkill_is_replaced_because_its_port_refuses_connections(cluster):  # P01
     cluster.start()
     # Nodes dial a peer again immediately if the connection had lasted for RETRY_S_MAX.
@@ -90,6 +91,7 @@ def test_single_node_gives_peers_that_it_has_forgotten_an_election_timeout_to_ob
                 bank.create_account("ann", timeout_s=1)
 
 
+@pytest.mark.faults
 def test_single_node_may_lead_without_waiting_for_an_election_timeout(tmp_path):
     settings = {"cluster": "lead_at_once = true", "raft": 'election_timeout = "60s"', "storage": 'min_free = "0B"'}
     with LocalCluster(tmp_path, nodes=1, settings=settings) as cluster:
