@@ -1,8 +1,8 @@
 """`bankctl`, the command line of a bank-cluster.
 
-It calls a cluster only through `bankd.client`, and opens a folder through `bankd.embedded`. It starts in about a tenth
-of a second: each command imports its modules when it runs, and the parser in `parsing/` is a small one of our own. Only
-`bench run` and the node of a folder load trio.
+It calls a cluster only through `bankd.client`, and opens an embedded bank (a data folder without a server) through
+`bankd.embedded`. It starts in about a tenth of a second: each command imports its modules when it runs, and the parser
+in `parsing/` is a small one of our own. Only `bench run` and an embedded bank load trio.
 
 PYTEST_DONT_REWRITE: without this word, pytest warns if the package was imported before its plugin is loaded.
 """

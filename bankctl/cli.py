@@ -15,7 +15,7 @@ from types import FrameType
 
 from bankctl.command_table import COMPLETE, GRAMMAR
 from bankctl.command_table.ignored_flags import ignored_flags
-from bankctl.errors import ENDINGS, failure_of_ending
+from bankctl.errors import EXPECTED_ERRORS, failure_of_exception
 from bankctl.parsing.parser import HelpRequest, Invocation, parse, wants_json
 from bankctl.printing.columns import TEXT, Column
 from bankctl.printing.output import Format, Host, Printer, Record
@@ -69,13 +69,16 @@ def run(argv: Sequence[str], host: Host) -> Exit:
             printer.note(f"{name} is empty, which counts as not set")
         for warning in ignored_flags(parsed):
             printer.warn(warning)
-        sends_batch = parsed.values.get("dry_run") is False  # With such a command, --read applies only to a dry run.
+        # `batch` has both --read and --dry-run, and its --read applies only to a dry run. A real batch always needs a
+        # leader. For a command without a --dry-run flag, `get` returns None.
+        sends_batch = parsed.values.get("dry_run") is False
         needs_leader = sends_batch or not isinstance(parsed.values.get("read"), Stale)
         context = CommandContext(options, printer, may_create=may_create_bank(parsed), needs_leader=needs_leader)
         return execute(parsed, context)
-    except ENDINGS as error:
+    except EXPECTED_ERRORS as error:
+        # The progress of the command's writes, or None if it wrote nothing.
         reached = context.reached if context else None
-        failure = failure_of_ending(error, reached)
+        failure = failure_of_exception(error, reached)
         is_reader_gone = is_broken_pipe(error)
         if reached or not is_reader_gone:  # `history | head` is no error
             printer.failure(failure)
@@ -110,16 +113,17 @@ def as_utf8(word: str) -> str:
 
 
 def complete(typed: Sequence[str], printer: Printer) -> Exit:
+    """Print the candidates for shell completion, one per line. `typed` has the words after "bankctl"."""
     from bankctl.commands.completion import candidates
 
     printer.raw("".join(f"{word}\n" for word in candidates(GRAMMAR, typed)))
     return Exit.OK
 
 
-def show_help(asked: HelpRequest, printer: Printer) -> Exit:
+def show_help(request: HelpRequest, printer: Printer) -> Exit:
     from bankctl.parsing.help import help_text
 
-    printer.page(help_text(GRAMMAR, asked.subject))
+    printer.page(help_text(GRAMMAR, request.subject))
     return Exit.OK
 
 
@@ -129,21 +133,25 @@ def version(context: CommandContext) -> Exit:
     return Exit.OK
 
 
-def execute(asked: Invocation, context: CommandContext) -> Exit:
-    module, _, function = asked.command.run.partition(":")
+def execute(invocation: Invocation, context: CommandContext) -> Exit:
+    """Import the function of the parsed command, and call it with the values of its arguments and flags."""
+    module, _, function = invocation.command.run.partition(":")
     command = getattr(import_module(module), function)
     # Start tracing before the command's timeout starts, because OpenTelemetry is slow to import.
     if why := start_as_environment_says("bankctl"):
         context.printer.note(f"the command is not traced: {why}")
-    with context, printing_hint_about(asked.values.get("prefix"), context.printer):
-        result: Exit = command(context, **asked.values)
+    with context, printing_hint_about(invocation.values.get("prefix"), context.printer):
+        result: Exit = command(context, **invocation.values)
     context.printer.finish()
     return result
 
 
 @contextmanager
 def printing_hint_about(prefix: object, printer: Printer) -> Iterator[None]:
-    """Print what the client logs about a prefix with a `*` as one warning, which also keeps stderr valid JSON."""
+    """If --prefix ends with `*`, turn the hint that the client logs about the `*` into one warning.
+
+    A prefix is not a glob pattern, so the `*` is probably a mistake. A plain log line would make stderr invalid JSON.
+    """
     if not (isinstance(prefix, str) and prefix.endswith("*")):
         yield
         return
@@ -175,7 +183,7 @@ class EndSignals:
     """
 
     def __init__(self) -> None:
-        self.received: int | None = None
+        self.received: int | None = None  # the number of the last signal that was handled, if any
         for number in END_SIGNALS:
             if number != signal.SIGINT and signal.getsignal(number) is signal.SIG_DFL:
                 signal.signal(number, self._interrupt)

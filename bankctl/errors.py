@@ -27,16 +27,19 @@ EXTRAS: Final = {"parquet": "pyarrow", "xlsx": "openpyxl"}  # the package that e
 
 @attrs.frozen
 class Failure:
-    exit: Exit
-    code: Code
-    reason: str  # UPPER_SNAKE_CASE
-    message: str
-    hint: str = ""
+    """An error as bankctl reports it, in text or in JSON."""
+
+    exit: Exit  # the exit code of the process
+    code: Code  # the gRPC-style status code
+    reason: str  # the stable name of the error, for scripts, such as NO_LEADER
+    message: str  # what happened
+    hint: str = ""  # what to do next
     retryable: bool = False
     metadata: Mapping[str, str] = attrs.field(factory=dict)
 
     @property
     def sentence(self) -> str:
+        """The full text of the error: the message, and the hint in parentheses."""
         return f"{self.message} ({self.hint})" if self.hint else self.message
 
     def as_json(self) -> dict[str, object]:
@@ -46,16 +49,17 @@ class Failure:
 
 @attrs.frozen
 class Reached:
-    """The progress of a command that writes (`done`), and the advice on how to resume it (`go_on`)."""
+    """How far the writes of a command have come. The error of an interrupted command includes this."""
 
-    done: str
-    go_on: str
-    in_doubt: Mapping[str, str] = attrs.field(factory=dict)  # names what was sent, and has no answer yet
+    done: str  # the progress so far, such as "transfer t-1 was sent, and its outcome is unknown"
+    resume_hint: str  # how to continue safely, such as "run the same command again"
+    # Identifies a write that has no response yet, as in {"client_tx_id": "t-1"}. Empty if no write is in flight.
+    in_doubt: Mapping[str, str] = attrs.field(factory=dict)
 
     def added_to(self, failure: Failure) -> Failure:
         """Return the failure with this progress added. The words "nothing was changed" are removed from its hint."""
         advice = failure.hint.removeprefix(NOTHING_CHANGED).removeprefix("; ")
-        hint = "; ".join(filter(None, (advice, self.go_on)))
+        hint = "; ".join(filter(None, (advice, self.resume_hint)))
         metadata = {**self.in_doubt, **failure.metadata}
         return attrs.evolve(failure, message=f"{failure.message}; {self.done}", hint=hint, metadata=metadata)
 
@@ -69,11 +73,11 @@ class CommandFailed(Exception):
 
 
 class OutOfTime(CommandFailed):
-    """--timeout has expired. `failure_of_ending` adds the command's progress, which the raising code does not know."""
+    """--timeout has expired. `failure_of_exception` adds the command's progress to the message."""
 
 
 # All exceptions that can end a command and are not bugs.
-ENDINGS: Final = (KeyboardInterrupt, CommandFailed, BankError, NodeError, OSError)
+EXPECTED_ERRORS: Final = (KeyboardInterrupt, CommandFailed, BankError, NodeError, OSError)
 
 
 def usage(message: str, hint: str = "see bankctl --help") -> CommandFailed:
@@ -106,7 +110,7 @@ EXITS: Final[tuple[tuple[type[BankError], Exit], ...]] = (
     (errors.Overloaded, Exit.UNAVAILABLE),
     (errors.DeadlineExceeded, Exit.UNAVAILABLE),
 )
-# Errors without a class of their own: this node cannot serve this as things are (wrong cluster, too old, ...).
+# The exit codes of errors that match no class in EXITS, such as a node of the wrong cluster or of an old release.
 EXITS_BY_CODE: Final[Mapping[Code, Exit]] = {
     Code.FAILED_PRECONDITION: Exit.UNAVAILABLE,
     Code.OUT_OF_RANGE: Exit.UNAVAILABLE,
@@ -148,7 +152,7 @@ HINTS_BY_REASON: Final[Mapping[str, str]] = {
     "UPGRADE_IN_PROGRESS": "run the same command again to wait for it",
     "VOTES_ALREADY": "remove it first",
 }
-# By exit code, where nothing more exact is known.
+# The fallback hints by exit code, for reasons that HINTS_BY_REASON lacks.
 HINTS: Final[Mapping[Exit, str]] = {
     Exit.UNAVAILABLE: "nothing was changed; check --endpoints and --cluster, then try again",
     Exit.NOT_ALLOWED: "check your credentials",
@@ -184,17 +188,18 @@ def failure_of_file(error: NodeError) -> Failure:
 
 
 def message_of(error: BankError, exponent: int | None = None) -> str:
+    """Return the message of a client error, with its amounts as decimals. `exponent` is None if it is not known."""
     metadata = error.metadata
     if isinstance(error, errors.UnknownCurrency) and "currency" in metadata:
         return f"the bank had no currency {metadata['currency']}"
     if exponent is None and "currency" in metadata:
-        return str(error)  # which says that its amounts are minor units
+        return str(error)  # The decimals are not known, and the client's own message says that it has minor units.
     money = partial(
         format_money,
         exponent=DEFAULT_CURRENCY.exponent if exponent is None else exponent,
         code=metadata.get("currency", ""),
     )
-    # A tenant gets no figures of other accounts.
+    # A tenant (a caller that may read only its own accounts) is not told the funds of other accounts.
     available = money(int(metadata["available"])) if "available" in metadata else "too little"
     if isinstance(error, errors.InsufficientFunds) and {"from", "needed"} <= metadata.keys():
         return f"{metadata['from']} has {available}, {money(error.needed)} needed"
@@ -209,6 +214,7 @@ def message_of(error: BankError, exponent: int | None = None) -> str:
 
 
 def hint_of(error: BankError, code: Exit, noun: str) -> str:
+    """Return what the user should do next, or "". `noun` names what was sent, such as "transfer"."""
     tx_id = error.metadata.get("client_tx_id", "")
     if "id_prefix" in error.metadata:
         return "begin your own ids so, and give --id-prefix for those that bankctl makes"
@@ -249,24 +255,24 @@ def how_to_extend(account: str) -> str:
     return f"pay from another account, or have a manager move the end: {update} --spend-until TIME"
 
 
-def failure_of_ending(error: BaseException, reached: Reached | None) -> Failure:
-    """Return the Failure for one of ENDINGS. `reached` is None if the command has written nothing."""
+def failure_of_exception(error: BaseException, reached: Reached | None) -> Failure:
+    """Convert one of EXPECTED_ERRORS to a Failure. `reached` is None if the command has written nothing."""
     match error:
         case KeyboardInterrupt():
             reached = reached or Reached(NOTHING_CHANGED, "")
             reason = "OUTCOME_UNKNOWN" if reached.in_doubt else "INTERRUPTED"
             return Failure(
-                Exit.INTERRUPTED, Code.CANCELLED, reason, reached.done, reached.go_on, metadata=reached.in_doubt
+                Exit.INTERRUPTED, Code.CANCELLED, reason, reached.done, reached.resume_hint, metadata=reached.in_doubt
             )
         case OutOfTime():
             failure = error.failure
-        case CommandFailed():  # the command has said all that it knows
+        case CommandFailed():  # Its message is complete, so no progress is added.
             return error.failure
         case BankError():
             failure = failure_of(error)
         case NodeError():  # its message is complete, too
             return failure_of_file(error)
-        case OSError(filename=None):
+        case OSError(filename=None):  # An error without a file name comes from writing to stdout.
             message = f"the result could not be written: {error.strerror}"
             hint = "" if reached else f"{NOTHING_CHANGED}; check where stdout goes, then try again"
             failure = Failure(Exit.USAGE, Code.INTERNAL, "OUTPUT_FAILED", message, hint)

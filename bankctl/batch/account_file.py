@@ -1,5 +1,7 @@
 """Read a file of accounts to open: every row is checked before the first is sent. This module does no I/O.
 
+`bankctl account import` calls `read_accounts`. A `Fault` is an error message with its line number.
+
 The file has the same formats as a `payment_file`, and needs the column `account`. The other columns are
 optional: the opening balance, the currency and the settings.
 
@@ -25,7 +27,7 @@ from bankctl.batch.account_lists import ACCOUNTS, SETTINGS, Record, account_reco
 from bankctl.batch.amounts import Amounts, name_of
 from bankctl.batch.cell_reading import Reading
 from bankctl.batch.cells import is_pointed_date, read_date
-from bankctl.batch.headings import find_misfit
+from bankctl.batch.headings import find_heading_mismatch
 from bankctl.batch.layout import TOTAL, TOTAL_ADVICE, BatchInvalid, Fault, Layout, words
 from bankctl.batch.older_versions import name_in_0_2_0, reading_in_0_2_0
 from bankctl.batch.payment_file import to_labels, to_text
@@ -54,11 +56,11 @@ class Settings:
     """The currency and the settings of an account."""
 
     currency: Currency = DEFAULT_CURRENCY
-    floor: int = 0
+    floor: int = 0  # the lowest balance allowed, in minor units
     ceiling: int = NO_CEILING
     state: AccountState = AccountState.OPEN
     labels: str = ""  # packed (`core.labels`)
-    spend_until: int = NO_END
+    spend_until: int = NO_END  # when the account's money expires, in ns since 1970; NO_END means never
     stated: frozenset[str] = frozenset()  # the columns in which the row has a value
 
     @property
@@ -90,8 +92,8 @@ class Settings:
     def differences(self, account: Account, columns: Collection[str]) -> tuple[str, ...]:
         """Return those of the given columns in which the account differs from these settings."""
         end = None if self.spend_until == NO_END else to_datetime(self.spend_until)  # as exact as an export has it
-        mine = {"currency": self.currency.code, "labels": unpack_labels(self.labels), "spend_until": end}
-        return tuple([name for name in columns if mine.get(name, getattr(self, name)) != getattr(account, name)])
+        converted = {"currency": self.currency.code, "labels": unpack_labels(self.labels), "spend_until": end}
+        return tuple([name for name in columns if converted.get(name, getattr(self, name)) != getattr(account, name)])
 
 
 DEFAULTS: Final = Settings()
@@ -99,6 +101,8 @@ DEFAULTS: Final = Settings()
 
 @value_class
 class NewAccount:
+    """One parsed row of the file: an account to open."""
+
     line: int
     account: str
     initial_balance: int
@@ -118,15 +122,20 @@ class NewAccount:
 
     @property
     def is_leg(self) -> bool:
-        """Whether a leg opens the account. `CreateAccount` takes no settings, and a leg no opening balance."""
+        """Whether the account is opened by a transaction with an `open` leg, and not by a `CreateAccount` request.
+
+        `CreateAccount` cannot carry settings, and an `open` leg cannot carry an opening balance.
+        """
         return not self.initial_balance and not self.is_plain
 
     @property
     def has_two_writes(self) -> bool:
+        """Whether the row needs `CreateAccount` for its opening balance, and then an update for its settings."""
         return self.initial_balance > 0 and not self.is_plain
 
     @property
     def request_id(self) -> str:
+        """The idempotency key of the row, which is a hash of its values."""
         row = f"{self.account}\0{self.initial_balance}{self.settings.id_values}"
         return f"{self.id_prefix}import-{sha256(row.encode()).hexdigest()[:HASH_DIGITS]}"
 
@@ -144,7 +153,7 @@ def read_accounts(source: Source, currencies: Currencies = lambda: (DEFAULT_CURR
 def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
     source = table.source
     layout = layout_of(table)
-    if layout.is_record:
+    if layout.is_record:  # bankctl wrote the file
         table.require_units(layout)
     reading = Reading(source.is_csv, is_exact=layout.is_record, has_decimals=source.has_decimals)
     records = partial(account_records, table, layout, reading)
@@ -180,7 +189,11 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
 
 
 class _RowReader:
-    """Parses the rows of one file. Each method raises ValueError for an invalid cell."""
+    """Parses the rows of one file. Each method raises ValueError for an invalid cell.
+
+    `reading` has today's rules for parsing a cell. `in_0_2_0` has those of early builds of 0.2.0, or is None if they
+    give the same result.
+    """
 
     def __init__(self, reading: Reading, in_0_2_0: Reading | None, amounts: Amounts, currencies: Currencies) -> None:
         self._reading = reading
@@ -237,6 +250,7 @@ class _RowReader:
         return currency
 
     def _bound(self, column: str, cell: object, currency: Currency) -> int:
+        """Parse a floor or a ceiling. An empty cell means the default, and `none` means no bound."""
         text = tidy(cell).lower() if isinstance(cell, str) else cell
         if text is None or text == "":
             return int(getattr(DEFAULTS, column))
@@ -254,7 +268,9 @@ class _RowReader:
             raise ValueError(f"{column}: {error}{f' (for no {column}, write none)' if is_bound else ''}") from None
 
     def _csv_amount(self, cell: object, currency: Currency, is_signed: bool) -> int:
+        # CSV may have an apostrophe before a negative number, so that spreadsheets do not take it for a formula.
         written = self._amounts.read(str(cell).removeprefix("'") if is_signed else str(cell), signed=is_signed)
+        # A currency symbol in the cell must be checked against the code that the bank has given its default currency.
         return written.minor_units(self._currencies()[0] if written.signs and currency.is_default else currency)
 
 
@@ -310,11 +326,12 @@ def _missing_balances(rows: Sequence[NewAccount]) -> Iterator[Fault]:
 def _heading_faults(
     rows: Sequence[NewAccount], table: Table, layout: Layout, currencies: Currencies
 ) -> Iterator[Fault]:
+    """Yield a fault for each heading, such as `Balance (USD)`, that contradicts the currency or unit of its amounts."""
     for column in ACCOUNTS.amounts:
         if column in table.source.naming.renamed.values():  # Otherwise the ledger need not be asked.
             filled = (row for row in rows if _has_amount(row, column))
             amounts = ((row.line, row.settings.currency if row.settings.code else currencies()[0]) for row in filled)
-            if fault := find_misfit(table.source, layout, column, amounts, currencies()):
+            if fault := find_heading_mismatch(table.source, layout, column, amounts, currencies()):
                 yield fault
 
 
@@ -327,6 +344,7 @@ def _has_amount(row: NewAccount, column: str) -> bool:
 
 def _total_row_faults(rows: Sequence[NewAccount]) -> Iterator[Fault]:
     total = sum(row.initial_balance for row in rows)
+    # A row that equals the sum of all other rows is half of the total.
     if rows and 0 < rows[-1].initial_balance * 2 == total and TOTAL.match(rows[-1].account):
         yield Fault(rows[-1].line, f"account: {rows[-1].account!r} {TOTAL_ADVICE}")
 

@@ -1,4 +1,6 @@
-"""Find the cells of each account in a file, including files that bankctl wrote. This module does no I/O.
+"""Extract the cells of each account from the file of `account import`, for `account_file`. This module does no I/O.
+
+The file has one of three layouts (sets of columns): ACCOUNTS if a person wrote it, and otherwise LISTING or EXPORT.
 
 `bankctl account list` writes a row for each account, with the column `created_index`. `bankctl export` writes a row for
 each opening, and rows of the kinds `open` and `update` with the settings. Both give the same accounts: with their
@@ -27,7 +29,7 @@ ACCOUNTS: Final = Layout(
     "an account",
     "call the column with the opening balances initial_balance",
 )
-LISTED: Final = "created_index"
+LISTING_MARKER: Final = "created_index"  # the column by which the output of `account list` is recognized
 LISTING: Final = attrs.evolve(
     ACCOUNTS,
     columns=(
@@ -36,7 +38,7 @@ LISTING: Final = attrs.evolve(
         "balance",
         "available",
         "created_at",
-        LISTED,
+        LISTING_MARKER,
         "updated_index",
         "held",
         "incoming",
@@ -57,7 +59,7 @@ HAS_LIMITS: Final = (
     "(add --ignore velocity, and then set them with bankctl account update --velocity)"
 )
 
-_JSON_LISTED: Final = re.compile(rf'"{LISTED}"\s*:')
+_JSON_LISTED: Final = re.compile(rf'"{LISTING_MARKER}"\s*:')
 _JSON_EXPORTED: Final = re.compile(rf'"change"\s*:\s*"{OPENED}"')
 
 Record = dict[str, object]  # the cells of a row that are not empty, by column
@@ -69,7 +71,7 @@ def layout_of(table: Table) -> Layout:
     text, is_csv = table.text, table.source.is_csv
     if (OPENED in text and "change" in table.keys(EXPORT)) if is_csv else _JSON_EXPORTED.search(text):
         return EXPORT
-    is_listing = LISTED in table.keys(ACCOUNTS) if is_csv else _JSON_LISTED.search(text)
+    is_listing = LISTING_MARKER in table.keys(ACCOUNTS) if is_csv else _JSON_LISTED.search(text)
     return LISTING if is_listing else ACCOUNTS
 
 
@@ -79,6 +81,7 @@ def account_records(table: Table, layout: Layout, reading: Reading) -> Records:
     records = _records(table, layout)
     if layout is EXPORT:
         records = _exported(records, reading)
+    # --ignore cannot drop `account` or `created_at`. Ignoring the currency also drops its exponent.
     skipped = set(ignored) - {"account", "created_at"} | ({"exponent"} if "currency" in ignored else set())
     skips_balance_check = "initial_balance" in ignored
     for line, record in records:
@@ -86,7 +89,7 @@ def account_records(table: Table, layout: Layout, reading: Reading) -> Records:
             for name in skipped:
                 record.pop(name, None)
             if not skips_balance_check and "balance" in record and record["balance"] != record.get("initial_balance"):
-                skips_balance_check = True
+                skips_balance_check = True  # Report this only once per file.
                 yield line, ValueError(OTHER_BALANCES)
             if record.pop("velocity", NO_LIMITS) not in (NO_LIMITS, []):
                 yield line, ValueError(HAS_LIMITS)
@@ -102,7 +105,7 @@ def _records(table: Table, layout: Layout) -> Records:
 
 
 def _exported(changes: Records, reading: Reading) -> Records:
-    """Yield the accounts that an export opens, each with the line of its opening."""
+    """Replay the changes of an export. Yield each account with its final settings and the line of its opening."""
     accounts: dict[str, tuple[int, Record]] = {}
     pending: dict[str, object] = {}  # the log index of each opening whose `open` leg may still follow
     for line, change in changes:

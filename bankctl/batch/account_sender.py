@@ -1,13 +1,16 @@
-"""Open the accounts of a file, a chunk at a time, or ask what would happen.
+"""Send the rows of `bankctl account import` one chunk at a time (`send`), or predict their outcomes (`DrySender`).
 
 | the row has | what is sent |
 |---|---|
 | the default currency and settings | `CreateAccount`, which every cluster version supports; many share a log entry |
-| others, and no opening balance | a transaction that opens the account; a whole chunk goes in one request |
+| another currency or settings, and no opening balance | a transaction that opens the account; one request per chunk |
 | settings and an opening balance | `CreateAccount`, because no leg has an opening balance, and then an update |
 
 If the command ends between these two writes, the next run makes the update. It updates only an account that this same
 row has opened, and that has had no update since. So no import changes the settings of an account that others manage.
+
+The second case in the table is `NewAccount.is_leg`, and the third is `NewAccount.has_two_writes`. Early builds of 0.2.0
+parsed some account names differently. `NewAccount.in_0_2_0` then has the old name, which is checked first.
 """
 
 from collections.abc import Sequence
@@ -43,6 +46,7 @@ class Opening:
     update: Outcome | None = None
 
     def opened(self, outcome: Outcome) -> None:
+        """Store the outcome of `CreateAccount`. After a success, mark the update as pending if the row needs one."""
         self.outcome = outcome
         if isinstance(outcome, Account) and self.row.has_two_writes and self.may_update:
             self.update = _NOT_SENT
@@ -60,26 +64,26 @@ def send(context: CommandContext, openings: Sequence[Opening]) -> None:
     """Send the writes of a chunk, and note each outcome. Raises OutOfTime."""
     if not _find_opened_by_0_2_0(context, openings):
         return
-    created = [one for one in openings if not one.row.is_leg and one.outcome is _NOT_SENT]
-    if not _create(context, created, [one.row for one in created]):
+    to_create = [opening for opening in openings if not opening.row.is_leg and opening.outcome is _NOT_SENT]
+    if not _create(context, to_create, [opening.row for opening in to_create]):
         return
-    if due := [one for one in openings if one.row.is_leg or one.update is not None]:
-        requests = [transaction_of(one.row) for one in due]
+    if to_submit := [opening for opening in openings if opening.row.is_leg or opening.update is not None]:
+        requests = [transaction_of(opening.row) for opening in to_submit]
         timeout_s = context.left_s() or CHUNK_S
         # Mark the rows as in doubt first, in case the call is interrupted.
-        _store_outcomes(due, [OutcomeUnknown(IN_DOUBT)] * len(due))
-        _store_outcomes(due, context.bank.submit_many(requests, batch_size=CHUNK_ROWS, timeout_s=timeout_s))
+        _store_outcomes(to_submit, [OutcomeUnknown(IN_DOUBT)] * len(to_submit))
+        _store_outcomes(to_submit, context.bank.submit_many(requests, batch_size=CHUNK_ROWS, timeout_s=timeout_s))
 
 
 def _store_outcomes(openings: Sequence[Opening], results: Sequence[object]) -> None:
     """Note the outcome of each row's transaction."""
-    for one, result in zip(openings, results, strict=True):
+    for opening, result in zip(openings, results, strict=True):
         assert isinstance(result, Transaction | BankError), f"{result} is no answer to a transaction"
         outcome = result.error or result if isinstance(result, Transaction) else result
-        if one.row.is_leg:
-            one.outcome = outcome
-        elif one.update is not None:
-            one.update = outcome
+        if opening.row.is_leg:
+            opening.outcome = outcome
+        elif opening.update is not None:
+            opening.update = outcome
 
 
 def _create(context: CommandContext, openings: Sequence[Opening], rows: Sequence[NewAccount]) -> bool:
@@ -131,33 +135,39 @@ class DrySender:
     """Finds out by a dry run what `send` would do, as of a log index. Each method raises BankError and OutOfTime."""
 
     _context: CommandContext
-    index: int  # it moves forward if the node could not go back to the first index
-    is_denied: bool = False
+    index: int  # the log index of the dry run; it advances if the node can no longer read at the older index
+    is_denied: bool = False  # the caller lacks the permission to send some row
     _paid: int = 0  # the opening balances of earlier chunks
 
     def send(self, openings: Sequence[Opening]) -> None:
-        created = [one for one in openings if not one.row.is_leg and not self._was_opened_by_0_2_0(one)]
-        due = [one for one in openings if one.row.is_leg or (one.row.has_two_writes and one.may_update)]
-        # Each chunk is a separate dry run, which does not see the earlier chunks. No account appears twice, so those
-        # affect it only through the balance of @opening (K9). One dummy account stands in for their opening balances.
+        to_create = [
+            opening for opening in openings if not opening.row.is_leg and not self._was_opened_by_0_2_0(opening)
+        ]
+        to_submit = [
+            opening for opening in openings if opening.row.is_leg or (opening.row.has_two_writes and opening.may_update)
+        ]
+        # Each chunk is a separate dry run, which does not see the earlier chunks. No account appears twice, so earlier
+        # chunks matter only through the system account @opening. It pays all opening balances, and its own balance must
+        # fit in 64 bits (K9). One dummy account stands in for the earlier opening balances.
         earlier = [AccountRequest(self._context.bank.make_tx_id(), min(self._paid, BALANCE_MAX))] if self._paid else []
-        requests = [*earlier, *[_request_of(one.row) for one in created]]
-        results = self._decide([*requests, *[transaction_of(one.row) for one in due]]).results[len(earlier) :]
-        for one, result in zip(created, results, strict=False):
+        requests = [*earlier, *[_request_of(opening.row) for opening in to_create]]
+        transactions = [transaction_of(opening.row) for opening in to_submit]
+        results = self._dry_run([*requests, *transactions]).results[len(earlier) :]
+        for opening, result in zip(to_create, results, strict=False):
             assert isinstance(result, Account | BankError), f"{result} is no answer to an opening"
-            one.opened(result)
+            opening.opened(result)
             self._paid += result.initial_balance if isinstance(result, Account) and not result.repeated else 0
-        _store_outcomes(due, results[len(created) :])
+        _store_outcomes(to_submit, results[len(to_create) :])
 
     def _was_opened_by_0_2_0(self, opening: Opening) -> bool:
         """Note if the row has opened an account under its name of 0.2.0, and return whether it has."""
         row = opening.row
         if row.in_0_2_0 and Lookups(self._context).accounts([row.in_0_2_0], at_least=self.index):
-            [result] = self._decide([_request_of(attrs.evolve(row, account=row.in_0_2_0))]).results
+            [result] = self._dry_run([_request_of(attrs.evolve(row, account=row.in_0_2_0))]).results
             opening.outcome = result if isinstance(result, Account) else _NOT_SENT
         return opening.outcome is not _NOT_SENT
 
-    def _decide(self, requests: Sequence[AccountRequest | TransactionRequest]) -> DryRunResult:
+    def _dry_run(self, requests: Sequence[AccountRequest | TransactionRequest]) -> DryRunResult:
         read = AtLeast(LogIndex(self.index))
         timeout_s = self._context.left_s() or CHUNK_S
         result = self._context.bank.dry_run(requests, read=read, at_index=self.index, timeout_s=timeout_s)

@@ -10,6 +10,9 @@ decimals or more, and 1,250 for one without decimals.
 
 `bankctl reconcile` pays nothing, so one clue is enough for it: the mark that the other amounts show, or else a currency
 without decimals.
+
+In this module, a "sign" is a currency symbol or code, such as € or EUR. A "mark" is a point or a comma. The "exponent"
+of a currency is its number of decimals.
 """
 
 import re
@@ -31,7 +34,7 @@ EXPONENTS: Final = range(EXPONENT_MAX + 1)
 
 # €.47 and $.47 USD, but not Fr.47, ₹.47, €. 47 or €.47,00, whose point ends the sign of the currency.
 _CENTS_AFTER_SYMBOL: Final = re.compile(r"[^0-9]*[^\w\s.₹]\.([0-9]++)(?!.?[0-9])")
-_AMBIGUOUS: Final = re.compile(r"[1-9][0-9]{0,2}([.,])[0-9]{3}")
+_AMBIGUOUS: Final = re.compile(r"[1-9][0-9]{0,2}([.,])[0-9]{3}")  # 1.250 or 1,250
 _DECIMALS: Final = re.compile(r"([.,])([0-9]+)\Z")
 _OTHER_MARK: Final = {".": ",", ",": "."}
 
@@ -40,7 +43,7 @@ _OTHER_MARK: Final = {".": ",", ",": "."}
 class Written:
     """An amount as a cell has it. Its value is `units` * 10 ** -`decimals`."""
 
-    text: str
+    text: str  # the whole cell, for messages
     number: str  # the number without currency signs, in an unambiguous spelling
     units: int
     decimals: int
@@ -60,6 +63,7 @@ class Written:
 
     @property
     def ambiguity(self) -> str:
+        """The error message for an ambiguous number."""
         return ambiguous(split_signs(self.text)[0])
 
     def minor_units(self, currency: Currency) -> int:
@@ -122,6 +126,8 @@ class Amounts:
         mark = self.stated or self._inferred_mark
         if not mark:
             raise ValueError(ambiguous(minus + number))
+        # An inferred mark needs the second clue. As a decimal mark, it fits only currencies with three decimals or
+        # more. As a thousands separator, it fits only the exponent 0.
         if match[1] == mark:
             # A leading zero removes the ambiguity: 01.250 cannot have a thousands separator.
             return f"0{number}", EXPONENTS if self.stated else EXPONENTS[GROUP_DIGITS:]
@@ -141,7 +147,10 @@ class Amounts:
 
 
 def hundredths(units: int, decimals: int) -> int | str:
-    """Return a number in hundredths, exactly. It is a text such as "125.5" if they are not whole."""
+    """Return `units` * 10 ** -`decimals` in hundredths, which is how a CSV amount is hashed for computed ids.
+
+    12.50 gives the integer 1250. If the result is not whole, it is an exact text: 1.255 gives "125.5".
+    """
     whole, rest = divmod(units * 100, 10**decimals)
     return format_money(units, decimals - 2).rstrip("0") if rest else int(whole)
 
@@ -168,6 +177,7 @@ def decimals_of(number: str) -> int:
 def without_zeros(number: str, decimals: int) -> str:
     """Remove zeros beyond the given decimals. A column of several currencies shows 1630 yen as 1630.00."""
     mark = mark_of(number)
+    # `partition` refuses an empty separator, so without a mark it gets one that no number contains.
     whole, _, fraction = number.partition(mark or "\0")
     if not fraction.isdecimal() or len(fraction) <= decimals or fraction[decimals:].strip("0"):
         return number
@@ -175,10 +185,12 @@ def without_zeros(number: str, decimals: int) -> str:
     shorter = f"{whole}{mark}{kept}" if kept else whole
     if not _AMBIGUOUS.fullmatch(shorter):
         return shorter
+    # Removing the zeros has made the number ambiguous. So 1.2500 becomes 01.250, and 1,250.00 becomes 1250.
     return f"0{shorter}" if kept else re.sub("[.,]", "", whole)
 
 
 def ambiguous(number: str) -> str:
+    """Return the error message for a number such as 1,250, with the ways to resolve it."""
     mark = number[-GROUP_DIGITS - 1]
     return (
         f"{number} is ambiguous: write {number.replace(mark, '')} if {mark!r} sets thousands apart "

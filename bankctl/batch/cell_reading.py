@@ -13,20 +13,27 @@ from bankd.core.ledger.validation import SYSTEM_PREFIX
 
 @attrs.frozen
 class Reading:
+    """The rules by which the cells of one file are parsed.
+
+    Early builds of 0.2.0 normalized the accounts of every file, and kept the apostrophe of '@ann. Their rules are still
+    needed to recognize the rows that they sent.
+    """
+
     is_csv: bool
-    is_exact: bool  # bankctl wrote the file
+    is_exact: bool  # bankctl wrote the file, so its cells are not normalized
     is_of_0_2_0: bool = False  # read as early builds of 0.2.0 did (`older_versions`)
     has_decimals: bool = attrs.Factory(lambda own: own.is_csv, takes_self=True)  # otherwise amounts are minor units
 
     def value(self, cell: str) -> str:
-        """Return the id of a transfer, or a text. Raises ValueError: a spreadsheet has shortened it."""
+        """Parse a transfer id or a text. Raises ValueError for a number that a spreadsheet shortened, as to 1.2E+15."""
         return self._strip_text_marker(cell if self.is_exact else tidy(cell), formerly=self.is_of_0_2_0)
 
     def account(self, cell: str) -> str:
-        """Return the id of an account. Raises ValueError: a spreadsheet has shortened it."""
+        """Parse an account id. Raises ValueError as `value` does."""
         cell = cell if self.is_exact and not self.is_of_0_2_0 else tidy(cell)
         name = self._strip_text_marker(cell, formerly=self.is_of_0_2_0)
-        # No customer can be called @ann, so the apostrophe of '@ann is a part of the name.
+        # Only system accounts begin with @, so the apostrophe of '@ann must be a part of the name. The old rule keeps
+        # it.
         return self._strip_text_marker(cell, formerly=True) if name.startswith(SYSTEM_PREFIX) else name
 
     def _strip_text_marker(self, cell: str, *, formerly: bool) -> str:

@@ -1,6 +1,6 @@
 """Read the dates and the labels in the cells of a file. This module does no I/O.
 
-A date with points has the day first, unless its file shows otherwise (`FileDates`).
+A date with points, such as 03.11.2026, has the day first, unless its file shows otherwise (`FileDates`).
 
 Each `read_` function takes the text of a CSV cell or a JSON value, and raises ValueError with the cause.
 """
@@ -16,7 +16,7 @@ from typing import Final
 from bankd.base.text.tidy import tidy
 
 MONTHS: Final = "january february march april may june july august september october november december".split()  # noqa: SIM905
-MONTH_CHARS_MIN: Final = 3
+MONTH_CHARS_MIN: Final = 3  # of an abbreviated month, such as nov
 YEAR_DIGITS: Final = 4
 DATE_CHARS_MAX: Final = 60
 LABELS_CHARS_MAX: Final = 4096  # of a cell; far more than the ledger takes
@@ -27,9 +27,10 @@ AS_ISO: Final = "write it as 2026-11-30"
 
 _MIDNIGHT: Final = re.compile(r"[T ,]+(?:0?0:00(?::00(?:\.0+)?)?|12:00(?::00)? ?AM)\Z", re.IGNORECASE)
 _WEEKDAY: Final = re.compile(r"\A(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*\.?,? ")
+# Three numbers or words, as in 30/11/2026 or nov 30, 2026.
 _PARTS: Final = re.compile(r"([0-9]+|[a-z]+)[-/., ]+([0-9]+|[a-z]+)[-/., ]+([0-9]+)\.?")
-_COMPACT: Final = re.compile(r"((?:19|20)[0-9]{2})([0-9]{2})([0-9]{2})")
-_NEXT_PAIR: Final = re.compile(r"[;|\n][^;|=]+=")
+_COMPACT: Final = re.compile(r"((?:19|20)[0-9]{2})([0-9]{2})([0-9]{2})")  # 20261130
+_NEXT_PAIR: Final = re.compile(r"[;|\n][^;|=]+=")  # a second label after a wrong separator, as in a=1;b=2
 _IN_DIGITS: Final = re.compile(r"([0-9]{1,2})[-/., ]+([0-9]{1,2})[-/., ]+[0-9]{4}\.?")
 _WITH_POINTS: Final = re.compile(r"([0-9]{1,2})\. ?([0-9]{1,2})\. ?([0-9]{4})\.?")
 
@@ -50,14 +51,14 @@ class FileDates:
     def __init__(self, cells: Callable[[], Iterable[object]], order: str | None) -> None:
         self._order = order
         self._cells = cells
-        self._known = lru_cache(REMEMBERED_DAYS)(self._read)
+        self._read_cached = lru_cache(REMEMBERED_DAYS)(self._read)
 
     def as_iso(self, cell: object) -> object:
         """Return a date as 2026-11-30 if its file or the order decides it, and any other cell as it is.
 
         Raises ValueError if the order does not fit.
         """
-        return self._known(cell) if isinstance(cell, str) else cell
+        return self._read_cached(cell) if isinstance(cell, str) else cell
 
     def _read(self, cell: str) -> str:
         match = _WITH_POINTS.fullmatch(bare_date(cell))
@@ -72,6 +73,7 @@ class FileDates:
         return days.pop() if len(days) == 1 else cell
 
     def _in_stated_order(self, cell: str) -> str:
+        """Return an ambiguous date in ISO form, read as --date-order says. Raises ValueError if that does not fit."""
         if against := [example for order, example in self._examples.items() if order != self._order]:
             raise ValueError(f"{tidy(cell)} stays ambiguous, because {against[0]} is not --date-order {self._order}")
         match = parts_of(bare_date(cell))
@@ -91,6 +93,7 @@ class FileDates:
         examples: dict[str, str] = {}
         for match in filter(None, (_IN_DIGITS.fullmatch(bare_date(text)) for text in texts)):
             first, second = int(match[1]), int(match[2])
+            # If exactly one of the two numbers is above 12, that number is the day.
             if min(first, second) <= len(MONTHS) < max(first, second):
                 examples.setdefault(MONTH_FIRST if first < second else DAY_FIRST, match[0])
         return examples
@@ -105,6 +108,7 @@ def has_unclear_order(cell: str) -> bool:
 
 
 def parts_of(text: str) -> re.Match[str] | None:
+    """Split a date into its three parts, without suffixes as in 3rd. Return None if it has another shape."""
     return _PARTS.fullmatch(re.sub(r"(?<=[0-9])(?:st|nd|rd|th)\b", "", text)) or _COMPACT.fullmatch(text)
 
 
@@ -130,6 +134,7 @@ def read_date(cell: object) -> str:
 
 @lru_cache(REMEMBERED_DAYS)
 def day_of(shown: str) -> str:
+    """Convert a date to ISO form. Raises UnclearOrder if it is ambiguous, and ValueError if it is no date."""
     text = bare_date(shown)
     match = parts_of(text)
     if match is None:
@@ -198,7 +203,7 @@ def split_pairs(text: str, *, is_exact: bool) -> list[tuple[str, str]]:
     try:
         parts = next(csv.reader([text], skipinitialspace=not is_exact, strict=True), [])
     except csv.Error:
-        parts = [text.replace("=", " ")]
+        parts = [text.replace("=", " ")]  # A part without "=" causes the error below.
     pairs = [part.partition("=") for part in parts if part.strip()]
     if not all(equals for _, equals, _ in pairs):
         raise ValueError(f"{text!r} is not a list of labels (write tier=gold,region=eu)")

@@ -1,15 +1,15 @@
-"""Compute the ids of rows that have none. `sent_before` decides in which form of the file they are computed.
+"""Compute idempotency keys for the rows of a payment file that have no `tx_id`. This module does no I/O itself.
 
 An id is "batch-", 32 hex digits from all payments of the file, and a number. The same payments have the same ids in any
 encoding, with any separators, and in any order of rows or columns. So a file that was cut short is sent again to
 continue, and a file that was sent before moves nothing. Two equal rows of one file have two numbers and are two
 payments. The ids belong to the file as a whole: with one row changed, all are new. Otherwise an ordinary payment of
-another day, in another file, would be taken for this one. To pay the same file again on purpose, the user names a
-`run`.
+another day, in another file, would be taken for this one. To pay the same file again on purpose, the user gives it a
+new name with --run or --batch-id. That name (`run`) becomes a part of each id.
 
-An id prefix is put in front of the whole id. A file that was begun without one keeps its ids, so a caller who gets a
-prefix pays nothing twice. The ids under another prefix cannot be guessed, so under a different prefix the file is a new
-batch.
+The value of --id-prefix is put in front of the whole id. A file that was partly or fully sent without a prefix keeps
+its ids, so a caller who gets a prefix pays nothing twice. The ids under another prefix cannot be guessed, so under a
+different prefix the file is a new batch.
 
 The input of the hash must never change, because the ledger stores the ids. It covers:
 - Accounts, amounts, written ids, and the HASHED columns. An amount counts as the file has it: CSV in hundredths, JSON
@@ -19,6 +19,8 @@ The input of the hash must never change, because the ledger stores the ids. It c
   columns that is left out.
 - There is one exception. If these ids are on record with value dates that the file does not have, it is the same
   payments for another day. Then the digits cover the value dates, too.
+
+`sent_before` looks these variants up in the ledger, and chooses the ids to use.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -40,8 +42,8 @@ HASHED: Final = (*TEXTS, "transaction")
 class Ids:
     """An id for each payment, whether it needs one or not. The rows of a transaction all have its id.
 
-    The HASHED columns in `without` count as empty. With `dated`, the value dates count. A "place" is the position of a
-    row in `payments`.
+    The HASHED columns in `without` count as empty. With `dated`, the value dates count. `ids[position]` is the id of
+    `payments[position]`.
     """
 
     def __init__(
@@ -49,42 +51,43 @@ class Ids:
     ) -> None:
         self._payments = payments
         groups = () if "transaction" in without else groups_of(payments).values()
-        self._transactions = [places for places in groups if len(places) > 1]
+        self._transactions = [positions for positions in groups if len(positions) > 1]
 
         lines = [line_of(row, without, dated=dated) for row in payments]
         self._mark_transactions(lines)
         # The lines are hashed and numbered in sorted order. Otherwise sorting a sheet would pay it again.
-        order = self._sorted_places(lines)
+        order = self._sorted_positions(lines)
         self.digest = digest_of(map(lines.__getitem__, order))
         self._prefix = f"batch-{run}-{self.digest}" if run else f"batch-{self.digest}"
         self._numbers = self._number_rows(order)
 
+        # `first_row_ids` needs the first row without an id, and the lowest-numbered row that is equal to that row.
         self._first = first_without_id(payments) or 0
-        self._first_equal = next((place for place in order if lines[place] == lines[self._first]), 0)
+        self._first_equal = next((position for position in order if lines[position] == lines[self._first]), 0)
 
     def _mark_transactions(self, lines: list[str]) -> None:
         """Add a digest of all legs of a transaction to the line of each.
 
         The ids then depend on which rows belong together, but not on the name in the column `transaction`.
         """
-        for places in self._transactions:
-            all_legs = digest_of(sorted(lines[place] for place in places))
-            for place in places:
-                own_values = lines[place].removesuffix("\n")
-                lines[place] = f"{own_values}\1{all_legs}\n"
+        for positions in self._transactions:
+            all_legs = digest_of(sorted(lines[position] for position in positions))
+            for position in positions:
+                own_values = lines[position].removesuffix("\n")
+                lines[position] = f"{own_values}\1{all_legs}\n"
 
-    def _sorted_places(self, lines: Sequence[str]) -> list[int]:
-        """Sort the places of the rows by their lines.
+    def _sorted_positions(self, lines: Sequence[str]) -> list[int]:
+        """Sort the positions of the rows by their lines.
 
         Equal lines are sorted by value date and labels, and equal transactions do not mix. Otherwise two such rows
         could swap their ids when the file is sorted, and the one that was paid would block the other.
         """
         tie_breakers = [row.value_date + row.labels for row in self._payments]
-        for places in self._transactions:
-            all_legs = digest_of(sorted(lines[place] + tie_breakers[place] for place in places))
-            shared = f"{all_legs}{places[0]:020}"
-            for place in places:
-                tie_breakers[place] = shared
+        for positions in self._transactions:
+            all_legs = digest_of(sorted(lines[position] + tie_breakers[position] for position in positions))
+            shared = f"{all_legs}{positions[0]:020}"  # The padded position keeps the legs of each transaction together.
+            for position in positions:
+                tie_breakers[position] = shared
         order = list(range(len(lines)))
         if any(tie_breakers):
             order.sort(key=tie_breakers.__getitem__)
@@ -92,28 +95,29 @@ class Ids:
         return order
 
     def _number_rows(self, order: Sequence[int]) -> list[int]:
-        """Return the number of the row at each place. All legs of a transaction get the lowest of their numbers."""
+        """Return the number of the row at each position. All legs of a transaction get the lowest of their numbers."""
         numbers = [0] * len(order)
-        for number, place in enumerate(order, 1):
-            numbers[place] = number
-        for places in self._transactions:
-            lowest = min(numbers[place] for place in places)
-            for place in places:
-                numbers[place] = lowest
+        for number, position in enumerate(order, 1):
+            numbers[position] = number
+        for positions in self._transactions:
+            lowest = min(numbers[position] for position in positions)
+            for position in positions:
+                numbers[position] = lowest
         return numbers
 
     def begin_with(self, id_prefix: str) -> None:
+        """Put `id_prefix` in front of all ids."""
         self._prefix = id_prefix + self._prefix
 
-    def __getitem__(self, place: int) -> str:
-        return f"{self._prefix}-{self._numbers[place]}"
+    def __getitem__(self, position: int) -> str:
+        return f"{self._prefix}-{self._numbers[position]}"
 
-    def of_row(self, place: int) -> str:
-        """Return the id under which the ledger records this payment."""
-        leg = self._payments[place].leg if self._transactions else 0
-        return f"{self[place]}#{leg}" if leg else self[place]
+    def of_row(self, position: int) -> str:
+        """Return the id under which the ledger records this payment. For a leg of a transaction, that is ID#LEG."""
+        leg = self._payments[position].leg if self._transactions else 0
+        return f"{self[position]}#{leg}" if leg else self[position]
 
-    def of_first(self) -> set[str]:
+    def first_row_ids(self) -> set[str]:
         """Return the ids that show whether sending of the file has begun. If so, at least one of them is recorded.
 
         Rows are sent in order, and refusals are recorded, too. So it is enough to look up the first row that needs a
@@ -122,9 +126,9 @@ class Ids:
         """
         return {self.of_row(self._first), self.of_row(self._first_equal)}
 
-    def is_begun(self, ledger: Records) -> bool:
+    def was_started(self, ledger: Records) -> bool:
         """Return whether a file was sent under these ids, in whole or in part."""
-        return bool(ledger.transfers(self.of_first()))
+        return bool(ledger.transfers(self.first_row_ids()))
 
 
 def line_of(row: Payment, without: Collection[str], *, dated: bool) -> str:
@@ -151,7 +155,7 @@ def digest_of(lines: Iterable[str]) -> str:
 
 
 def first_without_id(payments: Sequence[Payment]) -> int | None:
-    return next((place for place, row in enumerate(payments) if not row.tx_id), None)
+    return next((position for position, row in enumerate(payments) if not row.tx_id), None)
 
 
 def needs_ids(payments: Sequence[Payment]) -> bool:

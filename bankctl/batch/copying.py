@@ -1,5 +1,8 @@
 """Preserve the dates and the `force` flags of payments that are copied from an export into another bank. No I/O.
 
+`bankctl batch` calls these functions if its input was written by `bankctl export`. A forced payment skips the checks of
+its accounts, such as the floor (the lowest balance allowed).
+
 The ledger compares both fields when an id is sent again, and older versions of bankctl left them out. Sending them by
 default would cause id conflicts when resuming a copy that such a version began. So they are sent only with --keep-dates
 and --keep-forced. Otherwise the user is warned that they are lost.
@@ -38,6 +41,7 @@ def force_again(payments: Sequence[Payment]) -> None:
 
 
 def days_warning(payments: Sequence[Payment], today: date) -> str | None:
+    """Return the warning that payments of earlier days lose their dates without --keep-dates, or None if none does."""
     for row in payments:
         if not row.value_date and (day := _recorded_day(row, UTC)) is not None and day < today:
             return (
@@ -48,6 +52,7 @@ def days_warning(payments: Sequence[Payment], today: date) -> str | None:
 
 
 def force_warning(payments: Sequence[Payment]) -> str | None:
+    """Return the warning that payments lose `force` without --keep-forced, or None if none was forced."""
     first = next((row for row in payments if row.was_forced), None)
     if first is None:
         return None
@@ -58,6 +63,7 @@ def force_warning(payments: Sequence[Payment]) -> str | None:
 
 
 def _recorded_day(row: Payment, zone: tzinfo) -> date | None:
+    """Return the day in `zone` on which the original bank recorded a row, or None without a valid time and offset."""
     try:
         time = datetime.fromisoformat(row.time)
         return None if time.tzinfo is None else time.astimezone(zone).date()

@@ -1,5 +1,8 @@
 """Give each payment the currency of its accounts, and its amount in the minor units of that currency.
 
+A payment file is parsed without the ledger, as if every currency had two decimals. `plan.make_plan` then calls
+`set_currencies` to correct that.
+
 If the bank has only one currency, a single read shows that, and no account is looked up.
 
 If only one account of a row exists, its currency counts. If neither does, the row must name its currency, unless the
@@ -11,7 +14,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 from bankctl.batch.amounts import Written, name_of
-from bankctl.batch.headings import find_misfit, how_to_confirm, is_confirmed
+from bankctl.batch.headings import find_heading_mismatch, how_to_confirm, is_confirmed
 from bankctl.batch.layout import BatchInvalid, Fault, words
 from bankctl.batch.payment import PAYMENTS, Payment
 from bankctl.batch.source.table import Source
@@ -52,12 +55,12 @@ def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Curr
     if faults:
         raise BatchInvalid(faults)
     amounts = ((row.line, row.currency) for row in payments)
-    if payments and (fault := find_misfit(source, PAYMENTS, "amount", amounts, currencies)):
+    if payments and (fault := find_heading_mismatch(source, PAYMENTS, "amount", amounts, currencies)):
         raise BatchInvalid([fault])
 
 
 def check_shown_signs(payments: Sequence[Payment], source: Source) -> None:
-    """Raise BatchInvalid if the format of a cell shows another currency than the accounts have.
+    """Raise BatchInvalid if a workbook's number format shows the symbol of another currency than the accounts have.
 
     Many sheets format all money with a currency sign. So if the currency has no code, any sign is accepted, unlike in
     CSV.
@@ -76,6 +79,8 @@ def currency_of(
     row: Payment, names: tuple[str, str], known: Mapping[str, Currency], by_code: Mapping[str, Currency]
 ) -> Currency:
     """Return the currency of a payment's accounts.
+
+    `names` are the source and the target. `known` has the currency of each account that exists.
 
     Raises ValueError if the accounts have two currencies, or none is known.
     """
@@ -106,8 +111,10 @@ def amount_in(row: Payment, currency: Currency, *, has_decimals: bool) -> int:
     if row.named_exponent not in (None, currency.exponent):
         raise ValueError(f"exponent: is {row.named_exponent}, but here {currency.code} has {currency.exponent}")
     has_usual_decimals = currency.exponent == DEFAULT_CURRENCY.exponent
+    # `doubt` says that a comma may have split an amount such as 1,630. It is ignored with two decimals.
     if row.doubt and not has_usual_decimals:
         raise ValueError(row.doubt)
+    # A plain number needs no conversion if it was parsed with the right decimals, or was in minor units already.
     if not row.written and (has_usual_decimals or not has_decimals):
         return row.amount
     try:

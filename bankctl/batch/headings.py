@@ -1,10 +1,11 @@
-"""What the heading of a column of amounts says about their unit and their currency. This module does no I/O.
+"""Check that a heading such as `Amount (USD)` or `net_cents` fits how its amounts are read. This module does no I/O.
 
 A heading never changes an amount. It only refuses a file that would be paid in another unit or currency than it names.
 Only a heading that `--column` maps can say anything, because all others are plain names such as `amount`.
 
-Many currency codes and signs are also ordinary words: "second try", "PHP course", "Mo-Fr". They are read as a currency
-only in a position where a unit is expected, as in `amount_try`, `Net PHP` and `Betrag (Fr.)`.
+Many currency codes and signs (symbols such as $ or Fr.) are also ordinary words: "second try", "PHP course", "Mo-Fr".
+They are read as a currency only in a position where a unit is expected, as in `amount_try`, `Net PHP` and `Betrag
+(Fr.)`.
 
 SSP is a special case. In `Net pay incl. SSP` it means Statutory Sick Pay, and not the South Sudanese pound. Other codes
 after "incl." are still currencies, because `Amount incl. USD` means "with tax, in dollars".
@@ -29,6 +30,7 @@ _MINOR_UNITS: Final = re.compile(
     r"\b(?:amount|in|euro?|usd)*(?:cents?|centimes?|centavos?|pence)\b|\bminor(?: units?\b| amount| \)|$)"
 )
 _NAMES: Final = {"dollar": "$", "dollars": "$", "euro": "€", "euros": "€", "pounds": "£", "yen": "¥"}
+# Codes that also have another meaning.
 _ALSO_WORDS: Final = frozenset({"ARS", "CAD", "COP", "PHP", "RON", "RUB", "TRY"})
 _BEFORE_UNIT: Final = frozenset({"(", "[", "in", "amount", "net", "total"})
 _SICK_PAY: Final = re.compile(  # Other statutory pay, such as SMP, may be listed before it.
@@ -39,10 +41,12 @@ _SICK_PAY: Final = re.compile(  # Other statutory pay, such as SMP, may be liste
 _AFTER_UNIT: Final = frozenset({")", "]", "", "cents"})
 
 
-def find_misfit(
+def find_heading_mismatch(
     source: Source, layout: Layout, column: str, amounts: Iterable[tuple[int, Currency]], currencies: Sequence[Currency]
 ) -> Fault | None:
-    """Return a fault for the first amount that fits no heading of its column. An amount is its line and its currency.
+    """Return a fault for the first amount whose currency or unit contradicts the heading of `column`, or None.
+
+    `amounts` has the line and the currency of each amount. `currencies` are all those of the bank.
 
     In JSON, a column may have several headings.
     """
@@ -54,14 +58,16 @@ def find_misfit(
     for line, currency in amounts if headings else ():
         if currency not in checked:
             checked.add(currency)
-            misfits = [misfit_of(heading, source, layout, currency, codes) for heading in headings]
+            misfits = [heading_mismatch(heading, source, layout, currency, codes) for heading in headings]
             if all(misfits):
                 return Fault(line, f"{column}: the heading {headings[0]!r} {misfits[0]}")
     return None
 
 
-def misfit_of(heading: str, source: Source, layout: Layout, currency: Currency, codes: Collection[str]) -> str | None:
-    """Return why amounts in this currency do not belong under the heading. `codes` are those of the bank."""
+def heading_mismatch(
+    heading: str, source: Source, layout: Layout, currency: Currency, codes: Collection[str]
+) -> str | None:
+    """Return why amounts in `currency` do not fit the heading, or None. `codes` are the bank's currency codes."""
     if (sign := other_currency(heading, currency, codes)) and not is_confirmed(currency, source):
         advice = "if the accounts and the amounts are right, correct the heading"
         advice += f", or {how_to_confirm(currency)}" if layout.takes_total else ""
@@ -83,7 +89,7 @@ def how_to_confirm(currency: Currency) -> str:
 def other_currency(heading: str, currency: Currency, codes: Collection[str]) -> str | None:
     """Return the sign or the code of a currency that the heading names, unless it also names this one."""
     signs = [*named_currencies(heading, codes)]
-    if not currency.code:  # It may be any currency, except the other ones of the bank.
+    if not currency.code:  # An unnamed default currency may be any currency, except the bank's other ones.
         signs = signs if all(sign in codes for sign in signs) else []
     # A custom currency may use $, and a code such as EURC may use the sign of EUR.
     elif not is_known_sign(currency.code):
@@ -111,7 +117,7 @@ def says_minor_units(heading: str) -> bool:
 
 def named_currencies(heading: str, codes: Collection[str]) -> Iterator[str]:
     """Yield the sign or the code of each currency that a heading names."""
-    words = ["", *words_of(heading), ""]
+    words = ["", *words_of(heading), ""]  # The padding gives the first and the last word two neighbours.
     for before, word, after in zip(words, words[1:], words[2:], strict=False):
         code = word.upper()
         is_last = after.lower() in _AFTER_UNIT

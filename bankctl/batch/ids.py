@@ -48,26 +48,30 @@ def requests_for(
     ledger: Ledger,
     id_prefix: str = "",
 ) -> list[TransferRequest]:
-    """One request for each payment, in order. A leg has the id of its transaction.
+    """Return one request for each payment, in order. A leg has the id of its transaction.
+
+    `accounts` is the result of `find_accounts`. `content` has the bytes of the file, from which release 0.1.0 computed
+    its ids. `run` is the name given with --run or --batch-id.
 
     Raises:
       BatchInvalid: the file was sent before in another form.
       BankError: the ledger could not be asked.
     """
-    in_0_2_0 = older_versions.payments_in_0_2_0(payments)
+    in_0_2_0 = older_versions.payments_in_0_2_0(payments)  # Ids are always hashed from the values as 0.2.0 parsed them.
     computed = choose_ids(payments, in_0_2_0, run, ledger, id_prefix)
     # A named run is meant to pay the file again, so the ids of 0.1.0 do not count then.
     old_prefix = None if run else older_versions.prefix_on_record(payments, content, ledger)
+    # The older spelling of ids in the column `reverses`.
     originals = older_versions.originals_in_0_2_0(payments, ledger)
 
     requests: list[TransferRequest] = []
-    for place, payment in enumerate(payments):
+    for position, payment in enumerate(payments):
         if payment.tx_id:
             tx_id = payment.tx_id
         elif old_prefix:
             tx_id = f"{old_prefix}-{payment.number}"
         else:
-            tx_id = computed[place]
+            tx_id = computed[position]
         optional = payment.optional
         if payment.reverses in originals:
             optional = {**optional, "reverses": originals[payment.reverses]}
@@ -77,9 +81,9 @@ def requests_for(
     # would be paid again, or get an id conflict.
     recorded = older_versions.recorded_under_old_ids(payments, requests, ledger, has_old_prefix=bool(old_prefix))
     recorded |= older_versions.recorded_with_space(in_0_2_0, ledger)
-    for place, transfer in recorded.items():
-        new_id = payments[place].tx_id or computed[place]
-        requests[place] = older_versions.repeat(payments[place], requests[place], transfer, new_id)
+    for position, transfer in recorded.items():
+        new_id = payments[position].tx_id or computed[position]
+        requests[position] = older_versions.repeat(payments[position], requests[position], transfer, new_id)
     return requests
 
 
@@ -91,13 +95,13 @@ def literal_names(payments: Sequence[Payment], ledger: Ledger) -> Collection[str
     """
     tidied = {name.typed: name.tidied for payment in payments for name in changed_names(payment)}
     literal = ledger.accounts(tidied)
-    twins = ledger.accounts({tidied[typed] for typed in literal})
-    if not twins:
+    existing_tidied = ledger.accounts({tidied[typed] for typed in literal})
+    if not existing_tidied:
         return literal
     faults: list[Fault] = []
     for payment in payments:
         for name in changed_names(payment):
-            if name.typed in literal and name.tidied in twins:
+            if name.typed in literal and name.tidied in existing_tidied:
                 message = f"{name.typed!r} and {name.tidied!r} are two accounts (pay this row with bankctl transfer)"
                 faults.append(Fault(payment.line, f"{name.column}: {message}"))
     if faults:
@@ -106,13 +110,15 @@ def literal_names(payments: Sequence[Payment], ledger: Ledger) -> Collection[str
 
 
 class Name(NamedTuple):
+    """An account name in a column of the file: exactly as typed, and with its spaces and Unicode normalized."""
+
     column: str
     typed: str
     tidied: str
 
 
 def changed_names(payment: Payment) -> list[Name]:
-    """Return the accounts of a payment that `tidy` changed."""
+    """Return the account names of a payment that normalization changed, as from " bob" to "bob"."""
     if payment.typed is None:
         return []
     source = Name("from", payment.typed.source, payment.source)

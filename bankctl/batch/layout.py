@@ -1,4 +1,8 @@
-"""Column layouts of input files, the user's mapping of headings, and the errors in a file. This module does no I/O."""
+"""Column layouts of input files, the user's mapping of headings, and the errors in a file. This module does no I/O.
+
+The file readers of `batch`, `account import` and `reconcile` share these types. A "heading" is a column name as the
+file spells it, such as `Tx ID`. Its "key" is the normalized form, `tx_id`, which --column may map to another name.
+"""
 
 import re
 from collections.abc import Collection, Mapping, Sequence
@@ -14,6 +18,7 @@ Cells = Sequence[object]  # what a row holds of each column of its layout, as it
 _ID_HEADING: Final = re.compile(r"(?:(?:client_?tx|tx|txn|trans[a-z]*|payment|payout|end_?to_?end)_?)?(?:id|uuid)")
 _DAY_HEADING: Final = re.compile(r"(?:\A|_)(?:date|day|valuta)(?:\Z|_)|datum")
 
+# The label of a total row, in several languages.
 TOTAL: Final = re.compile(r"(?:grand |sub)?(?:totals?|sum|summe|gesamt|somme|suma|totaal|totale)\b:?", re.IGNORECASE)
 # This advice omits the sum on purpose. A total copied from our own output would confirm nothing.
 CONFIRM_TOTAL: Final = "if the file is right, add --expect-total with the sum from your own records"
@@ -22,12 +27,14 @@ TOTAL_ADVICE: Final = "is the total of the other rows (delete this row)"
 
 @attrs.frozen
 class Fault:
+    """An error in a file: its line number, from 1 on, and the message for the user."""
+
     line: int
     sentence: str
 
 
 class BatchInvalid(Exception):
-    """The file cannot be sent. Nothing has happened yet. A `warning` is about correcting the file.
+    """The file has errors, and nothing was sent. A caller may set `warning` to advice on correcting it safely.
 
     `readable` has the rows that parsed without an error. They may be looked up in the ledger, but must not be sent.
     """
@@ -53,9 +60,9 @@ class Layout:
     is_foreign: bool = False
     takes_total: bool = False  # Its command has --expect-total.
 
-    def suspicion(self, sentence: str) -> str:
+    def suspicion(self, message: str) -> str:
         """Return the message of a heuristic check. Advise --expect-total as the override, if the command has it."""
-        return f"{sentence}; {CONFIRM_TOTAL}" if self.takes_total else sentence
+        return f"{message}; {CONFIRM_TOTAL}" if self.takes_total else message
 
 
 @attrs.frozen
@@ -82,11 +89,11 @@ class Naming:
         return [column for column in layout.required if column not in keys and column not in self.supplied]
 
 
-AS_NAMED: Final = Naming()
+AS_NAMED: Final = Naming()  # no flag renames, ignores or supplies a column
 
 
 def find_unknown_columns(keys: Sequence[str], layout: Layout, ignored: Collection[str]) -> str | None:
-    """Return what is wrong with these names of columns.
+    """Return an error message if a column is unknown or appears twice, and otherwise None.
 
     A file without its ids pays all rows again once it is edited. So never advise dropping a column that may hold ids.
     """

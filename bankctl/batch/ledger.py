@@ -1,4 +1,7 @@
-"""The ledger lookups that a batch needs before it sends anything, and the request that it builds for a payment."""
+"""The ledger lookups that a batch needs before it sends anything, and the request that it builds for a payment.
+
+The protocols let the modules that choose ids run without a client. `bankctl.ledger.lookups.Lookups` implements them.
+"""
 
 from collections.abc import Collection, Mapping
 from typing import Protocol
@@ -22,7 +25,11 @@ class Ledger(Records, Protocol):
 
 @attrs.frozen
 class EitherPrefix:
-    """Finds a computed id whether it was recorded with the id prefix or without. Its keys have no prefix."""
+    """Wraps `Records` so that an id is found whether it was recorded with the --id-prefix or without it.
+
+    A file may have been sent before its sender had a prefix, and must still be recognized. Callers pass ids without the
+    prefix, and the result uses those ids as its keys.
+    """
 
     _ledger: Records
     _id_prefix: str
@@ -44,4 +51,5 @@ def request_of(payment: Payment, accounts: tuple[str, str], tx_id: str, optional
 
 
 def written_values(holder: Transfer | TransferRequest) -> Values:
+    """Return the non-empty optional fields that are sent as a file has them, such as the memo, by column name."""
     return {column.name: value for column in AS_WRITTEN if (value := getattr(holder, column.name))}

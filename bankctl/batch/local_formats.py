@@ -4,6 +4,8 @@ Such a cell is now an error. But if an older bankctl has sent its row, correctin
 example, a date in the column tx_id was sent as the id "46357". So the conversion to CSV keeps the plain number, which
 keeps all ids the same. If every affected row is already recorded, the file is sent as before, and those rows move
 nothing. Otherwise the file is refused.
+
+In the functions below, `faults` has one error for each line with such a cell.
 """
 
 from collections.abc import Collection, Sequence
@@ -11,7 +13,7 @@ from collections.abc import Collection, Sequence
 from bankctl.batch.computed_ids import needs_ids
 from bankctl.batch.layout import BatchInvalid, Fault
 from bankctl.batch.ledger import EitherPrefix, Records
-from bankctl.batch.older_versions import AccountRow, Warn, payments_in_0_2_0, recorded_by_place
+from bankctl.batch.older_versions import AccountRow, Warn, payments_in_0_2_0, recorded_by_position
 from bankctl.batch.payment import Payment
 from bankctl.batch.sent_before import SENT_BEFORE, find_spelling
 from bankctl.ledger.lookups import Lookups
@@ -20,19 +22,22 @@ from bankctl.ledger.lookups import Lookups
 def check_payment_formats(
     faults: Sequence[Fault], payments: Sequence[Payment], run: str | None, ledger: Records, id_prefix: str, warn: Warn
 ) -> None:
-    """Raise BatchInvalid, unless all payments with these faults are on record."""
+    """Raise BatchInvalid, unless the ledger has recorded every payment in the lines of `faults`.
+
+    A row is looked up by its own `tx_id`, or else by the id that is computed from the file and the batch name `run`.
+    """
     lines = {fault.line for fault in faults}
-    places = [place for place, row in enumerate(payments) if row.line in lines]
-    own_ids = {place: payments[place].row_id for place in places if payments[place].tx_id}
-    recorded = recorded_by_place(own_ids, ledger)
-    is_begun = False
+    positions = [position for position, row in enumerate(payments) if row.line in lines]
+    own_ids = {position: payments[position].row_id for position in positions if payments[position].tx_id}
+    recorded = recorded_by_position(own_ids, ledger)
+    was_started = False
     if needs_ids(payments):
         records = EitherPrefix(ledger, id_prefix)
         computed = find_spelling(payments, payments_in_0_2_0(payments), run, records).ids
-        computed_ids = {place: computed.of_row(place) for place in places if place not in own_ids}
-        recorded |= recorded_by_place(computed_ids, records)
-        is_begun = computed.is_begun(records)
-    _refuse_unsent(faults, {payments[place].line for place in recorded}, SENT_BEFORE if is_begun else "", warn)
+        computed_ids = {position: computed.of_row(position) for position in positions if position not in own_ids}
+        recorded |= recorded_by_position(computed_ids, records)
+        was_started = computed.was_started(records)
+    _refuse_unsent(faults, {payments[position].line for position in recorded}, SENT_BEFORE if was_started else "", warn)
 
 
 def check_account_formats(faults: Sequence[Fault], rows: Sequence[AccountRow], ledger: Lookups, warn: Warn) -> None:
@@ -43,6 +48,7 @@ def check_account_formats(faults: Sequence[Fault], rows: Sequence[AccountRow], l
 
 
 def _refuse_unsent(faults: Sequence[Fault], sent_lines: Collection[int], caution: str, warn: Warn) -> None:
+    """Raise BatchInvalid for the faults outside `sent_lines`, or else only warn. `caution` is added to either."""
     if unsent := [fault for fault in faults if fault.line not in sent_lines]:
         error = BatchInvalid(unsent)
         error.warning = caution

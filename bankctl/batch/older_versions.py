@@ -1,18 +1,19 @@
 """Recognise what older versions of bankctl have sent, so it is not paid again. The only I/O is to ask the ledger.
 
 A *reading* is the way one version parses the cells of a file. The same row can have different ids in two readings. A
-*place* is the index of a row in the list of payments.
+*position* is the index of a row in the list of payments. An id is *on record* if the ledger has an outcome for it, even
+a refusal. `tidy` normalizes the spaces and the Unicode of a cell, and `Payment.typed` has the ids before that step.
 
 Versions 0.1.0 and 0.2.0 had no transactions, so legs are never looked up under their ids.
 
 Version 0.1.0 made ids from the bytes of the file, and took account names and ids with the spaces around them. What it
 recorded still counts:
-- Its id of the first row without one shows whether it sent this same file. It sent rows in order, a thousand in one
-  request, so that row was decided before any later one, even if it was refused. If it is on record, the whole file goes
-  out under the old ids, and the ledger prevents a second payment.
+- To find out whether 0.1.0 sent this file, look up the id that it would give to the first row without a `tx_id`. That
+  version sent rows in order, a thousand in one request, so that row was decided before any later one, even if it was
+  refused. If that id is on record, the whole file goes out under the old ids, and the ledger prevents a second payment.
 - An id that `tidy` changed is looked up as it was typed. If it is on record, the row is resent as it was recorded.
-- An id without spaces may have been recorded with one in front, which was removed from the file since. The program that
-  wrote the file put it into every row or into none, so the first and the last id show whether to ask for the others.
+- The id "a1" may have been recorded as " a1", if the space was removed from the file since. The program that wrote the
+  file put the space into every row or into none, so the first and the last id show whether to ask for the others.
 - A row that was refused because there is no account " bob" is sent to "bob" under a new id: a refused id never pays.
 
 Two cases are not recognised: a file without ids that 0.1.0 sent and that was saved in another form since, and ids that
@@ -26,8 +27,8 @@ The first builds of 0.2.0 kept the apostrophe of `'@ann`, and tidied the account
   recorded.
 
 Version 0.3.0 left the escapes in the texts of a workbook, so it read the id "a" with a line end as "a_x000D_". Names
-with `0_3_0` mean that reading (`source.versions`). It counts only where it is on record, so a new workbook has the
-ids of its CSV:
+with `0_3_0` mean that reading (`source.versions`). That reading is used only for rows that were sent in it, so a new
+workbook gets the same ids as its rows in CSV:
 - One escape changes the computed ids of all rows. So a file that was begun under those ids is read the old way to its
   end.
 - In any other file, each row that is on record in the reading of 0.3.0 goes out as it was recorded.
@@ -100,8 +101,8 @@ def prefix_on_record(payments: Sequence[Payment], content: bytes, ledger: Ledger
     if first_without_id is None:
         return None
     prefix = f"batch-{sha256(content).hexdigest()[:HASH_DIGITS]}"
-    is_begun = ledger.transfers([f"{prefix}-{first_without_id.number}"])
-    return prefix if is_begun else None
+    was_started = ledger.transfers([f"{prefix}-{first_without_id.number}"])
+    return prefix if was_started else None
 
 
 def typed_id(payment: Payment) -> str:
@@ -124,46 +125,52 @@ def old_ids_of(payment: Payment, request: TransferRequest, *, has_old_prefix: bo
 def recorded_under_old_ids(
     payments: Sequence[Payment], requests: Sequence[TransferRequest], ledger: Ledger, *, has_old_prefix: bool
 ) -> dict[int, Transfer]:
-    """Return, by place, the recorded transfer of each row that has an old id on record."""
+    """Return, by position, the recorded transfer of each row that has an old id on record."""
     old_ids: dict[int, list[str]] = {}
-    for place, payment in enumerate(payments):
+    for position, payment in enumerate(payments):
         if payment.in_0_2_0 is not None or payment.typed is not None:
-            old_ids[place] = old_ids_of(payment, requests[place], has_old_prefix=has_old_prefix)
+            old_ids[position] = old_ids_of(payment, requests[position], has_old_prefix=has_old_prefix)
     recorded = dict(ledger.transfers({tx_id for ids in old_ids.values() for tx_id in ids}))
-    sent = [place for place, ids in old_ids.items() if any(tx_id in recorded for tx_id in ids)]
+    sent = [position for position, ids in old_ids.items() if any(tx_id in recorded for tx_id in ids)]
 
     # Several ids of a row can be on record, also its present one: each version may have sent the row again after a
     # refusal, or an id may belong to another transfer. The newest id whose transfer matches the payment wins.
-    present_ids = {payments[place].tx_id for place in sent}
+    present_ids = {payments[position].tx_id for position in sent}
     recorded |= ledger.transfers(present_ids - recorded.keys())
     found: dict[int, Transfer] = {}
-    for place in sent:
-        payment, request = payments[place], requests[place]
-        newest_first = [recorded[tx_id] for tx_id in (payment.tx_id, *old_ids[place]) if tx_id in recorded]
+    for position in sent:
+        payment, request = payments[position], requests[position]
+        newest_first = [recorded[tx_id] for tx_id in (payment.tx_id, *old_ids[position]) if tx_id in recorded]
         matching = [transfer for transfer in newest_first if is_same_payment(payment, request, transfer)]
-        found[place] = matching[0] if matching else newest_first[0]
+        found[position] = matching[0] if matching else newest_first[0]
     return found
 
 
 def recorded_with_space(payments: Sequence[Payment], ledger: Ledger) -> dict[int, Transfer]:
-    """Return, by place, the transfers that are on record only under a payment's id with a space in front.
+    """Return, by position, the transfers that are on record only under a payment's id with a space in front.
 
     0.1.0 sent the id " a1" as it was. Without this step, the row would be paid again once the file has lost the space.
     """
-    # An id that `tidy` changed was asked for as it was typed.
-    places = [place for place, row in enumerate(payments) if row.tx_id and not row.legs and typed_id(row) == row.tx_id]
-    if not places:
+    # Skip the ids that `tidy` changed, because `recorded_under_old_ids` looks them up as they were typed.
+    positions = [
+        position for position, row in enumerate(payments) if row.tx_id and not row.legs and typed_id(row) == row.tx_id
+    ]
+    if not positions:
         return {}
 
-    def spaced_id(place: int) -> str:
-        return f" {payments[place].tx_id}"
+    def spaced_id(position: int) -> str:
+        return f" {payments[position].tx_id}"
 
-    if not ledger.transfers({spaced_id(places[0]), spaced_id(places[-1])}):  # This saves a lookup for each row.
+    if not ledger.transfers({spaced_id(positions[0]), spaced_id(positions[-1])}):  # This saves a lookup for each row.
         return {}
-    recorded = ledger.transfers([spaced_id(place) for place in places])
-    with_space = [place for place in places if spaced_id(place) in recorded]
-    without_space = ledger.transfers([payments[place].tx_id for place in with_space])
-    return {place: recorded[spaced_id(place)] for place in with_space if payments[place].tx_id not in without_space}
+    recorded = ledger.transfers([spaced_id(position) for position in positions])
+    with_space = [position for position in positions if spaced_id(position) in recorded]
+    without_space = ledger.transfers([payments[position].tx_id for position in with_space])
+    return {
+        position: recorded[spaced_id(position)]
+        for position in with_space
+        if payments[position].tx_id not in without_space
+    }
 
 
 def repeat(payment: Payment, request: TransferRequest, recorded: Transfer, new_id: str) -> TransferRequest:
@@ -233,8 +240,8 @@ def accounts_in_0_2_0(payments: Sequence[Payment], ledger: Ledger) -> Mapping[st
     # build has begun this copy. Otherwise the money of " bob" could reach a stranger called "bob".
     renamed = {name: names_in_0_2_0[name] for name in missing if names_in_0_2_0[name] not in first_rows}
     first_id = (payments[0].in_0_2_0 or payments[0]).row_id
-    is_begun = bool(renamed and ledger.transfers([first_id]))
-    stand_ins = ledger.accounts(set(renamed.values())) if is_begun else ()
+    was_started = bool(renamed and ledger.transfers([first_id]))
+    stand_ins = ledger.accounts(set(renamed.values())) if was_started else ()
 
     faults: list[Fault] = []
     for name in missing:
@@ -295,7 +302,7 @@ def choose_payments_reading(
     computed = find_spelling(old, payments_in_0_2_0(old), run, records).ids if needs_ids(old) else None
 
     # If both readings have the same ids, as with an escape in a label, the ids do not show which one was sent.
-    if computed is not None and computed.is_begun(records) and have_other_ids(old, present):
+    if computed is not None and computed.was_started(records) and have_other_ids(old, present):
         try:
             return with_lines_of_0_3_0(readings, readings.rows_in_0_3_0, warn)
         except BatchInvalid as error:  # The advice is to delete the total row, which gives all rows new ids.
@@ -304,14 +311,14 @@ def choose_payments_reading(
 
     # Otherwise each transfer and each transaction is looked up on its own.
     steps = changed_steps(old, {row.line: row for row in present})
-    places = [place for step in steps for place in step.places]
-    own_ids = {place: old[place].row_id for place in places if old[place].tx_id}
-    recorded = recorded_by_place(own_ids, ledger)
+    positions = [position for step in steps for position in step.positions]
+    own_ids = {position: old[position].row_id for position in positions if old[position].tx_id}
+    recorded = recorded_by_position(own_ids, ledger)
     if computed is not None:
-        computed_ids = {place: computed.of_row(place) for place in places if place not in own_ids}
-        recorded |= recorded_by_place(computed_ids, records)
+        computed_ids = {position: computed.of_row(position) for position in positions if position not in own_ids}
+        recorded |= recorded_by_position(computed_ids, records)
     sent = [step for step in steps if was_sent_by_0_3_0(step, old, recorded)]
-    lines = [old[place].line for step in sent for place in step.places]
+    lines = [old[position].line for step in sent for position in step.positions]
     return with_lines_of_0_3_0(readings, lines, warn)
 
 
@@ -323,8 +330,8 @@ def have_other_ids(old: Sequence[Payment], present: Sequence[Payment]) -> bool:
 class ChangedStep:
     """A transfer or a transaction as 0.3.0 read it, which the present reading sends differently or not at all."""
 
-    places: Sequence[int]
-    keeps_its_id: bool
+    positions: Sequence[int]
+    keeps_its_id: bool  # both readings give its rows the same ids
 
 
 def changed_steps(old: Sequence[Payment], present: Mapping[int, Payment]) -> list[ChangedStep]:
@@ -333,13 +340,13 @@ def changed_steps(old: Sequence[Payment], present: Mapping[int, Payment]) -> lis
     `present` has today's rows by line. A transaction is compared as a whole, because legs in two readings could come
     apart.
     """
-    single = [[place] for place, row in enumerate(old) if not row.transaction]
+    single = [[position] for position, row in enumerate(old) if not row.transaction]
     steps: list[ChangedStep] = []
-    for places in (*single, *groups_of(old).values()):
-        pairs = [(old[place], present.get(old[place].line)) for place in places]
+    for positions in (*single, *groups_of(old).values()):
+        pairs = [(old[position], present.get(old[position].line)) for position in positions]
         if any(now is None or sent_values(now) != sent_values(then) for then, now in pairs):
             keeps_its_id = all(now is not None and now.row_id == then.row_id for then, now in pairs)
-            steps.append(ChangedStep(places, keeps_its_id))
+            steps.append(ChangedStep(positions, keeps_its_id))
     return steps
 
 
@@ -347,20 +354,22 @@ def sent_values(row: Payment) -> tuple[object, ...]:
     return row.row_id, row.source, row.target, row.optional, row.labels, row.legs
 
 
-def recorded_by_place(tx_ids: Mapping[int, str], ledger: Records) -> dict[int, Transfer]:
+def recorded_by_position(tx_ids: Mapping[int, str], ledger: Records) -> dict[int, Transfer]:
+    """Look up ids that are keyed by row position, and return the recorded transfers under the same keys."""
     recorded = ledger.transfers(set(tx_ids.values()))
-    return {place: recorded[tx_id] for place, tx_id in tx_ids.items() if tx_id in recorded}
+    return {position: recorded[tx_id] for position, tx_id in tx_ids.items() if tx_id in recorded}
 
 
 def was_sent_by_0_3_0(step: ChangedStep, old: Sequence[Payment], recorded: Mapping[int, Transfer]) -> bool:
     if not step.keeps_its_id:
         # Under its present id it would be paid again. If it was edited since, the ledger reports the conflict.
-        return any(place in recorded for place in step.places)
+        return any(position in recorded for position in step.positions)
     # Either reading may be on record under this id, and the other one would get a conflict.
-    return all(place in recorded and has_texts_of(recorded[place], old[place]) for place in step.places)
+    return all(position in recorded and has_texts_of(recorded[position], old[position]) for position in step.positions)
 
 
 def has_texts_of(recorded: Transfer, row: Payment) -> bool:
+    """Return whether a recorded transfer has the row's accounts, optional fields and labels."""
     has_accounts = (tidy(recorded.source), tidy(recorded.target)) == (tidy(row.source), tidy(row.target))
     return has_accounts and written_values(recorded) == row.optional and pack_labels(recorded.labels) == row.labels
 

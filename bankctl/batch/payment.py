@@ -1,8 +1,8 @@
 """One payment of a batch file, and its validation. This module does no I/O.
 
-The ledger compares ids byte by byte, so an account may really be called " bob". If `tidy` changed a value, the payment
-therefore also keeps it as it was typed. Before anything is sent, `ids` asks the ledger whether the account or the id
-exists as typed.
+The ledger compares ids byte by byte, so an account may really be called " bob". The parser normalizes spaces and
+Unicode, so a payment also keeps its ids as they were typed. Before anything is sent, ids.py asks the ledger whether the
+account or the id exists as typed.
 """
 
 from collections.abc import Mapping
@@ -21,12 +21,13 @@ REQUIRED: Final = ("from", "to", "amount")
 AS_WRITTEN: Final = tuple(column for column in OPTIONAL if column.kind is not Kind.CODE)  # sent as the file has them
 DETAILS: Final = ("currency", "value_date", "labels", "transaction")
 COLUMNS: Final = (*REQUIRED, "tx_id", *(column.name for column in AS_WRITTEN), *DETAILS)
-FIRST_DETAIL: Final = len(COLUMNS) - len(DETAILS)
+FIRST_DETAIL: Final = len(COLUMNS) - len(DETAILS)  # the position in COLUMNS at which DETAILS begin
 PAYMENTS: Final = Layout(COLUMNS, REQUIRED, ("amount",), "a payment", takes_total=True)
 # What `bankctl export`, `watch` and `history` write besides: the outcome of each row, and the fields of legs.
 RECORD_ONLY: Final = ("status", "change", "position", "time", "balance", "index", "available", "missing")
 # What the rows of the JSON API have besides.
 OF_THE_API: Final = ("ok", "source", "target", "parts", "total", "error", "repeated", "reversed", "reversals")
+# The layout of a file that was exported from a bank. PAYMENTS is the layout of a file that a user wrote.
 RECORDED: Final = Layout(
     (
         *COLUMNS,
@@ -56,7 +57,7 @@ class Typed:
 
 @attrs.define
 class Payment:
-    """A row that can be sent. `typed` and `in_0_2_0` are set where they differ from the values here.
+    """One parsed row of a payment file.
 
     A decimal amount is taken to be in the default currency, until `currencies` sets the real one and corrects `amount`.
     Apart from that, only `recorded.check_expired`, `copying` and `other_order` change a payment that has been read.
@@ -69,25 +70,28 @@ class Payment:
     amount: int  # in minor units of `currency`
     id_amount: int | str  # the amount as it is hashed for computed ids
     tx_id: str  # empty if the file names none; a leg has the id of its transaction
-    typed: Typed | None
-    optional: Values = NO_VALUES  # of the columns AS_WRITTEN
+    typed: Typed | None  # the ids before normalization, or None if it changed nothing
+    optional: Values = NO_VALUES  # the values in the AS_WRITTEN columns, such as the memo
     is_recorded: bool = False  # the row is a transfer that a bank has made, as `bankctl export` writes it
-    written: Written | None = None  # a decimal amount that is more than digits with at most two decimals
-    named_currency: str = ""
-    value_date: str = ""
+    # The parsed cell of an amount such as €1,250.00; None for a plain 12.50, or minor units.
+    written: Written | None = None
+    named_currency: str = ""  # the code in the row's column `currency`, if any
+    value_date: str = ""  # as in 2026-11-30, or "" for none
     labels: str = ""  # packed (`core.labels`)
     transaction: str = ""  # the value that groups it with other rows
     leg: int = 0  # its place in a transaction of several legs, from 1 on; otherwise 0
-    legs: int = 0
-    named_exponent: int | None = None
-    doubt: str = ""  # a possible misreading, which is reported as a fault unless the currency has two decimals
+    legs: int = 0  # the number of legs of that transaction; otherwise 0
+    named_exponent: int | None = None  # the number of decimals that an exported row states
+    # An error message if a comma may have split an amount such as 1,630 into two cells. It is reported only if the
+    # currency turns out not to have two decimals.
+    doubt: str = ""
     currency: Currency = DEFAULT_CURRENCY
     is_capture: bool = False  # the ledger recorded it as a capture
     time: str = ""  # when the ledger recorded it, as the file has it
     was_forced: bool = False  # the ledger recorded it, or the hold that it captures, as forced
     is_forced: bool = False  # it is sent with `force`
     swapped_date: str = ""  # the value date as the other --date-order reads it
-    in_0_2_0: "Payment | None" = None  # the same row as early builds of 0.2.0 read it (`older_versions`)
+    in_0_2_0: "Payment | None" = None  # the row as early builds of 0.2.0 parsed it (`older_versions`), if that differs
 
     @property
     def row_id(self) -> str:

@@ -1,10 +1,13 @@
-"""Read a file of payments. This module does no I/O.
+"""Parse the file of `bankctl batch` into payments. The entry point is `read_batch`. This module does no I/O.
 
 Every row is checked before anything is sent, and every fault is reported with its line and column.
 
 A CSV file names its columns (`payment.COLUMNS`), and has decimal amounts, as people write them. JSON lines hold objects
 with the same keys, and amounts in minor units, as programs write them. What depends on the currency of an account is
 checked later, in `currencies`.
+
+A "recorded" file is one that bankctl exported from a bank. Only its rows that moved money become payments. In every
+file, a row's `cells` have the order of COLUMNS: from, to, amount, tx_id, and then the optional columns.
 
 Invariant: a file that was saved again in another encoding, with other separators or with spaces gives the same
 payments, or a fault. A value that has two possible meanings is a fault.
@@ -84,8 +87,8 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
     source = table.source
     ignored = table.source.naming.ignored
     is_recorded = has_records(table)
-    deciding = (*REQUIRED, "tx_id", "status") if is_recorded else (*REQUIRED, "tx_id")
-    if needed := next((name for name in ignored if name in deciding), None):
+    essential_columns = (*REQUIRED, "tx_id", "status") if is_recorded else (*REQUIRED, "tx_id")
+    if needed := next((name for name in ignored if name in essential_columns), None):
         advice = "leave it out of --ignore; to pay otherwise, write another file"
         raise BatchInvalid([Fault(1, f"{needed}: decides what is paid, so it cannot be ignored ({advice})")])
     layout = RECORDED if is_recorded else PAYMENTS
@@ -99,8 +102,8 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
     skipped = {name for name in COLUMNS if name in ignored}
     payments: list[Payment] = []
     faults: list[Fault] = []
-    unpaid_ids: set[str] = set()
-    forced_holds: set[str] = set()
+    unpaid_ids: set[str] = set()  # of the exported rows that moved no money
+    forced_holds: set[str] = set()  # The captures of these holds count as forced, too.
     for line, cells in table.records(layout):
         try:
             if isinstance(cells, ValueError):
@@ -136,6 +139,7 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
     faults += [total, *check(payments[:-1])] if total else check(payments)
     if faults:
         raise BatchInvalid(sorted([*faults, *likely_faults(payments)], key=lambda fault: fault.line), payments)
+    # Whether `firm,ann,1,630` is an error depends on the currency, so the message is stored for `currencies`.
     is_suspect = source.is_csv and not source.expected_totals
     if is_suspect and (doubt := find_split_thousands(table.text, layout, source.naming)):
         return [attrs.evolve(row, doubt=doubt[row.line]) if row.line in doubt else row for row in payments]
@@ -170,7 +174,7 @@ def find_total(payments: Sequence[Payment], source: Source) -> Fault | None:
     """Return a fault if the last row is the sum of the others."""
     if len(payments) < 2:
         return None
-    has_payer = "from" in source.naming.supplied
+    has_payer = "from" in source.naming.supplied  # --from gives every row a payer, even a total row.
     message = f"amount: {TOTAL_ADVICE}"
     last = payments[-1]
     is_label = TOTAL.match if has_payer else TOTAL.fullmatch
@@ -182,6 +186,7 @@ def find_total(payments: Sequence[Payment], source: Source) -> Fault | None:
             return None
         if any(row.source != last.source or row.target == last.target for row in rows):
             return None
+    # A row that equals the sum of all other rows is half of the total.
     is_sum = last.amount * 2 == sum(row.amount for row in payments)
     return Fault(last.line, message) if is_sum else None
 
@@ -218,12 +223,12 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: 
     """Parse one row as a payment. Raises ValueError if a cell has another type, or is not what its column says."""
     written_id = "" if cells[3] is None else cells[3]  # 0 and false are not "no id"
     source, target, tx_id = to_text("from", cells[0]), to_text("to", cells[1]), to_text("tx_id", written_id)
-    meant = (reading.account(source), reading.account(target), reading.value(tx_id))
+    normalized = (reading.account(source), reading.account(target), reading.value(tx_id))
     if reading.is_exact:  # bankctl wrote these names, so there is no typed variant to look up.
-        source, target = meant[:2]
+        source, target = normalized[:2]
     else:
-        require_value("tx_id", meant[2])
-    typed = None if meant == (source, target, tx_id) else Typed(source, target, tx_id)
+        require_value("tx_id", normalized[2])
+    typed = None if normalized == (source, target, tx_id) else Typed(source, target, tx_id)
     optional = {
         column.name: value
         for column, cell in zip(AS_WRITTEN, cells[4:FIRST_DETAIL], strict=True)
@@ -235,11 +240,11 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: 
     return Payment(
         number,
         line,
-        meant[0],
-        meant[1],
+        normalized[0],
+        normalized[1],
         amount,
         id_amount,
-        meant[2],
+        normalized[2],
         typed,
         optional,
         reading.is_exact,
@@ -273,6 +278,7 @@ def to_details(cells: Cells, reading: Reading) -> tuple[str, str, str, str]:
 
 
 def to_labels(cell: object, reading: Reading) -> str:
+    """Parse a cell of labels, and return them packed into one string. Raises ValueError."""
     if cell == "":
         return ""
     try:
@@ -323,6 +329,7 @@ def csv_amount(cell: object, amounts: Amounts) -> tuple[int, Written | None]:
             raise ValueError(f"{written.text} moves nothing")
     except ValueError as error:
         raise ValueError(f"amount: {error}") from None
+    # The amount is provisional. Clamp it, so that 0.001 passes validation until its currency is known.
     return min(max(written.units * 100 // 10**written.decimals, 1), BALANCE_MAX), written
 
 
@@ -341,11 +348,13 @@ def check(payments: Sequence[Payment]) -> Iterator[Fault]:
     """Yield a fault for each payment that the ledger would not accept, and for each id that names two payments."""
     for begin in range(0, len(payments), CHECKED_ROWS):
         rows = payments[begin : begin + CHECKED_ROWS]
-        ids, sources = [row.tx_id or "none" for row in rows], [row.source for row in rows]
+        # A row without an id gets a valid placeholder.
+        ids = [row.tx_id or "none" for row in rows]
+        sources = [row.source for row in rows]
         others = zip(*[(row.target, row.amount, row.optional) for row in rows], strict=True)
         # Validate the whole chunk at once, and look at single rows only if that fails.
         if not are_transfers_valid(ids, sources, *others):
-            yield from (Fault(row.line, sentence) for row in rows if (sentence := fault_of(row)))
+            yield from (Fault(row.line, message) for row in rows if (message := fault_of(row)))
     written = [payment.row_id for payment in payments if payment.tx_id]
     if len(set(written)) < len(written) or any(payment.legs for payment in payments):
         yield from repeated_ids(payments)
@@ -359,8 +368,8 @@ def repeated_ids(payments: Sequence[Payment]) -> Iterator[Fault]:
             first = owners.setdefault(tx_id, payment)
             is_shared = tx_id != payment.row_id and first.legs and first.transaction == payment.transaction
             if first is not payment and not is_shared:
-                place = f"payment {first.number}" if first.line == payment.line else f"line {first.line}"
+                location = f"payment {first.number}" if first.line == payment.line else f"line {first.line}"
                 is_copy = (first.source, first.target, first.amount) == (payment.source, payment.target, payment.amount)
                 advice = "which has the same payment (delete one)" if is_copy else "and each transfer needs its own"
-                yield Fault(payment.line, f"tx_id: {tx_id!r} is already the id of {place}, {advice}")
+                yield Fault(payment.line, f"tx_id: {tx_id!r} is already the id of {location}, {advice}")
                 break

@@ -1,6 +1,9 @@
 """Decide what a file sends: its transfers and transactions, with their currencies and ids, in the order of effect.
 
 A real batch and a dry run start from the same plan. The only I/O is to ask the ledger.
+
+A `Payment` is one parsed row, and its `TransferRequest` has the final account names and id. A `Step` is what takes
+effect atomically: one row, or all rows of a transaction. `run` is the name given with --run or --batch-id.
 """
 
 from collections.abc import Iterator, Sequence
@@ -51,15 +54,15 @@ class Step:
         return f"{self.tx_id}#{payment.leg}" if payment.leg else self.tx_id
 
     def transfer(self) -> TransferRequest:
-        """Return the only request. It has no value date and no labels."""
+        """Return the step as a plain transfer, which cannot carry a value date or labels. It must have one row."""
         [request] = self.requests
         return request
 
     def transaction(self) -> TransactionRequest:
         """Return the step as a transaction.
 
-        A recorded transaction may have had legs that moved no money. Each is replaced by a check that always passes, so
-        that the other legs keep their ids. Reversals refer to these ids.
+        A transaction from an export may have had legs that moved no money. Each is replaced by a check that always
+        passes, so that the other legs keep their ids. Reversals refer to these ids.
         """
         transfers = {
             payment.leg or 1: legs.transfer(
@@ -100,11 +103,11 @@ class Plan:
 
     @cached_property
     def step_count(self) -> int:
-        return len(self.payments) - sum(len(places) - 1 for places in groups_of(self.payments).values())
+        return len(self.payments) - sum(len(positions) - 1 for positions in groups_of(self.payments).values())
 
     @property
     def size(self) -> str:
-        """The numbers of rows and transactions, which begin a summary. The summary's other numbers count steps."""
+        """The start of a summary, such as "5 rows in 2 transactions". The summary's other numbers count steps."""
         rows, steps = len(self.payments), self.step_count
         in_transactions = "" if rows == steps else f" in {steps} transaction{'' if steps == 1 else 's'}"
         return tally.rows_in_words(rows) + in_transactions
@@ -112,22 +115,24 @@ class Plan:
     def steps(self) -> Iterator[Step]:
         """Yield the steps in the order of effect. A transaction is sent at the position of its first row."""
         groups = groups_of(self.payments)
-        for place, payment in enumerate(self.payments):
+        for position, payment in enumerate(self.payments):
             if not payment.transaction:
-                yield Step((payment,), (self.requests[place],))
-            elif places := groups.pop(payment.transaction, None):
-                yield Step([self.payments[one] for one in places], [self.requests[one] for one in places])
+                yield Step((payment,), (self.requests[position],))
+            elif positions := groups.pop(payment.transaction, None):
+                yield Step(
+                    [self.payments[member] for member in positions], [self.requests[member] for member in positions]
+                )
 
     def chunks(self) -> Iterator[list[Step]]:
         """Yield the steps that are sent together. They have at most CHUNK_ROWS legs."""
         chunk: list[Step] = []
-        room = tally.CHUNK_ROWS
+        legs_left = tally.CHUNK_ROWS
         for step in self.steps():
-            if step.legs > room:
+            if step.legs > legs_left:
                 yield chunk
-                chunk, room = [], tally.CHUNK_ROWS
+                chunk, legs_left = [], tally.CHUNK_ROWS
             chunk.append(step)
-            room -= step.legs
+            legs_left -= step.legs
         if chunk:
             yield chunk
 
@@ -146,7 +151,7 @@ def make_plan(payments: Sequence[Payment], source: Source, run: str | None, bank
         # An older bankctl did not check currencies, so it may have paid the other rows of this file. Correcting the
         # file would change their ids, so warn the user.
         with suppress(BankError):
-            if needs_ids(payments) and own_ids(payments, run).is_begun(EitherPrefix(bank, id_prefix)):
+            if needs_ids(payments) and own_ids(payments, run).was_started(EitherPrefix(bank, id_prefix)):
                 error.warning = SENT_BEFORE
         raise
     return Plan(payments, requests_for(payments, accounts, source.content, run, bank, id_prefix))
@@ -157,11 +162,12 @@ def unchecked_plan(payments: Sequence[Payment], run: str | None, id_prefix: str)
     ids = own_ids(payments, run)
     ids.begin_with(id_prefix)
     requests = [
-        request_of(row, (row.source, row.target), row.tx_id or ids[place], row.optional)
-        for place, row in enumerate(payments)
+        request_of(row, (row.source, row.target), row.tx_id or ids[position], row.optional)
+        for position, row in enumerate(payments)
     ]
     return Plan(payments, requests)
 
 
 def own_ids(payments: Sequence[Payment], run: str | None) -> Ids:
+    """Compute the ids from the file alone, without asking the ledger whether it was sent under other ids."""
     return Ids(payments_in_0_2_0(payments), run)

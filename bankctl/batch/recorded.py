@@ -1,11 +1,13 @@
 """Find the payments in a file that `bankctl export`, `watch` or `history` wrote. The only I/O is to ask the ledger.
 
+`bankctl batch` accepts such a file, to copy payments into another bank. A "record" is one of its rows.
+
 The payments are the transfers and captures that moved money. They keep their ids, so the bank that recorded them pays
 none again. A capture is sent as a transfer. Rows of other kinds are never paid, so no hold is placed.
 
 The legs of a transaction are paid as that transaction, and only if the file has a row for each of its legs. The history
 of one account, or an export that was cut short, may have only some. Each leg of a payment from several sources is sent
-with the amount that it moved, so the sources pay what they paid then, whatever they have now.
+with the amount that it moved, so each source pays its original share, regardless of its current balance.
 """
 
 import re
@@ -58,9 +60,11 @@ def record_of(cells: Cells, ignored: Collection[str] = ()) -> Record:
     Raises ValueError for a row of the API in which only one of the two names of an account was edited.
     """
     record = {name: cell for name, cell in zip(RECORDED.columns, cells, strict=True) if cell not in (None, "")}
-    for twin, column in (("source", "from"), ("target", "to")):
-        if twin in record and twin not in ignored and record[twin] != record.get(column):
-            raise ValueError(f"{twin}: differs from the column {column!r} (make them equal, or add --ignore {twin})")
+    for api_name, column in (("source", "from"), ("target", "to")):
+        if api_name in record and api_name not in ignored and record[api_name] != record.get(column):
+            raise ValueError(
+                f"{api_name}: differs from the column {column!r} (make them equal, or add --ignore {api_name})"
+            )
     return record
 
 
@@ -87,7 +91,11 @@ def has_force(record: Record) -> bool:
 def as_recorded(
     payment: Payment, record: Record, forced_holds: Collection[str], *, keeps_transactions: bool
 ) -> Payment:
-    """Return the payment with its time, its force, its exponent and its place in its transaction. Raises ValueError."""
+    """Add an exported row's time, `force` flag, exponent and leg number to its payment. Raises ValueError.
+
+    `forced_holds` has the ids of forced holds, whose captures count as forced. `keeps_transactions` is false with
+    --ignore transaction, which sends each leg as a transfer of its own.
+    """
     was_forced = has_force(record) or str(record.get("hold")) in forced_holds
     payment = attrs.evolve(payment, time=str(record.get("time", "")), was_forced=was_forced)
     if "exponent" in record:
@@ -114,11 +122,11 @@ def incomplete(payments: Sequence[Payment], unpaid_ids: set[str]) -> Iterator[Fa
     """Yield a fault for each transaction that lacks a leg. `unpaid_ids` are those of the rows of other kinds."""
     legs = [payment for payment in payments if payment.legs]
     present = unpaid_ids | {leg.row_id for leg in legs}
-    firsts: dict[str, Payment] = {}
+    first_legs: dict[str, Payment] = {}
     for leg in legs:
-        if (first := firsts.setdefault(leg.tx_id, leg)).legs != leg.legs:
+        if (first := first_legs.setdefault(leg.tx_id, leg)).legs != leg.legs:
             yield Fault(leg.line, f"legs: transaction {leg.tx_id!r} has {first.legs} in line {first.line}")
-    for tx_id, first in firsts.items():
+    for tx_id, first in first_legs.items():
         if absent := next((leg for leg in range(1, first.legs + 1) if f"{tx_id}#{leg}" not in present), None):
             yield Fault(
                 first.line,
@@ -144,25 +152,27 @@ def unpaid_rows(table: Table) -> Iterator[Fault]:
 
 
 def check_expired(payments: Sequence[Payment], ledger: Lookups, *, may_force: bool) -> None:
-    """Mark the recorded payments that must be forced, so that a copy of the bank accepts them from expired accounts.
+    """Handle exported payments from accounts whose money expires. `may_force` is the flag --force-expired.
 
-    Every payment from an account with a `spend_until` is marked, so a later run sends the same legs whatever the time
-    is. A reversal needs no force.
+    An account may have expired since it paid, and the new bank would then refuse the copy. With the flag, every payment
+    from an account with a `spend_until` is forced, so a later run sends the same legs whatever the time is. A reversal
+    needs no force.
 
     Raises:
       BatchInvalid: nothing may be forced, and the ledger would refuse a new payment because its source has expired.
       BankError: the ledger could not be asked.
     """
     debits = [row for row in payments if row.is_recorded and not row.reverses]
-    ending = ledger.ending({row.source for row in debits}) if debits else {}
-    debits = [row for row in debits if row.source in ending]
+    expiring = ledger.with_spend_until({row.source for row in debits}) if debits else {}
+    debits = [row for row in debits if row.source in expiring]
     if may_force:
         for row in debits:
             row.is_forced = True
         return
-    lasts = {row.source: row for row in debits if ending[row.source].expired}
-    recorded = ledger.transfers([row.row_id for row in lasts.values()])
-    if new := sorted([row for row in lasts.values() if row.row_id not in recorded], key=lambda row: row.line):
+    # Rows are sent in order. If an account's last payment is recorded, none of its payments is new.
+    last_debits = {row.source: row for row in debits if expiring[row.source].expired}
+    recorded = ledger.transfers([row.row_id for row in last_debits.values()])
+    if new := sorted([row for row in last_debits.values() if row.row_id not in recorded], key=lambda row: row.line):
         raise BatchInvalid([Fault(row.line, f"from: {row.source!r} has expired ({FORCE_EXPIRED})") for row in new])
 
 

@@ -3,6 +3,9 @@
 A refunded row keeps its id, so sending it again returns "already paid", with no sign of the refund. A sender who sees
 only that response would leave the payee unpaid. Refunds change the messages, but never what is sent, because a refund
 may be intended to stand.
+
+A "row" is a `Payment` from the file of `bankctl batch`. Its "record" is the `Transfer` that the ledger has under its
+id, in which `reversed` is the amount refunded so far. A `Step` is one row, or all rows of a transaction.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -95,11 +98,14 @@ class Refunds:
             parts.append(f"{_count(wholly, WHOLLY)} ({advice})")
         return "; ".join(parts)
 
-    def explain(self, sentence: str, advice: str, paid_rows: int) -> str:
-        """Add the summary to a sentence about all paid rows. `advice` is for those that are still paid, if any."""
+    def explain(self, message: str, advice: str, paid_rows: int) -> str:
+        """Extend a message about `paid_rows` rows that were paid before with the summary of their refunds.
+
+        `advice` is added, too, unless all those rows were wholly refunded.
+        """
         if sum(is_wholly_refunded(record) for _, record in self._rows.values()) < paid_rows:
-            sentence += f" ({advice})"
-        return f"{sentence}; {self.summary()}" if self._rows else sentence
+            message += f" ({advice})"
+        return f"{message}; {self.summary()}" if self._rows else message
 
     def warn(self) -> None:
         """Print the summary. The rows of CSV and JSON do not show refunds."""
@@ -119,7 +125,8 @@ def refund_words(record: Transfer) -> str:
 
 def count_still_paid(records: Collection[Transfer]) -> str:
     """Say how many of these payments are still paid, or return "" if none of them has a refund."""
-    wholly, refunded = sum(map(is_wholly_refunded, records)), sum(record.reversed > 0 for record in records)
+    wholly = sum(map(is_wholly_refunded, records))
+    refunded = sum(record.reversed > 0 for record in records)
     if not refunded:
         return ""
     in_part = f" ({refunded - wholly} {IN_PART})" if refunded > wholly else ""

@@ -1,6 +1,9 @@
 """Format the result of each row of a batch, as fields and as text, and sum the amounts by outcome.
 
 A transaction has one outcome, which is counted once. If it is refused, each of its rows names the row with the cause.
+
+`sender` and the dry run share this module. A `Step` is one transfer or one transaction of the file. A result is
+"repeated" if its id was recorded before this run, so that no money moved now.
 """
 
 from collections import Counter, defaultdict
@@ -25,7 +28,7 @@ from bankd.errors import BankError, IdConflict
 from bankd.types import Currency, Reason, TransferStatus
 
 _TEXTS: Final = frozenset({*BY_NAME, "value_date", "labels"})  # what a line shows after the id
-DAY_CHARS: Final = 10  # of a time in RFC 3339
+DAY_CHARS: Final = 10  # the length of the date at the start of an RFC 3339 time
 
 
 def _status_cell(status: str, row: Row) -> str:
@@ -47,6 +50,7 @@ FIRST_COLUMNS: Final = (
     Column("missing", TEXT),  # accounts that did not exist, with commas between
     *optional_columns(TEXT),
 )
+# The columns of later releases. They come last, because scripts read CSV columns by position.
 LATER_COLUMNS: Final = (
     *optional_columns(TEXT, later=True),
     *(one for one in leg_columns(TEXT) if one.key in ("reason", "transaction", "leg", "legs", "value_date", "labels")),
@@ -60,8 +64,8 @@ Result = Transfer | Transaction  # of a step
 
 
 def unanswered(step: Step, error: BankError) -> Result:
-    """Return the result of a step that has no recorded outcome."""
-    made = step.transaction()
+    """Build a result with the status UNKNOWN, for a step that was not sent or got no response."""
+    request = step.transaction()
     rows = tuple(
         Transfer(
             f"{step.tx_id}#{number}" if step.legs > 1 else step.tx_id,
@@ -75,19 +79,23 @@ def unanswered(step: Step, error: BankError) -> Result:
             leg=number if step.legs > 1 else 0,
             legs=step.payments[0].legs,
         )
-        for number, leg in enumerate(made.legs, 1)
+        for number, leg in enumerate(request.legs, 1)
     )
     return Transaction(step.tx_id, TransferStatus.UNKNOWN, index=0, time_ns=0, legs=rows, error=error)
 
 
 def transfers_of(step: Step, result: Result) -> Sequence[Transfer]:
     """Return the result of each payment of a step. A refused result gets its payment's currency, for the message."""
-    rows = [result] if isinstance(result, Transfer) else [result.legs[(one.leg or 1) - 1] for one in step.payments]
+    rows = (
+        [result] if isinstance(result, Transfer) else [result.legs[(payment.leg or 1) - 1] for payment in step.payments]
+    )
     if result.error is None:
         return rows
     return [  # an answer has no currency if the request named none
-        attrs.evolve(row, currency=one.currency.code, exponent=one.currency.exponent) if one.currency.code else row
-        for row, one in zip(rows, step.payments, strict=True)
+        attrs.evolve(row, currency=payment.currency.code, exponent=payment.currency.exponent)
+        if payment.currency.code
+        else row
+        for row, payment in zip(rows, step.payments, strict=True)
     ]
 
 
@@ -98,7 +106,7 @@ def rows_of(
 
     Besides the COLUMNS, a row has two texts: `refusal` says why it is refused, and `refund` what was paid back.
     """
-    leg = result.leg if isinstance(result, Transaction) else 0
+    leg = result.leg if isinstance(result, Transaction) else 0  # the number of the refused leg, or 0
     cause_row = next((one.number for one in step.payments if one.leg == leg), None) if leg else None
     for payment, transfer in zip(step.payments, transfers_of(step, result), strict=True):
         absent = tuple(missing.get(transfer.tx_id, transfer.missing))
@@ -117,13 +125,15 @@ def rows_of(
 
 
 def refusal_of(transfer: Transfer, missing: tuple[str, ...], result: Result, cause_row: int | None) -> str | None:
+    """Return why the ledger refused a row, or None if its error is not a recorded refusal."""
     reason = transfer.reason
     if reason is None or result.reason is None:
         return None
     if reason is Reason.OTHER_LEG_REFUSED:
         where = f"row {cause_row}: " if cause_row else ""
         return f"refused with its transaction ({where}{error_words(result.reason.name)})"
-    # Scripts parse the lines of plain transfers, so these lines name no cause other than missing accounts.
+    # Scripts parse the lines of plain transfers, so for the original reasons (up to INVALID_REVERSAL) these lines name
+    # no cause other than missing accounts. Legs and newer reasons get the full cause.
     why = f"{','.join(missing)} did not exist" if missing else ""
     why = cause(transfer, missing) if transfer.leg or reason > Reason.INVALID_REVERSAL else why
     return f"{refused_words(reason)} ({why})" if why else refused_words(reason)
@@ -147,7 +157,10 @@ def differs_in_labels(result: Result) -> bool:
 
 
 def hides_difference(result: Result) -> bool:
-    """Whether an id conflict names no field, as for a tenant's transaction. It may still be the same payment."""
+    """Whether an id conflict does not say which field differs. The row may still be the same payment.
+
+    This happens with the transactions of a tenant, which is a caller that may read only some accounts.
+    """
     return isinstance(result.error, IdConflict) and tuple(result.error.differs) == ("client_tx_id",)
 
 
@@ -161,6 +174,7 @@ def kind_of(result: Result) -> str:
 
 
 def line_of(printer: Printer, row: Row) -> str:
+    """Format a result as one line of text. A row without a log index was not recorded, and shows its error."""
     index = printer.details(f"index {row['index']}")
     words, *details = [row["error"]] if row["index"] is None else [outcome_of(row), *index]
     outcome = "  ".join([with_refund(words, row), *details])
@@ -173,6 +187,7 @@ def with_refund(outcome: object, row: Row) -> str:
 
 
 def texts_of(row: Row) -> str:
+    """Return the end of a row's line: its memo, reference, value date and other optional fields."""
     if not row["group"] and _TEXTS.isdisjoint(row):
         return ""
     texts = [f"  {name} {row[name]}" for name in BY_NAME if name != "currency" and name in row]

@@ -33,18 +33,19 @@ TOO_OLD: Final = ("PROGRAM_TOO_OLD", "CLUSTER_VERSION_TOO_LOW")
 
 _UNKNOWN: Final = TransferStatus.UNKNOWN
 # The argument of `transfer_columns` for each field of a request.
-_PLURALS: Final = {name: f"{name}s" for name in ("source", "target", "amount", "tx_id")} | {
+_ARGUMENT_NAMES: Final = {name: f"{name}s" for name in ("source", "target", "amount", "tx_id")} | {
     column.name: column.plural for column in OPTIONAL
 }
-_ARGUMENTS: Final = attrgetter(*_PLURALS)
+_GET_FIELDS: Final = attrgetter(*_ARGUMENT_NAMES)
 
 
 @attrs.frozen
 class Prepared:
-    """What is to be sent, and the last index of the log before that. With a `failure` nothing may be sent."""
+    """A batch that is ready to be sent."""
 
     plan: Plan
-    last_index: int
+    last_index: int  # the last log index before the first row is sent
+    # Set if the lookups for the plan failed; all rows then get this error, and none is sent.
     failure: BankError | None = None
 
 
@@ -55,9 +56,9 @@ class Sending:
     """
 
     def __init__(self, context: CommandContext, prepared: Prepared, tally: Tally) -> None:
-        self.refused = 0  # now or before
+        self.refused = 0  # steps that were refused, in this run or an earlier one
         self.repeated = 0  # payments that were made before, and moved nothing now
-        self.first_paid_ns = 0  # when the first of them was made
+        self.first_paid_ns = 0  # when the earliest repeated payment was made; 0 if there is none
         self.has_other_labels = False  # a step that is still paid differs from its record in nothing but its labels
         self.has_other_fields = False  # a step has any other conflict
         self.needs_upgrade = False  # the cluster does not know transactions
@@ -70,23 +71,26 @@ class Sending:
     def results(self) -> Iterator[Row]:
         plan = self._prepared.plan
         for chunk in self._tally.shown(plan.chunks()):
-            done = self._send(chunk)
-            self._find_refunds(chunk, done)
-            words = [
+            chunk_results = self._send(chunk)
+            self._find_refunds(chunk, chunk_results)
+            outcomes = [
                 self.refunds.qualify(word_of(result, is_repeated=self._is_repeated(result)), step)
-                for step, result in zip(chunk, done, strict=True)
+                for step, result in zip(chunk, chunk_results, strict=True)
             ]
-            self._tally.add([(word, one.error) for word, one in zip(words, done, strict=True)])
-            self.needs_upgrade |= plan.needs_transactions and bool(done[0].error and done[0].error.reason in TOO_OLD)
-            missing = self._find_missing(done)
-            for step, result, word in zip(chunk, done, words, strict=True):
+            self._tally.add([(outcome, one.error) for outcome, one in zip(outcomes, chunk_results, strict=True)])
+            self.needs_upgrade |= plan.needs_transactions and bool(
+                chunk_results[0].error and chunk_results[0].error.reason in TOO_OLD
+            )
+            missing = self._find_missing(chunk_results)
+            for step, result, outcome in zip(chunk, chunk_results, outcomes, strict=True):
                 is_repeated = self._is_repeated(result)
                 self._count(step, result, is_repeated=is_repeated)
                 if plan.is_wide:
-                    self.sums.add(step, word)
+                    self.sums.add(step, outcome)
                 yield from rows_of(step, result, missing, self.refunds, is_repeated=is_repeated)
 
     def _send(self, steps: Sequence[Step]) -> Sequence[Result]:
+        """Send a chunk, unless sending has stopped. Return a result for every step, even one that was not sent."""
         error = self._prepared.failure or Unavailable(NOT_SENT)
         try:
             if self._prepared.failure is None and self._tally.may_send:
@@ -104,29 +108,32 @@ class Sending:
         bank = self._context.bank
         self._tally.sending(len(steps))
         if self._prepared.plan.needs_transactions:
-            return bank.submit_many([one.transaction() for one in steps], batch_size=CHUNK_ROWS, timeout_s=timeout_s)
-        rows = [_ARGUMENTS(one.transfer()) for one in steps]
-        columns = dict(zip(_PLURALS.values(), zip(*rows, strict=True), strict=True))
+            return bank.submit_many([step.transaction() for step in steps], batch_size=CHUNK_ROWS, timeout_s=timeout_s)
+        rows = [_GET_FIELDS(step.transfer()) for step in steps]
+        # Transpose the rows, because `transfer_columns` takes one sequence per field: sources, targets and so on.
+        columns = dict(zip(_ARGUMENT_NAMES.values(), zip(*rows, strict=True), strict=True))
         return bank.transfer_columns(**columns, batch_size=CHUNK_ROWS, timeout_s=timeout_s).transfers()
 
-    def _find_missing(self, done: Sequence[Result]) -> Mapping[str, tuple[str, ...]]:
+    def _find_missing(self, chunk_results: Sequence[Result]) -> Mapping[str, tuple[str, ...]]:
+        """Return, by transfer id, the accounts whose absence got a transfer refused."""
         try:  # a node that knows transactions names the missing accounts itself
-            return find_missing(self._context, [one for one in done if isinstance(one, Transfer)])
+            return find_missing(self._context, [one for one in chunk_results if isinstance(one, Transfer)])
         except KeyboardInterrupt:  # the answers must be printed, and no more rows are sent
             self._tally.is_interrupted = True
             return {}
 
-    def _find_refunds(self, steps: Sequence[Step], done: Sequence[Result]) -> None:
+    def _find_refunds(self, steps: Sequence[Step], chunk_results: Sequence[Result]) -> None:
         try:
             self.refunds.add_steps(
                 step
-                for step, result in zip(steps, done, strict=True)
+                for step, result in zip(steps, chunk_results, strict=True)
                 if may_be_paid_before(result, is_repeated=self._is_repeated(result))
             )
         except KeyboardInterrupt:  # as in `_find_missing`
             self._tally.is_interrupted = True
 
     def _is_repeated(self, result: Result) -> bool:
+        """Return whether the outcome was recorded before this run. The index 0 means that it is not recorded."""
         return 0 < result.index <= self._prepared.last_index and result.status is not _UNKNOWN
 
     def _count(self, step: Step, result: Result, *, is_repeated: bool) -> None:

@@ -11,6 +11,10 @@ The ledger pays an id only once. So a file without ids is paid again exactly if 
 | has gained value dates or labels, or has other labels or none | It is refused, too. |
 | has other value dates | It is a new file, and is paid. But see `other_order`. |
 | has another row, or is sent under another run | It is a new file, and is paid. |
+
+The HASHED columns are memo, reference, reverses and transaction, whose values go into the ids. `run` is the name given
+with --run or --batch-id. A file is "started" under some ids if the ledger has recorded its first row that needs such an
+id.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -86,21 +90,24 @@ def choose_ids(
     spelling = find_spelling(payments, hashed, run, records)
     refuse_other_details(spelling, records)
 
-    # A prefix would give new ids to a file that was begun before its sender had one, and so pay it again.
-    if id_prefix and not is_begun_without_prefix(spelling.ids, records):
+    # A prefix would give new ids to a file that was started before its sender had one, and so pay it again.
+    if id_prefix and not was_started_without_prefix(spelling.ids, records):
         spelling.ids.begin_with(id_prefix)
     return spelling.ids
 
 
 def find_spelling(payments: Sequence[Payment], hashed: list[Payment], run: str | None, ledger: Records) -> Spelling:
-    """Return the ids of a file that needs some, without a prefix. Raises BatchInvalid: it has gained a column."""
+    """Return the spelling and the ids, without a prefix, for a file in which some rows have no `tx_id`.
+
+    Raises BatchInvalid if the file was sent before without one of its HASHED columns.
+    """
     spelling = spelling_on_record(payments, hashed, run, ledger)
-    refuse_forgotten_columns(hashed, run, ledger)
-    return for_its_days(spelling, run, ledger)
+    refuse_added_columns(hashed, run, ledger)
+    return dated_if_needed(spelling, run, ledger)
 
 
-def is_begun_without_prefix(ids: Ids, records: EitherPrefix) -> bool:
-    recorded = records.transfers(ids.of_first())
+def was_started_without_prefix(ids: Ids, records: EitherPrefix) -> bool:
+    recorded = records.transfers(ids.first_row_ids())
     return any(transfer.tx_id == unprefixed for unprefixed, transfer in recorded.items())
 
 
@@ -118,20 +125,22 @@ def spelling_on_record(
 
     # 100 yen in JSON hash like 1 yen in CSV, so recorded ids may belong to another file. Taking them would leave this
     # file unpaid. So one row in such a currency is compared with its record, whose amount tells the two files apart.
-    sample = next((place for place, row in enumerate(payments) if not row.tx_id and not has_two_decimals(row)), None)
-    asked: set[str] = set()
+    sample = next(
+        (position for position, row in enumerate(payments) if not row.tx_id and not has_two_decimals(row)), None
+    )
+    lookup_ids: set[str] = set()
     for spelling in (own, *others):
-        asked |= spelling.ids.of_first()
+        lookup_ids |= spelling.ids.first_row_ids()
         if sample is not None:
-            asked.add(spelling.ids.of_row(sample))
-    recorded = ledger.transfers(asked)
+            lookup_ids.add(spelling.ids.of_row(sample))
+    recorded = ledger.transfers(lookup_ids)
 
     for spelling in (own, *others):
-        is_begun = any(tx_id in recorded for tx_id in spelling.ids.of_first())
+        was_started = any(tx_id in recorded for tx_id in spelling.ids.first_row_ids())
         is_other_file = sample is not None and has_other_amount(
             recorded.get(spelling.ids.of_row(sample)), payments[sample]
         )
-        if is_begun and not is_other_file:
+        if was_started and not is_other_file:
             return spelling
     return own
 
@@ -165,6 +174,7 @@ def with_apostrophe(text: str) -> str:
 
 def in_other_format(row: Payment) -> Payment:
     """Return the row with its amount as the other format hashes it: minor units in JSON, and hundredths in CSV."""
+    # With two decimals both formats hash the same number, so a wrong guess here changes nothing.
     is_json = row.id_amount == row.amount
     id_amount = hundredths(row.amount, row.currency.exponent) if is_json else row.amount
     return attrs.evolve(row, id_amount=id_amount)
@@ -174,7 +184,7 @@ def has_two_decimals(row: Payment) -> bool:
     return row.currency.exponent == DEFAULT_CURRENCY.exponent
 
 
-def for_its_days(undated: Spelling, run: str | None, ledger: Records) -> Spelling:
+def dated_if_needed(undated: Spelling, run: str | None, ledger: Records) -> Spelling:
     """Return ids that cover the value dates if the file repeats another file's payments for other days.
 
     Value dates are usually not hashed. Without this step, December's rent would get the ids of November's, and would
@@ -186,28 +196,28 @@ def for_its_days(undated: Spelling, run: str | None, ledger: Records) -> Spellin
     dated = Spelling(rows, Ids(rows, run, dated=True))
 
     samples = recorded_samples(undated, ledger)
-    recorded_days = {day_of(transfer) for place, transfer in samples.items() if rows[place].value_date}
+    recorded_days = {day_of(transfer) for position, transfer in samples.items() if rows[position].value_date}
     # A record without a day may be this same file before it had value dates, so it does not count as another day.
     own_days = {"", *(row.value_date for row in rows)}
     if recorded_days and recorded_days.isdisjoint(own_days):
         return dated
 
     # The earlier file may have been resumed since, so the samples can give another answer than last time. A file that
-    # was begun under the dated ids must keep them, or it would be paid again.
-    return dated if dated.ids.is_begun(ledger) else undated
+    # was started under the dated ids must keep them, or it would be paid again.
+    return dated if dated.ids.was_started(ledger) else undated
 
 
-def refuse_forgotten_columns(payments: Sequence[Payment], run: str | None, ledger: Records) -> None:
+def refuse_added_columns(payments: Sequence[Payment], run: str | None, ledger: Records) -> None:
     """Refuse a file that was sent before with `--ignore memo`, or before it had memos; the same for all of HASHED.
 
     Its rows have other ids now, so all of them would be paid again.
     """
     for without in subsets_of(hashed_columns(payments)):
         earlier = Spelling(payments, Ids(payments, run, without=without))
-        if earlier.ids.is_begun(ledger):
+        if earlier.ids.was_started(ledger):
             differences = differences_from_record(earlier, ledger)
             also_without = [name for name, how in differences.items() if how is Difference.SENT_WITHOUT]
-            refuse_as_forgotten(earlier, [*without, *also_without])
+            refuse_as_sent_without(earlier, [*without, *also_without])
 
 
 def hashed_columns(payments: Sequence[Payment]) -> list[str]:
@@ -225,28 +235,31 @@ def subsets_of(columns: Sequence[str]) -> Iterator[tuple[str, ...]]:
 
 
 def refuse_ignored_columns(
-    payments: Sequence[Payment], fuller: Mapping[tuple[str, ...], Sequence[Payment]], run: str | None, ledger: Records
+    payments: Sequence[Payment],
+    with_ignored: Mapping[tuple[str, ...], Sequence[Payment]],
+    run: str | None,
+    ledger: Records,
 ) -> None:
     """Refuse a file that was sent before with columns that `--ignore` names now. It would be paid again.
 
-    `fuller` maps the names of some ignored columns to the file's payments when those columns are read, too. All
+    `with_ignored` maps the names of some ignored columns to the file's payments when those columns are read, too. All
     payments are given as they are hashed.
 
     Raises:
       BatchInvalid: it is such a file.
       BankError: the ledger could not be asked.
     """
-    if not fuller or not needs_ids(payments):
+    if not with_ignored or not needs_ids(payments):
         return
     own = Ids(payments, run)
-    for columns, rows in fuller.items():
+    for columns, rows in with_ignored.items():
         earlier = Ids(rows, run)
-        if earlier.of_first() == own.of_first():  # The columns are empty.
+        if earlier.first_row_ids() == own.first_row_ids():  # The columns are empty.
             continue
-        # A file that was also begun without the columns may go on.
-        if earlier.is_begun(ledger) and not own.is_begun(ledger):
-            go_on = f"leave {','.join(columns)} out of --ignore"
-            refuse(Spelling(rows, earlier), columns, f"with its {plurals(columns)}", go_on)
+        # A file that was also started without the columns may be resumed.
+        if earlier.was_started(ledger) and not own.was_started(ledger):
+            resume_hint = f"leave {','.join(columns)} out of --ignore"
+            refuse(Spelling(rows, earlier), columns, f"with its {plurals(columns)}", resume_hint)
 
 
 def refuse_other_details(spelling: Spelling, ledger: Records) -> None:
@@ -260,14 +273,14 @@ def refuse_other_details(spelling: Spelling, ledger: Records) -> None:
         with_label = ", and with any --label that it had" if "labels" in changed else ""
         refuse(spelling, changed, f"with other {plurals(changed)}", f"send it as it was{with_label}")
     if differences:
-        refuse_as_forgotten(spelling, list(differences))
+        refuse_as_sent_without(spelling, list(differences))
 
 
 def differences_from_record(spelling: Spelling, ledger: Records) -> dict[str, Difference]:
     """Return which of the columns `value_date` and `labels` differ from what is recorded under the ids, and how."""
     differences: dict[str, Difference] = {}
-    for place, transfer in recorded_samples(spelling, ledger).items():
-        row = spelling.rows[place]
+    for position, transfer in recorded_samples(spelling, ledger).items():
+        row = spelling.rows[position]
         for name, in_file, on_record in (
             ("value_date", row.value_date, day_of(transfer)),
             ("labels", row.labels, pack_labels(transfer.labels)),
@@ -283,16 +296,19 @@ def differences_from_record(spelling: Spelling, ledger: Records) -> dict[str, Di
 
 
 def recorded_samples(spelling: Spelling, ledger: Records) -> dict[int, Transfer]:
-    """Return, by place, what is recorded for the first and the last row with a value date, and with labels."""
-    dated = [place for place, row in enumerate(spelling.rows) if row.value_date and not row.tx_id]
-    labelled = [place for place, row in enumerate(spelling.rows) if row.labels and not row.tx_id]
-    asked: dict[int, str] = {}
-    for places in (dated, labelled):
-        if places:
-            asked[places[0]] = spelling.ids.of_row(places[0])
-            asked[places[-1]] = spelling.ids.of_row(places[-1])
-    recorded = ledger.transfers(set(asked.values()))
-    return {place: recorded[tx_id] for place, tx_id in asked.items() if tx_id in recorded}
+    """Look up a sample of the rows without a `tx_id`, and return the recorded transfers by row position.
+
+    The sample is the first and the last row with a value date, and the first and the last row with labels.
+    """
+    dated = [position for position, row in enumerate(spelling.rows) if row.value_date and not row.tx_id]
+    labelled = [position for position, row in enumerate(spelling.rows) if row.labels and not row.tx_id]
+    lookup_ids: dict[int, str] = {}
+    for positions in (dated, labelled):
+        if positions:
+            lookup_ids[positions[0]] = spelling.ids.of_row(positions[0])
+            lookup_ids[positions[-1]] = spelling.ids.of_row(positions[-1])
+    recorded = ledger.transfers(set(lookup_ids.values()))
+    return {position: recorded[tx_id] for position, tx_id in lookup_ids.items() if tx_id in recorded}
 
 
 def day_of(transfer: Transfer) -> str:
@@ -303,15 +319,17 @@ def plurals(columns: Sequence[str]) -> str:
     return words([PLURALS.get(name, f"{name}s") for name in columns])
 
 
-def refuse_as_forgotten(sent: Spelling, columns: Sequence[str]) -> NoReturn:
-    go_on = f"add --ignore {shell_word(','.join(columns))}"
+def refuse_as_sent_without(sent: Spelling, columns: Sequence[str]) -> NoReturn:
+    """Raise SentBefore for a file that was first sent without these columns."""
+    resume_hint = f"add --ignore {shell_word(','.join(columns))}"
     if "labels" in columns:
-        go_on = f"{go_on}; if --label is new, leave that out instead"
-    refuse(sent, columns, f"without its {plurals(columns)}", go_on)
+        resume_hint = f"{resume_hint}; if --label is new, leave that out instead"
+    refuse(sent, columns, f"without its {plurals(columns)}", resume_hint)
 
 
-def refuse(sent: Spelling, columns: Sequence[str], how: str, go_on: str) -> NoReturn:
+def refuse(sent: Spelling, columns: Sequence[str], how: str, resume_hint: str) -> NoReturn:
+    """Raise SentBefore. `how` says how the file was sent then, as in "without its memos"."""
     first = sent.rows[first_without_id(sent.rows) or 0]
-    sentence = f"{columns[0]}: this file was sent before {how} (to go on with it, {go_on}; {NEW_OR_CORRECTED})"
-    rows = {row.row_id if row.tx_id else sent.ids.of_row(place): row for place, row in enumerate(sent.rows)}
-    raise SentBefore(Fault(first.line, sentence), rows)
+    message = f"{columns[0]}: this file was sent before {how} (to go on with it, {resume_hint}; {NEW_OR_CORRECTED})"
+    rows = {row.row_id if row.tx_id else sent.ids.of_row(position): row for position, row in enumerate(sent.rows)}
+    raise SentBefore(Fault(first.line, message), rows)

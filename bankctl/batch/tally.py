@@ -2,6 +2,9 @@
 
 Invariant: each row has an outcome, is in doubt (sent without a response yet), or is not sent. `CommandContext.reached`
 has these counts.
+
+`batch` and `account import` use a `Tally` in the same way. For each chunk they call `sending` before the request, and
+`add` with the outcomes. At the end they call `finish`.
 """
 
 from collections import Counter
@@ -44,19 +47,20 @@ def rows_in_words(count: int) -> str:
 
 
 class Tally:
-    """The outcomes of the `rows` rows of a file. `go_on` says how to continue with it.
+    """Counts the outcomes of one file, shows a progress bar, and chooses the exit code.
 
-    The rows of a transaction count as one. The summary then begins with `size` instead of the number of rows.
+    `rows` is the number of outcomes to expect, where a whole transaction counts as one. `resume_hint` tells the user
+    how to continue after a failure. `size` replaces the row count in the summary, as in "5 rows in 2 transactions".
     """
 
-    def __init__(self, context: CommandContext, file: str, rows: int, go_on: str, *, size: str = "") -> None:
+    def __init__(self, context: CommandContext, file: str, rows: int, resume_hint: str, *, size: str = "") -> None:
         self.is_interrupted = False
         self._context = context
         self._file = file
         self._rows = rows
         self._size = size or rows_in_words(rows)
-        self._go_on = go_on
-        self._counts: Counter[str] = Counter()
+        self._resume_hint = resume_hint
+        self._counts: Counter[str] = Counter()  # by the text of the outcome, such as "already paid"
         self._exit = Exit.OK
         self._worst: BankError | None = None  # the first error with that exit code
         self._progress = context.printer.progress(rows)
@@ -71,7 +75,7 @@ class Tally:
         return self.shown((start, rows[start : start + CHUNK_ROWS]) for start in range(0, len(rows), CHUNK_ROWS))
 
     def shown(self, chunks: Iterable[T]) -> Iterator[T]:
-        """Yield each chunk. The progress is shown until `add`."""
+        """Yield each chunk, and show the progress bar while it is sent. `add` hides the bar again."""
         for chunk in chunks:
             self._progress.show()
             yield chunk
@@ -106,18 +110,20 @@ class Tally:
         if self._worst is None or self._exit in CONTINUES_AFTER:
             printer.note(summary)
         elif printer.takes_notes:
-            if self._worst.metadata.keys() & {"read_prefix", "id_prefix", "target_prefix"}:  # Rows show only reasons.
+            # The caller is restricted to a prefix. The rows show only the error's name, so print its full message.
+            if self._worst.metadata.keys() & {"read_prefix", "id_prefix", "target_prefix"}:
                 printer.note(failure_of(self._worst).sentence)
-            printer.note(f"{summary} ({self._go_on})")
+            printer.note(f"{summary} ({self._resume_hint})")
         else:
             failure = attrs.evolve(failure_of(self._worst), hint="")
-            raise CommandFailed(Reached(summary, self._go_on).added_to(failure))
+            raise CommandFailed(Reached(summary, self._resume_hint).added_to(failure))
         return self._exit
 
     def _publish(self, counts: Counter[str]) -> None:
+        """Store the counts in the context, for the error of an interrupted command. Uncounted rows are "not sent"."""
         counts = counts + Counter({error_words(NOT_SENT.reason): self._rows - counts.total()})
         in_doubt = {"file": self._file} if counts[error_words(IN_DOUBT.reason)] else {}
-        self._context.reached = Reached(self._summary(counts), self._go_on, in_doubt)
+        self._context.reached = Reached(self._summary(counts), self._resume_hint, in_doubt)
 
     def _summary(self, counts: Counter[str]) -> str:
         parts = ", ".join(f"{count} {words}" for words, count in counts.items())

@@ -1,7 +1,8 @@
 """Group the payments of a file into transactions. This module does no I/O.
 
-Rows with the same value in the column `transaction` are the legs of one transaction, in the order of the file. It takes
-effect at the place of its first row. The value is not sent, so other files may use it too.
+Rows with the same value in the column `transaction` are the legs of one transaction, in the order of the file. The rows
+need not be adjacent: the transaction is sent at the position of its first row. The column's value only groups the rows
+and is not sent to the ledger, so other files may reuse it.
 
 A transaction has one id and one set of labels. So all its rows have the same `tx_id` or none, and it gets the labels of
 all its rows.
@@ -23,24 +24,24 @@ LEG_SUFFIX_BYTES: Final = len(f"#{LEGS_MAX}")  # A leg's id is TX_ID#LEG, so the
 def groups_of(payments: Sequence[Payment]) -> dict[str, list[int]]:
     """Map each value of the column `transaction` to the positions of its rows in `payments`."""
     groups: dict[str, list[int]] = {}
-    for place, payment in enumerate(payments):
+    for position, payment in enumerate(payments):
         if payment.transaction:
-            groups.setdefault(payment.transaction, []).append(place)
+            groups.setdefault(payment.transaction, []).append(position)
     return groups
 
 
 def number_legs(payments: list[Payment]) -> list[Fault]:
-    """Give each row of a transaction its leg's number and the transaction's labels. Return the faults."""
+    """Give each row of a transaction its leg number and the transaction's labels, in place. Return the errors."""
     faults: list[Fault] = []
-    for places in groups_of(payments).values():
-        rows = [payments[place] for place in places]
-        if len(rows) == 1 or rows[0].is_recorded:  # a single transfer, or legs that have their numbers
+    for positions in groups_of(payments).values():
+        rows = [payments[position] for position in positions]
+        if len(rows) == 1 or rows[0].is_recorded:  # a single transfer, or exported legs, which are numbered already
             continue
         labels: dict[str, str] = {}
         faults += [*size_faults(rows), *id_faults(rows), *merge_labels(rows, labels)]
         packed = pack_labels(labels)
-        for leg, place in enumerate(places, 1):
-            payments[place] = attrs.evolve(payments[place], leg=leg, legs=len(rows), labels=packed)
+        for leg, position in enumerate(positions, 1):
+            payments[position] = attrs.evolve(payments[position], leg=leg, legs=len(rows), labels=packed)
     return faults
 
 
@@ -51,6 +52,7 @@ def size_faults(rows: Sequence[Payment]) -> Iterator[Fault]:
 
 
 def id_faults(rows: Sequence[Payment]) -> Iterator[Fault]:
+    """Yield an error if the rows of one transaction have different ids, or if the id is too long."""
     first = rows[0]
     if other := next((row for row in rows if row.tx_id != first.tx_id), None):
         yield Fault(

@@ -13,7 +13,7 @@ from bankctl.command_table.operations import OPERATOR_COMMANDS
 from bankctl.command_table.reverse import REVERSE
 from bankctl.parsing.command_types import Grammar, Group
 
-# How people find a command: the groups and tasks of --help, and the right command for a likely guess.
+# The command groups, such as `bankctl account`. Each has its path, its summary and two examples for --help.
 GROUPS: Final = (
     Group((), "the command line of a bank-cluster", ("balance acct1", "cluster status --endpoints 127.0.0.1:7411")),
     Group(("account",), "accounts", ("account create acct1 --initial 12.50", "account list")),
@@ -37,6 +37,7 @@ GROUPS: Final = (
     Group(("bench",), "benchmarks", ("bench run --duration 10s", "bench run --concurrency 8 --batch 1000 --verify")),
 )
 
+# The sections of `bankctl --help`, each with the commands and groups that it lists.
 TASKS: Final = {
     "everyday": ("balance", "transfer", "history", "status", "reverse", "account"),
     "more ways to pay": ("submit", "hold", "spend", "waterfall", "batch", "currency"),
@@ -45,7 +46,8 @@ TASKS: Final = {
     "this program": ("context", "completion", "version"),
 }
 
-_TRIED_FOR: Final = {
+# For each real command, the wrong names that people try. `bankctl pay` then answers "did you mean transfer?".
+_GUESSES_BY_COMMAND: Final = {
     "transfer": ("pay", "send", "deposit", "withdraw"),
     "reverse": ("refund", "undo", "revert"),
     "history": ("payments", "transactions", "transfers", "log", "search"),
@@ -66,7 +68,7 @@ _TRIED_FOR: Final = {
     "bankd serve": ("serve", "start"),
     **{f"bankd {name}": (name,) for name in ("token", "cert", "init", "demo", "web", "gateway", "verify", "recover")},
 }
-GUESSES: Final = {guess: command for command, guesses in _TRIED_FOR.items() for guess in guesses}
+GUESSES: Final = {guess: command for command, guesses in _GUESSES_BY_COMMAND.items() for guess in guesses}
 
 COMPLETE: Final = "__complete"  # called by the completion scripts
 

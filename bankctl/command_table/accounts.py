@@ -1,4 +1,8 @@
-"""The commands that open and show accounts, and list currencies."""
+"""Declare the arguments, flags and help of `account create|import|show|list`, `currency list` and `balance`.
+
+A `Command` takes its words, its summary, its implementation as "module:function", two examples, its arguments and its
+flags, in that order (see parsing/command_types.py). The `_ABOUT` texts are the long descriptions in --help.
+"""
 
 from typing import Final
 
@@ -19,7 +23,7 @@ from bankctl.command_table.transactions import (
     CURRENCY,
     LABEL,
     SETTINGS,
-    ZONE_OF_END,
+    SPEND_UNTIL_TIMEZONE,
 )
 from bankctl.parsing.command_types import Command, Flag
 from bankctl.parsing.values import (
@@ -80,7 +84,7 @@ CREATE_ACCOUNT: Final = Command(
         Flag("--initial", "opening balance, in the default currency", "AMOUNT", parse_money, "0.00"),
         CURRENCY,
         *SETTINGS,
-        ZONE_OF_END,
+        SPEND_UNTIL_TIMEZONE,
         LABEL,
         OPENING_ID,
     ),

@@ -1,4 +1,8 @@
-"""The part of the table of commands that is for accountants and auditors."""
+"""Declare the arguments, flags and help of the commands for accountants: `report`, `reconcile` and `seal`.
+
+A `Command` takes its words, its summary, its implementation as "module:function", two examples, its arguments and its
+flags, in that order (see parsing/command_types.py). The `_ABOUT` texts are the long descriptions in --help.
+"""
 
 from typing import Final
 

@@ -1,4 +1,8 @@
-"""The flags of all commands, and the commands that are about bankctl itself."""
+"""Declare the global flags, which every command accepts, and the commands `completion` and `version`.
+
+A `Flag` takes its spelling, its help text, the placeholder of its value, the value's parser and the default, in that
+order. `env` names the variable that is used if the flag is not given, and `offers` lists values for shell completion.
+"""
 
 from typing import Final
 

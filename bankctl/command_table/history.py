@@ -1,4 +1,8 @@
-"""The commands that read the history and its closed periods."""
+"""Declare the arguments, flags and help of `history`, `statement`, `watch`, `export` and `period list`.
+
+A `Command` takes its words, its summary, its implementation as "module:function", two examples, its arguments and its
+flags, in that order (see parsing/command_types.py). The `_ABOUT` texts are the long descriptions in --help.
+"""
 
 from typing import Final
 

@@ -13,38 +13,49 @@ from bankctl.parsing.parser import EXPORT, Invocation
 from bankctl.parsing.values import url_settings
 
 
-def ignored_flags(asked: Invocation) -> Iterator[str]:
-    """Yield a sentence for each flag that has no effect."""
-    command, options, typed = asked.command, asked.options, asked.typed
+def ignored_flags(invocation: Invocation) -> Iterator[str]:
+    """Yield a warning for each flag that has no effect. `cli.run` prints them before the command starts."""
+    command = invocation.command
+    options = invocation.options
+    given_flags = invocation.typed  # the raw values of each flag on the command line, as in {"token_file": ["a.txt"]}
     repeatable = {flag.name for flag in command.flags if flag.collect}
-    for name, texts in typed.items():
-        word = f"--{name.replace('_', '-')}"
-        if word in command.ignores:
-            yield f"{word} is ignored: {command.typed} has no use for it"
-        elif "backup" in typed and word in REMOTE and word != "--timeout":
-            yield f"{word} is ignored: --backup reads no cluster"
-        elif command.path == ("backup", "keep") and asked.values.get("timeline") is not None and word in REMOTE:
-            yield f"{word} is ignored: {command.typed} has no use for it beside a NUMBER"
+    for name, texts in given_flags.items():
+        spelling = f"--{name.replace('_', '-')}"
+        if spelling in command.ignores:
+            yield f"{spelling} is ignored: {command.typed} has no use for it"
+        elif "backup" in given_flags and spelling in REMOTE and spelling != "--timeout":
+            yield f"{spelling} is ignored: --backup reads no cluster"
+        elif (
+            command.path == ("backup", "keep") and invocation.values.get("timeline") is not None and spelling in REMOTE
+        ):
+            yield f"{spelling} is ignored: {command.typed} has no use for it beside a NUMBER"
         elif len(set(texts)) > 1 and name not in repeatable:
-            yield f"{word} is given {len(texts)} times, and all but the last are ignored"
-    of_url = url_settings(typed["endpoints"][-1]) if "endpoints" in typed else {}
-    if "timeout_s" in of_url:
+            yield f"{spelling} is given {len(texts)} times, and all but the last are ignored"
+    url_options = url_settings(given_flags["endpoints"][-1]) if "endpoints" in given_flags else {}
+    if "timeout_s" in url_options:
         yield "the timeout of the URL is ignored: it is for one call of a program (--timeout limits a whole command)"
-    if "max_in_flight" in of_url:
+    if "max_in_flight" in url_options:
         yield "max_in_flight of the URL is ignored: it is for programs"
-    local_times = [value for value in asked.values.values() if isinstance(value, datetime) and value.tzinfo is None]
-    has_days = command.path == ("statement",) or asked.values.get("by") == "value-date" or "keep_dates" in typed
-    if "timezone" in typed and not (local_times or has_days or command.path[0] in ("report", "reconcile")):
+    # --timezone has two uses: it completes times that were typed without an offset, and it decides where a day begins.
+    local_times = [
+        value for value in invocation.values.values() if isinstance(value, datetime) and value.tzinfo is None
+    ]
+    uses_calendar_days = (
+        command.path == ("statement",) or invocation.values.get("by") == "value-date" or "keep_dates" in given_flags
+    )
+    if "timezone" in given_flags and not (
+        local_times or uses_calendar_days or command.path[0] in ("report", "reconcile")
+    ):
         yield "--timezone is ignored: it applies to times that you give without an offset, and times are printed in UTC"
-    if "color" in typed and options.color == "always" and options.output in ("json", "jsonl"):
+    if "color" in given_flags and options.color == "always" and options.output in ("json", "jsonl"):
         yield "--color is ignored: JSON has no colors"
-    if "output" in typed and options.output == "table" and command.path == ("watch",):
+    if "output" in given_flags and options.output == "table" and command.path == ("watch",):
         yield "--output table is ignored: changes are printed one by one, as text"
-    if "wide" in typed and options.output in ("json", "jsonl", "table") and command.path != EXPORT:
+    if "wide" in given_flags and options.output in ("json", "jsonl", "table") and command.path != EXPORT:
         yield f"--wide is ignored: --output {options.output} shows every value that a row has"
-    elif "wide" in typed and "sum" in typed:
+    elif "wide" in given_flags and "sum" in given_flags:
         yield "--wide is ignored: sums have no further columns"
-    if "confirm" in typed and "dry_run" in typed:
+    if "confirm" in given_flags and "dry_run" in given_flags:
         yield "--confirm is ignored: --dry-run changes nothing"
-    if "interval" in typed and asked.values.get("count") == 1:
+    if "interval" in given_flags and invocation.values.get("count") == 1:
         yield "--interval is ignored: --count 1 takes a single sample"

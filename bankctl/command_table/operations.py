@@ -1,4 +1,8 @@
-"""The part of the table of commands that is about the cluster, its backups and audits, and saved contexts."""
+"""Declare the arguments, flags and help of `cluster`, `snapshot`, `audit`, `bench` and `context`.
+
+A `Command` takes its words, its summary, its implementation as "module:function", two examples, its arguments and its
+flags, in that order (see parsing/command_types.py). The `_ABOUT` texts are the long descriptions in --help.
+"""
 
 from typing import Final
 
@@ -7,7 +11,7 @@ import attrs
 from bankctl.parsing.command_types import Argument, Command, Flag
 from bankctl.parsing.values import parse_context, parse_count, parse_duration, parse_switch
 
-# The global flags that have no effect on a command that contacts no node.
+# The global flags for reaching a bank. A command that contacts no node lists them in `ignores`, and so warns of them.
 REMOTE: Final = (
     "--context",
     "--endpoints",
@@ -68,6 +72,7 @@ CONFIRM: Final = Flag(
     env="BANKCTL_CONFIRM",
 )
 CONFIRMING: Final = (CONFIRM, YES)  # see bankctl/session/confirmation.py
+# The flags of a command that cannot be undone.
 IRREVERSIBLE: Final = (
     Flag("--dry-run", "say what would happen, or why it would be refused, and change nothing"),
     *CONFIRMING,

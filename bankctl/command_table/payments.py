@@ -1,4 +1,8 @@
-"""The commands that send transfers and files of them, and show outcomes and holds."""
+"""Declare the arguments, flags and help of `transfer`, `status`, `batch`, `hold list` and `hold show`.
+
+A `Command` takes its words, its summary, its implementation as "module:function", two examples, its arguments and its
+flags, in that order (see parsing/command_types.py). The `_ABOUT` texts are the long descriptions in --help.
+"""
 
 from typing import Final
 

@@ -1,4 +1,8 @@
-"""The flags that commands in several parts of the table use to say what they read."""
+"""Declare the flags that several commands share: the read consistency, time ranges, and how to parse an input file.
+
+A `Flag` takes its spelling, its help text, the placeholder of its value, the value's parser, the default, and the
+values for shell completion (`offers`), in that order. `collect` makes a flag repeatable, and combines its values.
+"""
 
 from typing import Final
 
@@ -7,7 +11,8 @@ from bankctl.parsing.periods import parse_month, parse_zone
 from bankctl.parsing.values import one_of, parse_columns, parse_encoding, parse_heading, parse_read_mode, to_headings
 from bankd.base.text.moments import parse_moment
 
-READS: Final = ("linearizable", "stale", "bounded:", "at-least:")
+READS: Final = ("linearizable", "stale", "bounded:", "at-least:")  # what shell completion offers for --read
+# The values of --by: a transfer counts when it was recorded, or on its value date.
 ORDERS: Final = ("time", "value-date")
 
 READ: Final = Flag(
@@ -27,11 +32,11 @@ TIMEZONE: Final = Flag(
     "--timezone", "time zone of the times that you give, such as Europe/Zurich", "ZONE", parse_zone, "UTC"
 )
 
-FILE_FORMATS: Final = ("csv", "jsonl", "parquet")
+FILE_FORMATS: Final = ("csv", "jsonl", "parquet")  # the formats that `export` writes
 FILE: Final = Argument(
     "file", "FILE", "a .csv, .tsv, .xlsx, .json, .jsonl or .parquet file, or - for stdin", takes_file=True
 )
-READ_FORMATS: Final = (*FILE_FORMATS, "xlsx")
+READ_FORMATS: Final = (*FILE_FORMATS, "xlsx")  # the formats of input files
 FILE_FLAGS: Final = (  # see bankctl/batch/source/loading.py
     Flag(
         "--format",

@@ -1,4 +1,9 @@
-"""The command `reverse`, which has two forms: for one id, and for a selection."""
+"""Declare the arguments, flags and help of `reverse`, which has two forms.
+
+`reverse TX_ID` refunds one payment. Without TX_ID, the command refunds a "selection": all payments that match filters
+such as --label. The help shows the flags of both forms. The parser calls `choose_form`, which narrows the command to
+the flags and the implementation of one form.
+"""
 
 from collections.abc import Collection, Sequence
 from typing import Final
@@ -38,7 +43,7 @@ PAYERS: Final = (
     ),
     Flag("--payer-prefix", "the same for all accounts whose id begins with this, such as ann:", "TEXT"),
 )
-OF_ONE: Final = (
+SINGLE_PAYMENT_FLAGS: Final = (
     Flag("--amount", "return only this much (default: all that is left)", "AMOUNT", check_amount),
     *PAYERS,
     PRO_RATA,
@@ -53,7 +58,7 @@ OF_ONE: Final = (
         "--tx-id", "idempotency key: the id of the reversal, which is a transfer of its own (default: a new one)", "ID"
     ),
 )
-OF_BOTH: Final = (
+COMMON_FLAGS: Final = (
     Flag(
         "--prefix",
         "return only the legs of accounts whose id begins with this; without TX_ID, select their whole payments, "
@@ -67,7 +72,7 @@ OF_BOTH: Final = (
     Flag("--force", "pay back in spite of a floor, ceiling, freeze or velocity limit; needs a manager's permissions"),
     Flag("--dry-run", "say what each account would get or pay, or what a selection would reverse, and send nothing"),
 )
-OF_SELECTION: Final = (
+SELECTION_FLAGS: Final = (
     Flag("--caller", "select the payments that the caller of this name made", "NAME"),
     SINCE,
     UNTIL,
@@ -81,25 +86,26 @@ OF_SELECTION: Final = (
 def choose_form(arguments: Sequence[str], given: Collection[str]) -> Command:
     """Return the form that these arguments and flags mean. Raises CommandFailed (usage) for a mix of both."""
     if arguments:
-        _refuse(OF_SELECTION, given, "is for a selection, and TX_ID names one payment")
+        _refuse(SELECTION_FLAGS, given, "is for a selection, and TX_ID names one payment")
         if all(flag.name in given for flag in PAYERS):
             raise usage("give --payer or --payer-prefix, but not both", SEE_HELP)
         if "account" in given and "prefix" in given:
             raise usage("give --account or --prefix, but not both", SEE_HELP)
-        return attrs.evolve(REVERSE, flags=(*OF_ONE, *OF_BOTH))
+        return attrs.evolve(REVERSE, flags=(*SINGLE_PAYMENT_FLAGS, *COMMON_FLAGS))
     if "reference" not in given and "label" not in given:
         if "caller" not in given:
             raise usage("reverse needs TX_ID, or a selection by --reference, --label or --caller", SEE_HELP)
         if "since" not in given:
             raise usage("--caller alone selects all that this caller has ever paid", "add --since")
-    _refuse(OF_ONE, given, "needs TX_ID")
+    _refuse(SINGLE_PAYMENT_FLAGS, given, "needs TX_ID")
     # Without a default, an empty --reference is refused. Otherwise an unset shell variable would widen the selection.
-    flags = [attrs.evolve(flag, default=None) if flag.word == REFERENCE.word else flag for flag in OF_BOTH]
+    flags = [attrs.evolve(flag, default=None) if flag.word == REFERENCE.word else flag for flag in COMMON_FLAGS]
     run = "bankctl.commands.payments.undo:reverse_selected"
-    return attrs.evolve(REVERSE, run=run, arguments=(), flags=(*flags, *OF_SELECTION), timeout_s=None)
+    return attrs.evolve(REVERSE, run=run, arguments=(), flags=(*flags, *SELECTION_FLAGS), timeout_s=None)
 
 
 def _refuse(flags: Sequence[Flag], given: Collection[str], why: str) -> None:
+    """Raise a usage error if one of `flags` is among the names in `given`."""
     for flag in flags:
         if flag.name in given:
             raise usage(f"{flag.word} {why}", SEE_HELP)
@@ -121,7 +127,7 @@ REVERSE: Final = Command(
             required=False,
         ),
     ),
-    (*OF_ONE, *OF_BOTH, *OF_SELECTION),
+    (*SINGLE_PAYMENT_FLAGS, *COMMON_FLAGS, *SELECTION_FLAGS),
     about=REVERSE_ABOUT,
     choose_form=choose_form,
 )

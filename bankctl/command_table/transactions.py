@@ -1,7 +1,10 @@
-"""The part of the table of commands that is about transactions, holds, currencies, periods and account settings.
+"""Declare the arguments, flags and help of the commands that write transactions, holds and settings.
 
 `LEGS` is the grammar of what `submit` takes in each --leg. A leg is written like the command that does the same alone,
 so the two share their arguments and flags.
+
+A `Command` takes its words, its summary, its implementation as "module:function", two examples, its arguments and its
+flags, in that order (see parsing/command_types.py). The `_ABOUT` texts are the long descriptions in --help.
 """
 
 from typing import Final
@@ -121,9 +124,11 @@ SETTINGS: Final = (
         offers=(NO_BOUND,),
     ),
 )
-ZONE_OF_END: Final = attrs.evolve(TIMEZONE, summary="time zone of --spend-until instead of UTC, such as Europe/Zurich")
+SPEND_UNTIL_TIMEZONE: Final = attrs.evolve(
+    TIMEZONE, summary="time zone of --spend-until instead of UTC, such as Europe/Zurich"
+)
 NEW_LABEL: Final = attrs.evolve(LABEL, summary="set a label, or remove it with KEY= alone; may be repeated")
-DEFINITION: Final = (
+NEW_CURRENCY_FLAGS: Final = (
     Flag("--exponent", "its decimals, 0 to 9: 2 for EUR, 0 for JPY, 3 for KWD", "COUNT", parse_exponent),
     Flag("--default", "give this code to the default currency instead, which has 2 decimals"),
 )
@@ -243,7 +248,7 @@ UPDATE_ACCOUNT: Final = Command(
     (ACCOUNT,),
     (
         *SETTINGS,
-        ZONE_OF_END,
+        SPEND_UNTIL_TIMEZONE,
         NEW_LABEL,
         TX_ID,
         attrs.evolve(MEMO, summary="text that is kept with the change, such as its reason"),
@@ -269,7 +274,7 @@ ADD_CURRENCY: Final = Command(
     "bankctl.commands.books.settings:add_currency",
     ("currency add JPY --exponent 0", "currency add EUR --default"),
     (CODE,),
-    (*DEFINITION, *IRREVERSIBLE),
+    (*NEW_CURRENCY_FLAGS, *IRREVERSIBLE),
     about=CURRENCY_ABOUT,
 )
 PERIOD: Final = Argument("day", "PERIOD", "a month such as 2026-11, or a last day such as 2026-11-15", parse_last_day)
@@ -310,7 +315,7 @@ SUBMIT: Final = Command(
     ),
     about=SUBMIT_ABOUT,
 )
-_NOTES: Final = (
+_METADATA_FLAGS: Final = (
     attrs.evolve(MEMO, summary='text that is kept with it, such as "room 12"'),
     REFERENCE,
     VALUE_DATE,
@@ -322,7 +327,7 @@ _CAPS: Final = Flag(
     "ACCOUNT=AMOUNT",
     collect=tuple,
 )
-_FROM_SEVERAL: Final = (
+_MULTI_SOURCE_FLAGS: Final = (
     Flag("--from", "an account that pays; repeat it for each, in the order of spending", "ACCOUNT", collect=tuple),
     _CAPS,
     Flag("--prefix", "pay from all accounts whose id begins with this, such as ann:", "TEXT"),
@@ -334,11 +339,12 @@ _FROM_SEVERAL: Final = (
             "to give it"
         ),
     ),
-    *_NOTES,
+    *_METADATA_FLAGS,
 )
 
 
 def _for_holds(flags: tuple[Flag, ...]) -> list[Flag]:
+    """Return the flags with another help text for --value-date, because reports do not count holds."""
     summary = "a day that is kept with it; reports count the capture, which needs its own"
     return [attrs.evolve(flag, summary=summary) if flag is VALUE_DATE else flag for flag in flags]
 
@@ -348,8 +354,8 @@ SPEND: Final = Command(
     "pay from several accounts, one after the other",
     "bankctl.commands.payments.spending:spend",
     ("spend --from ann:promo --from ann:paid revenue 30.00", "spend --prefix ann: revenue 30.00 --tx-id job-8"),
-    PAYMENT[1:],
-    _FROM_SEVERAL,
+    PAYMENT[1:],  # TO and AMOUNT
+    _MULTI_SOURCE_FLAGS,
     about=SPEND_ABOUT,
 )
 WATERFALL: Final = Command(
@@ -360,14 +366,14 @@ WATERFALL: Final = Command(
         "waterfall cards 250.00 --to loan:7:fees --to loan:7:principal",
         "waterfall ann 80.00 --to fees --to loan --at-most fees=5.00 --up-to",
     ),
-    (PAYMENT[0], PAYMENT[2]),
+    (PAYMENT[0], PAYMENT[2]),  # FROM and AMOUNT
     (
         Flag("--to", "an account that is paid; repeat it for each, in the order of payment", "ACCOUNT", collect=tuple),
         attrs.evolve(_CAPS, summary="a cap for one of these accounts, such as loan:7:fees=5.00; may be repeated"),
         Flag("--up-to", "move as much as FROM has and the accounts take, at most AMOUNT"),
         TX_ID,
         attrs.evolve(CURRENCY, summary="the currency of the payment (default: that of FROM)"),
-        *_NOTES,
+        *_METADATA_FLAGS,
     ),
     about=WATERFALL_ABOUT,
 )
@@ -381,7 +387,11 @@ HOLD_WRITES: Final = (
             "hold create ann fuel 150.00 --up-to --expires-in 15m",
         ),
         PAYMENT,
-        (attrs.evolve(TX_ID, summary="id of this hold (default: a new one)"), *HOW_TO_HOLD, *_for_holds(_NOTES)),
+        (
+            attrs.evolve(TX_ID, summary="id of this hold (default: a new one)"),
+            *HOW_TO_HOLD,
+            *_for_holds(_METADATA_FLAGS),
+        ),
         about=HOLD_ABOUT,
     ),
     Command(
@@ -390,7 +400,7 @@ HOLD_WRITES: Final = (
         "bankctl.commands.holds:extend",
         ("hold extend stay-4 60.00 --tx-id stay-4-more", "hold extend stay-4 --expires-in 30d"),
         ADDED_TO_HOLD,
-        (attrs.evolve(TX_ID, summary="id of this extension (default: a new one)"), LATER_EXPIRY, *_NOTES),
+        (attrs.evolve(TX_ID, summary="id of this extension (default: a new one)"), LATER_EXPIRY, *_METADATA_FLAGS),
         about=EXTEND_ABOUT,
     ),
     Command(
@@ -399,7 +409,7 @@ HOLD_WRITES: Final = (
         "bankctl.commands.holds:capture",
         ("hold capture stay-4", "hold capture stay-4 120.00 --keep-open --tx-id night-1"),
         PART_OF_HOLD,
-        (attrs.evolve(TX_ID, summary="id of this capture (default: a new one)"), *HOW_TO_CAPTURE, *_NOTES),
+        (attrs.evolve(TX_ID, summary="id of this capture (default: a new one)"), *HOW_TO_CAPTURE, *_METADATA_FLAGS),
         about=CAPTURE_ABOUT,
     ),
     Command(
@@ -408,7 +418,7 @@ HOLD_WRITES: Final = (
         "bankctl.commands.holds:release",
         ("hold release stay-4", "hold release stay-4 60.00 --tx-id stay-4-shorter"),
         PART_OF_HOLD,
-        (attrs.evolve(TX_ID, summary="id of this release (default: a new one)"), *_NOTES),
+        (attrs.evolve(TX_ID, summary="id of this release (default: a new one)"), *_METADATA_FLAGS),
         about=RELEASE_ABOUT,
     ),
     Command(
@@ -420,7 +430,7 @@ HOLD_WRITES: Final = (
             "hold reserve --from gift --from ann shop 97.00 --expires-in 1h",
         ),
         PAYMENT[1:],
-        (*_for_holds(_FROM_SEVERAL), HOW_TO_HOLD[0]),
+        (*_for_holds(_MULTI_SOURCE_FLAGS), HOW_TO_HOLD[0]),  # The last flag is --expires-in.
         about=RESERVE_ABOUT,
     ),
     Command(
@@ -436,7 +446,7 @@ HOLD_WRITES: Final = (
             TX_ID,
             Flag("--beyond-hold", "take what the holds lack from the same accounts, even after an expiry"),
             SKIP_FREEZE,
-            *_NOTES,
+            *_METADATA_FLAGS,
         ),
         about=SETTLE_ABOUT,
     ),
@@ -458,11 +468,13 @@ HOLD_WRITES: Final = (
 
 
 def _leg(kind: str, arguments: tuple[Argument, ...], *flags: Flag) -> Command:
+    """Declare the syntax of one kind of --leg. A leg is only parsed, so it has no summary and no function."""
     return Command((kind,), "", "", SUBMIT.examples, arguments, (*flags, MEMO, REFERENCE, VALUE_DATE))
 
 
 _CHECKS: Final = ("--balance-min", "--balance-max", "--available-min", "--available-max")
-_OF_CHAINS: Final = (Flag("--continues", ""), Flag("--at-most", "an amount", "AMOUNT"))
+# A "chain" is a run of legs that together move one amount, from several sources or to several targets.
+_CHAIN_FLAGS: Final = (Flag("--continues", ""), Flag("--at-most", "an amount", "AMOUNT"))
 LEGS: Final = Grammar(
     (
         _leg(
@@ -470,18 +482,18 @@ LEGS: Final = Grammar(
             PAYMENT,
             *HOW_TO_PAY,
             TO_CEILING,
-            *_OF_CHAINS,
+            *_CHAIN_FLAGS,
             Flag("--sweep", ""),
             Flag("--reverses", "a transfer's id", "TX_ID", default=""),
         ),
-        _leg("hold", PAYMENT, *HOW_TO_HOLD, *_OF_CHAINS),
+        _leg("hold", PAYMENT, *HOW_TO_HOLD, *_CHAIN_FLAGS),
         _leg("extend", ADDED_TO_HOLD, LATER_EXPIRY),
         _leg("capture", PART_OF_HOLD, *HOW_TO_CAPTURE),
         _leg("release", PART_OF_HOLD),
         _leg("open", (ACCOUNT,), CURRENCY, *SETTINGS, LABEL, Flag("--exist-ok", "")),
         _leg("update", (ACCOUNT,), *SETTINGS, NEW_LABEL),
         _leg("check", (ACCOUNT,), *(Flag(word, "an amount", "AMOUNT", check_balance) for word in _CHECKS)),
-        _leg("currency", (CODE,), *DEFINITION),
+        _leg("currency", (CODE,), *NEW_CURRENCY_FLAGS),
         _leg("close_period", (PERIOD,)),
     ),
     (Group((), "", SUBMIT.examples),),

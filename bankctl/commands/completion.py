@@ -75,19 +75,19 @@ def candidates(grammar: Grammar, typed: Sequence[str]) -> list[str]:
     """Return the completions of the last word in `typed`, which has the words after "bankctl"."""
     *before, current = typed or [""]
     flags = {word: flag for flag in grammar.every_flag() for word in flag.words}
-    found, words, open_flag = walk(grammar, flags, [word for word in before if word != "="])
-    if open_flag is not None:
-        return matching(open_flag.offers, "" if current == "=" else current)  # bash passes "=" as a separate word.
+    subject, words, pending_flag = walk(grammar, flags, [word for word in before if word != "="])
+    if pending_flag is not None:
+        return matching(pending_flag.offers, "" if current == "=" else current)  # bash passes "=" as a separate word.
     word, equals, _ = current.partition("=")
     if equals and word in flags:  # zsh and fish pass --flag=value as one word.
         return matching([f"{word}={offer}" for offer in flags[word].offers], current)
     if current.startswith("-"):
-        return matching(own_flags(grammar, found), current)
-    if isinstance(found, Group):
-        return matching([*grammar.members(found), *([] if found.path else [HELP])], current)
-    if len(words) >= len(found.arguments):
+        return matching(own_flags(grammar, subject), current)
+    if isinstance(subject, Group):
+        return matching([*grammar.members(subject), *([] if subject.path else [HELP])], current)
+    if len(words) >= len(subject.arguments):
         return []
-    argument = found.arguments[len(words)]
+    argument = subject.arguments[len(words)]
     return [FILES] if argument.takes_file else matching(argument.offers, current)
 
 
@@ -95,25 +95,25 @@ def walk(
     grammar: Grammar, flags: Mapping[str, Flag], before: Sequence[str]
 ) -> tuple[Command | Group, list[str], Flag | None]:
     """Parse the complete words. Return the command or group, its arguments, and the flag that still needs a value."""
-    found: Command | Group = grammar.root
+    subject: Command | Group = grammar.root
     arguments: list[str] = []
-    open_flag: Flag | None = None
+    pending_flag: Flag | None = None
     for word in before:
-        if open_flag is not None:
-            open_flag = None
+        if pending_flag is not None:
+            pending_flag = None
         elif word in flags:
-            open_flag = flags[word] if flags[word].metavar else None
+            pending_flag = flags[word] if flags[word].metavar else None
         elif word.startswith("-") and word != "-":
             continue
-        elif isinstance(found, Group):
-            found = grammar.members(found).get(word, found)
+        elif isinstance(subject, Group):
+            subject = grammar.members(subject).get(word, subject)
         else:
             arguments.append(word)
-    return found, arguments, open_flag
+    return subject, arguments, pending_flag
 
 
-def own_flags(grammar: Grammar, found: Command | Group) -> list[str]:
-    flags = grammar.flags_of(found) if isinstance(found, Command) else grammar.global_flags
+def own_flags(grammar: Grammar, subject: Command | Group) -> list[str]:
+    flags = grammar.flags_of(subject) if isinstance(subject, Command) else grammar.global_flags
     return [flag.word for flag in flags]
 
 

@@ -1,4 +1,9 @@
-"""`context add`, `use`, `list`, `remove`."""
+"""`context add`, `use`, `list` and `remove`: manage saved contexts.
+
+A saved context is a name for a `Target`: the endpoints of a cluster and the credentials for it, as in kubectl.
+session/contexts.py stores them. The built-in context `default` has no target. The parameter `context` of each command
+is unrelated: it is the `CommandContext`, with the options and the printer of this run.
+"""
 
 import os
 from typing import Final
@@ -27,6 +32,7 @@ COLUMNS: Final = (
     Column("id_prefix", TEXT, rare=True),
     Column("confirm", YES_NO, rare=True),
 )
+# The environment variables that override a saved context.
 VARIABLES: Final = (
     "BANKCTL_CONTEXT", "BANKCTL_ENDPOINTS", "BANKCTL_CLUSTER", "BANKCTL_CA", "BANKCTL_CERTIFICATE", "BANKCTL_KEY",
     TOKEN_VARIABLE, "BANKCTL_TOKEN_FILE", "BANKCTL_ID_PREFIX", "BANKCTL_CONFIRM",
@@ -62,8 +68,8 @@ def use(context: CommandContext, *, name: str) -> Exit:
     contexts.save(used, context.environ)
     where = f": {','.join(target.endpoints)}" if target else ", which saves nothing"
     context.conclude(Record(COLUMNS, row(name, target, used), f"context {name} is in use{where}"))
-    if winning := [variable for variable in VARIABLES if context.environ.get(variable)]:
-        context.printer.warn(f"the environment wins over every context, and has {', '.join(winning)}")
+    if overriding := [variable for variable in VARIABLES if context.environ.get(variable)]:
+        context.printer.warn(f"the environment wins over every context, and has {', '.join(overriding)}")
     return Exit.OK
 
 
@@ -89,6 +95,7 @@ def remove(context: CommandContext, *, name: str) -> Exit:
 
 
 def row(name: str, target: Target | None, saved: Contexts) -> Row:
+    """Return the output row of a saved context. It shows whether there is a token, but never the token itself."""
     shown: Row = {"context": name, "in_use": name == saved.in_use}
     if target is None:
         return shown

@@ -23,21 +23,24 @@ class Forecast:
     """What a command would do, as one or two sentences."""
 
     effect: str
-    changes: bool = True
+    changes: bool = True  # False if the command would change nothing; the user is then not asked
 
 
-def may_go_on(
-    context: CommandContext, foresee: Callable[[], Forecast], *, dry_run: bool, confirm: bool | None, yes: bool
+def should_proceed(
+    context: CommandContext, preview: Callable[[], Forecast], *, dry_run: bool, confirm: bool | None, yes: bool
 ) -> bool:
-    """Return whether to go on. A dry run prints the forecast and returns False. With --confirm, the user is asked.
+    """Return whether the command should send its write.
+
+    A dry run prints the result of `preview`, and returns False. With --confirm, the user is asked. Otherwise `preview`
+    is not called.
 
     Raises CommandFailed or BankError: the command would be refused, or the user did not agree.
     """
     if dry_run:
-        forecast = foresee()
+        forecast = preview()
         row: Row = {"dry_run": True, "changes": forecast.changes, "effect": forecast.effect}
         context.printer.record(Record(DRY_RUN, row, f"{forecast.effect}\ndry run: {NOTHING_CHANGED}"))
         return False
-    if wants_confirmation(context, confirm=confirm, yes=yes) and (forecast := foresee()).changes:
+    if wants_confirmation(context, confirm=confirm, yes=yes) and (forecast := preview()).changes:
         ask_user(context, forecast.effect)
     return True

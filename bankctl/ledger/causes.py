@@ -1,7 +1,8 @@
-"""Look up why a row was refused, where the row does not record it. client/toolkit/causes.py has the wording.
+"""Look up the details that explain why the ledger refused a transfer or a leg, for the error messages of commands.
 
-For example, an older node does not report which account was missing. Accounts are never deleted, so the missing account
-either still does not exist, or was opened after the transfer.
+A refused row of the history records its reason, but not every detail: for example the settings of its accounts, how its
+hold ended, or, on older nodes, which account was missing. The lookups here are best effort. If one fails, the message
+just has less detail. The texts themselves come from bankd/client/toolkit/causes.py.
 """
 
 from collections.abc import Iterable, Mapping
@@ -27,13 +28,17 @@ _WORDING: Final = Wording(
     use=lambda holder, use: use_text(use, currency_values(holder.currency, holder.exponent)),
     time=to_the_millisecond,
 )
-cause: Final = _WORDING.cause
-hold_fate: Final = _WORDING.hold_fate
+cause: Final = _WORDING.cause  # says why a row was refused
+hold_fate: Final = _WORDING.hold_fate  # says whether a hold is still open, or how it ended
 overdraft: Final = _WORDING.overdraft
 
 
 def find_missing(context: CommandContext, answers: Iterable[Transfer]) -> Mapping[str, tuple[str, ...]]:
-    """By transfer id, the accounts that did not exist. A transfer that was not refused for this reason is left out."""
+    """Map the id of each transfer that was refused for a missing account to the accounts that were missing.
+
+    If the node does not name them, they are looked up. Accounts are never deleted, so a missing account either still
+    does not exist, or was opened after the transfer.
+    """
     refused = [transfer for transfer in answers if transfer.reason is Reason.INVALID_ACCOUNT]
     known: dict[str, tuple[str, ...]] = {transfer.tx_id: transfer.missing for transfer in refused if transfer.missing}
     refused = [transfer for transfer in refused if not transfer.missing]  # nodes of 0.2.0 and earlier do not name them
@@ -54,7 +59,9 @@ def find_missing(context: CommandContext, answers: Iterable[Transfer]) -> Mappin
 
 
 def missing_at(index: int, opened: Mapping[str, int | None]) -> tuple[str, ...]:
-    """Return which of two accounts a transfer at `index` did not find. `opened` has the index that opened each.
+    """Return which of its two accounts did not exist for a transfer that was refused at log index `index`.
+
+    `opened` maps each account to the log index at which it was opened, or to None if it does not exist.
 
     Commands of one log entry share its index, so an account of the same entry may have been opened before or after the
     transfer. It was missing if the other account certainly existed.
@@ -64,43 +71,53 @@ def missing_at(index: int, opened: Mapping[str, int | None]) -> tuple[str, ...]:
     return tuple(missing or (same_entry if len(same_entry) == 1 else ()))
 
 
-def ended_sources(context: CommandContext, done: Transaction) -> list[str]:
-    """Name the expired sources of a refused payment. Otherwise their balances would make the refusal look wrong."""
-    legs = list(done.legs[: done.leg])
+def expired_source_notes(context: CommandContext, transaction: Transaction) -> list[str]:
+    """Return a note for each source account of a refused payment that was past its `spend_until`.
+
+    An expired account keeps its balance, so without the note, "insufficient funds" would look wrong.
+    """
+    # `leg` is the number of the refused leg, from 1 on, so that leg comes last.
+    legs = list(transaction.legs[: transaction.leg])
     if not (legs and (legs[-1].continues or legs[-1].to_ceiling) and legs[-1].reason is Reason.INSUFFICIENT_FUNDS):
         return []
     # A payment from several sources is a chain of legs, in which all but the first have `continues`.
-    first = max([place for place, leg in enumerate(legs) if not leg.continues], default=0)
-    names = dict.fromkeys([leg.source for leg in legs[first:][:ONE_BY_ONE_MAX]])
+    chain_start = max([position for position, leg in enumerate(legs) if not leg.continues], default=0)
+    names = dict.fromkeys([leg.source for leg in legs[chain_start:][:ONE_BY_ONE_MAX]])
     with suppress(BankError, CommandFailed):
-        found = Lookups(context, limit_s=LOOK_S).settings(names, at_least=done.index)
+        found = Lookups(context, limit_s=LOOK_S).settings(names, at_least=transaction.index)
         accounts = Background.of_accounts(legs[-1], found).accounts
-        ended = [one for one in accounts if one.spend_until_ns and one.spend_until_ns <= done.time_ns]
-        return [_WORDING.expiry(one.account, one) for one in ended]
+        expired = [
+            account for account in accounts if account.spend_until_ns and account.spend_until_ns <= transaction.time_ns
+        ]
+        return [_WORDING.expiry(account.account, account) for account in expired]
     return []
 
 
-def held_back(done: Transaction) -> list[str]:
-    """Say what the client has found out about money that the sources of a refused payment could not give."""
-    error = done.error
+def unusable_funds_notes(transaction: Transaction) -> list[str]:
+    """Return notes on money that a refused payment could not use, because of a velocity limit or too many sources."""
+    error = transaction.error
     notes = []
     if not isinstance(error, InsufficientFunds):
         return []
     if error.exceeded is not None:
-        reached = _WORDING.limit_reached(done.legs[done.leg - 1], error.metadata["account"], error.exceeded)
+        reached = _WORDING.limit_reached(
+            transaction.legs[transaction.leg - 1], error.metadata["account"], error.exceeded
+        )
         notes.append(f"when bankctl looked afterwards, {reached}")
     if left_out := error.metadata.get("sources_left_out"):
         notes.append(f"{left_out} more sources with money were left out (a payment has at most {LEGS_MAX:,})")
     return notes
 
 
-def find_background(context: CommandContext, done: Transfer) -> Background:
-    """Look up what may explain a refused row. If that fails, the refusal is worded without it."""
+def find_background(context: CommandContext, transfer: Transfer) -> Background:
+    """Look up the hold or the account settings that may explain a refusal. Return NOTHING_KNOWN on failure."""
     lookups = Lookups(context, limit_s=LOOK_S)
     with suppress(BankError, CommandFailed):
-        if done.reason is Reason.HOLD_NOT_OPEN:
-            hold = lookups.hold(done.hold, at_least=done.index)
+        if transfer.reason is Reason.HOLD_NOT_OPEN:
+            hold = lookups.hold(transfer.hold, at_least=transfer.index)
             return Background(hold=hold, has_no_hold=hold is None)
-        if done.reason in BY_SETTINGS:
-            return Background.of_accounts(done, lookups.settings((done.source, done.target), at_least=done.index))
+        if transfer.reason in BY_SETTINGS:
+            return Background.of_accounts(
+                transfer, lookups.settings((transfer.source, transfer.target), at_least=transfer.index)
+            )
     return NOTHING_KNOWN

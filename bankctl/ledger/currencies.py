@@ -10,42 +10,46 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from bankctl.errors import CommandFailed, Failure, usage
-from bankctl.ledger.lookups import ONE_BY_ONE_MAX, Lookups, if_known
+from bankctl.ledger.lookups import ONE_BY_ONE_MAX, Lookups, skipping_unknown_account
 from bankctl.session.command_context import HISTORY_S, CommandContext
 from bankd.client.toolkit.options import GLANCE
 from bankd.errors import BankError, Code, Exit
 from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, Currency, ReadMode, Stale
 
-READS: Final = (GLANCE, LINEARIZABLE)  # tried in order: the second only if the first finds nothing
+# The read modes to try, in order. GLANCE is a stale read from any node. The second is used only if the first finds
+# nothing.
+READS: Final = (GLANCE, LINEARIZABLE)
 
 
 class Currencies:
     """Looks up and caches the currencies that one command needs. A failed lookup raises BankError or CommandFailed.
 
-    `read` is the mode of a command that only reads. Then that mode decides whether a currency exists.
+    A read-only command passes its --read mode as `read`. That mode then replaces the linearizable read which confirms
+    that a currency or an account does not exist.
     """
 
     def __init__(self, context: CommandContext, *, read: ReadMode | None = None) -> None:
         self._reads = READS if read is None else (Stale(), read)  # A stale read must work without a leader.
         self._account_timeout_s = None if read is None else HISTORY_S  # A listing waits as long as for its pages.
         self._context = context
-        self._by_code: dict[str, Currency] = {}
+        self._by_code: dict[str, Currency] = {}  # The default currency is also stored under "".
         self._by_account: dict[str, Currency] = {}
-        self._of_new_accounts: dict[str, str] = {}
+        self._of_new_accounts: dict[str, str] = {}  # the currency code of each account in `expect_account`
+        # All currencies of the bank, as each read mode returned them.
         self._lists: dict[ReadMode, tuple[Currency, ...]] = {}
 
     def expect_currency(self, currency: Currency) -> None:
-        """Take note of a currency that an earlier leg adds."""
+        """Register a currency that a leg of the transaction being built will add, so that later legs can use it."""
         self._by_code[currency.code] = currency
         if currency.is_default:
             self._by_code[""] = currency
 
     def expect_account(self, account: str, code: str) -> None:
-        """Take note of an account that an earlier leg opens."""
+        """Register an account that a leg of the transaction being built will open, so that later legs can use it."""
         self._of_new_accounts[account] = code
 
     def prepare(self, accounts: Collection[str]) -> None:
-        """Ask for many accounts at once, which is faster than one by one."""
+        """Prefetch the currencies of these accounts, if they are too many to look up one by one."""
         if len(accounts) > ONE_BY_ONE_MAX:
             only = self.only()
             found = dict.fromkeys(accounts, only) if only else Lookups(self._context).currencies_of(accounts)
@@ -72,7 +76,7 @@ class Currencies:
         raise _not_sent("INVALID_ACCOUNT", f"no such account: {', '.join(accounts)}", hint, missing=",".join(accounts))
 
     def of_prefix(self, target: str, prefix: str) -> Currency:
-        """Return the currency of `target`. If a tenant cannot read it, return that of the accounts with the prefix."""
+        """Return the currency of `target`, or, if the caller cannot read it, that of the accounts with `prefix`."""
         if currency := self._of_account(target) or self.only():
             return currency
         accounts = self._context.bank.iter_accounts(prefix=prefix, read=LINEARIZABLE, timeout_s=self._context.left_s())
@@ -95,7 +99,7 @@ class Currencies:
         return sums[0].currency if len(sums) == 1 else None
 
     def existing(self) -> tuple[Currency, ...]:
-        """Return the currencies of the bank, the default one first. It has the code that an earlier leg gives it."""
+        """Return the bank's currencies, the default one first, with any code that it got from `expect_currency`."""
         default, *others = self._list(LINEARIZABLE)
         return (default if default.code else self._by_code[""]), *others
 
@@ -104,11 +108,12 @@ class Currencies:
         return any(currency.code for currency in self._list(self._reads[0]))
 
     def _of_account(self, account: str) -> Currency | None:
+        """Return the currency of an account, or None if it does not exist or the caller may not read it."""
         if account in self._of_new_accounts:
             return self.named(self._of_new_accounts[account])
         for read in self._reads:
             if account not in self._by_account:
-                with if_known():
+                with skipping_unknown_account():
                     timeout_s = self._context.left_s() or self._account_timeout_s
                     found = self._context.bank.get_balance(account, read=read, timeout_s=timeout_s)
                     self._by_account[account] = Currency(found.currency, found.exponent)
@@ -137,5 +142,5 @@ def read_amount(name: str, text: str, parse: Callable[[str, int], int], currency
 
 
 def _not_sent(reason: str, message: str, hint: str, **metadata: str) -> CommandFailed:
-    """Return the failure for what the ledger would refuse."""
+    """Return the error for a request that is not sent, because the ledger would refuse it."""
     return CommandFailed(Failure(Exit.REFUSED, Code.FAILED_PRECONDITION, reason, message, hint, metadata=metadata))

@@ -1,4 +1,6 @@
-"""Ask the ledger which accounts exist, which currencies they have, which ids are on record, and since when.
+"""Bulk reads that commands share: look up many accounts, currencies or transfers by their ids.
+
+A few ids are looked up one by one, and many concurrently. For very many accounts it can be faster to list them all.
 
 A failed query raises BankError, or CommandFailed when --timeout has expired. Reads are linearizable unless an index
 is named.
@@ -16,12 +18,15 @@ from bankd.types import DEFAULT_CURRENCY, LINEARIZABLE, AtLeast, Currency, LegKi
 
 ONE_BY_ONE_MAX: Final = 16  # More ids are looked up concurrently, which costs 0.1 s to import trio.
 LISTED_IN_TIME_OF_ONE: Final = 20  # Listing this many accounts takes as long as looking up one.
-SHOWN_EVERY: Final = 1000  # lookups between two updates of the progress bar
+LOOKUPS_PER_PROGRESS_STEP: Final = 1000  # lookups between two updates of the progress bar
 
 
 @contextmanager
-def if_known() -> Iterator[None]:
-    """Skip an account that does not exist, or that a tenant may not read. A tenant may still pay such an account."""
+def skipping_unknown_account() -> Iterator[None]:
+    """Suppress the error for an account that does not exist, or that is outside the caller's read prefix.
+
+    A tenant (a caller that may read only the accounts with its prefix) may still pay an account that it cannot read.
+    """
     try:
         yield
     except BankError as error:
@@ -34,7 +39,8 @@ class Lookups:
 
     `limit_s` is the timeout of one request, unless --timeout is given.
 
-    `at_least` is the minimum log index for queries that are not given their own.
+    `at_least` is the log index that the answering node must have applied. None asks for linearizable reads. A method's
+    own `at_least` argument overrides it.
     """
 
     def __init__(self, context: CommandContext, *, limit_s: float = LOOK_UP_S, at_least: int | None = None) -> None:
@@ -68,14 +74,16 @@ class Lookups:
 
         This costs a query per account, or a listing of all accounts. Callers can skip it if the bank has one currency.
         """
-        found = {one.account: one for one in self.existing(names, self._at_least)}
-        currencies = self.currencies(at_least=max([one.index for one in found.values()], default=None))
+        found = {account.account: account for account in self.existing(names, self._at_least)}
+        currencies = self.currencies(at_least=max([account.index for account in found.values()], default=None))
         by_code = {currency.code: currency for currency in currencies}
-        return {name: by_code[one.currency] if one.currency else currencies[0] for name, one in found.items()}
+        return {
+            name: by_code[account.currency] if account.currency else currencies[0] for name, account in found.items()
+        }
 
-    def ending(self, names: Collection[str]) -> Mapping[str, Account]:
+    def with_spend_until(self, names: Collection[str]) -> Mapping[str, Account]:
         """Return the named accounts that have a `spend_until`."""
-        return {one.account: one for one in self.existing(names, self._at_least) if one.spend_until_ns}
+        return {account.account: account for account in self.existing(names, self._at_least) if account.spend_until_ns}
 
     def existing(self, names: Collection[str], at_least: int | None) -> Iterable[Account]:
         """Return the named accounts that exist. Look up each one, or list all accounts if that is faster."""
@@ -88,11 +96,11 @@ class Lookups:
             return self.settings(names, at_least=at_least)
         wanted = set(names)
         index = self._context.last_index() if at_least is None else at_least
-        return (one for one in self._all_accounts(index) if one.account in wanted)
+        return (account for account in self._all_accounts(index) if account.account in wanted)
 
     def balances(self, names: Collection[str], index: int) -> Mapping[str, int]:
         """Return the balances right after this log index. Accounts that did not exist then are left out."""
-        found = {one.account: one for one in self.existing(names, index)}
+        found = {account.account: account for account in self.existing(names, index)}
         balances = {name: answer.balance for name, answer in found.items()}
         last_index = max([answer.index for answer in found.values()], default=index)
         # The accounts may have been read at a later index, so undo the changes after `index`.
@@ -143,7 +151,7 @@ class Lookups:
         except BankError as error:
             if error.reason != "PROGRAM_TOO_OLD":
                 raise
-            return {id_: [found] for id_, found in self.transfers(tx_ids).items()}  # it has no transactions
+            return {id_: [found] for id_, found in self.transfers(tx_ids).items()}  # Such a node has only transfers.
 
     def refunded(self, row_ids: Collection[str]) -> Mapping[str, Transfer]:
         """Return the transfers and legs with these ids that were refunded, fully or in part."""
@@ -160,7 +168,7 @@ class Lookups:
         return found
 
     def payment(self, tx_id: str) -> Transfer | None:
-        """The transfer or the capture with this id. None also if the id is that of a row of another kind."""
+        """Return the transfer or the capture with this id. Return None if the id is unknown, or names no payment."""
         with suppress(NotATransfer):
             return self.transfers([tx_id]).get(tx_id)
         return None
@@ -169,21 +177,23 @@ class Lookups:
         """The hold with this id, as of this index or later."""
         return self._context.bank.get_hold(hold_id, at_least=at_least, timeout_s=self._left_s())
 
-    def _ask_each(self, call: str, ids: Collection[str], *, at_least: int | None) -> dict[str, Any]:
-        """Call the client's method named `call` for each id, and return the results by id. Unknown ids are left out."""
+    def _ask_each(self, method_name: str, ids: Collection[str], *, at_least: int | None) -> dict[str, Any]:
+        """Call a method of the client for each id, and return the results by id. Unknown ids are left out."""
         ids = [id_ for id_ in ids if ids_well_formed((id_,))]
         options = {"at_least": self._at_least if at_least is None else at_least}
         if len(ids) > ONE_BY_ONE_MAX:
             from bankctl.session.tasks import run_in_time
 
-            return run_in_time(self._context, lambda: self._ask_concurrently(call, ids, options))
+            return run_in_time(self._context, lambda: self._ask_concurrently(method_name, ids, options))
         found = {}
         for id_ in ids:
-            with if_known():
-                found[id_] = getattr(self._context.bank, call)(id_, timeout_s=self._left_s(), **options)
+            with skipping_unknown_account():
+                found[id_] = getattr(self._context.bank, method_name)(id_, timeout_s=self._left_s(), **options)
         return {id_: answer for id_, answer in found.items() if answer is not None}
 
-    async def _ask_concurrently(self, call: str, ids: Sequence[str], options: Mapping[str, object]) -> dict[str, Any]:
+    async def _ask_concurrently(
+        self, method_name: str, ids: Sequence[str], options: Mapping[str, object]
+    ) -> dict[str, Any]:
         from bankctl.session.tasks import for_each
         from bankd.client import BankClient
 
@@ -193,14 +203,14 @@ class Lookups:
         async with self._context.make_client(BankClient) as bank:
 
             async def ask(id_: str) -> None:
-                with if_known():
-                    answer = await getattr(bank, call)(id_, timeout_s=timeout_s, **options)
+                with skipping_unknown_account():
+                    answer = await getattr(bank, method_name)(id_, timeout_s=timeout_s, **options)
                     if answer is not None:
                         found[id_] = answer
 
-            for begin in range(0, len(ids), SHOWN_EVERY):
+            for begin in range(0, len(ids), LOOKUPS_PER_PROGRESS_STEP):
                 progress.show()
-                chunk = ids[begin : begin + SHOWN_EVERY]
+                chunk = ids[begin : begin + LOOKUPS_PER_PROGRESS_STEP]
                 await for_each(chunk, ask)
                 progress.advance(len(chunk))
         progress.hide()

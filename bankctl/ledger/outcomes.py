@@ -1,4 +1,9 @@
-"""Describe a row of the history in words: the requested action, and its outcome."""
+"""Describe a row of the history in words: the requested action, and its outcome.
+
+Commands such as `transfer`, `status` and `watch` print these texts. The client represents every row as a `Transfer`,
+even a hold or a change of settings, and `kind` tells them apart. A `Row` is the form for printing: a mapping from
+column keys to values, which `row_of` builds.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -34,73 +39,76 @@ STATUS: Final = Kind(
 )
 
 
-def outcome(done: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN) -> str:
-    """Describe the recorded outcome. A refusal includes the cause that applied at the time."""
-    if done.reason is None or done.reason is Reason.OK:
-        return WORDS[done.status]
-    why = cause(done, missing, known)
-    return f"{refused_words(done.reason)} ({why})" if why else refused_words(done.reason)
+def outcome(transfer: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN) -> str:
+    """Describe the recorded outcome. A refusal includes the cause that applied at the time.
+
+    `missing` names the accounts that did not exist, and `known` has the details from `causes.find_background`.
+    """
+    if transfer.reason is None or transfer.reason is Reason.OK:
+        return WORDS[transfer.status]
+    why = cause(transfer, missing, known)
+    return f"{refused_words(transfer.reason)} ({why})" if why else refused_words(transfer.reason)
 
 
-def action(done: Transfer) -> str:
+def action(row: Transfer) -> str:
     """Return what a row was to do, such as `ann -> bob  12.50` or `update ann  state frozen`."""
-    if done.kind in HOLD_KINDS:
-        name = " ".join(filter(None, (done.kind, done.hold or done.named_hold)))
-        return f"{name}  {done.source} -> {done.target}  {effect_on_hold(done)}"
-    if done.kind in (LegKind.TRANSFER, LegKind.EMPTY):
-        amount = money_of(done, done.amount)
-        if asked := open_amount(done):
-            amount = f"{amount} ({asked})" if done.ok else asked
-        return f"{done.source} -> {done.target}  {amount}{'  forced' if done.force else ''}"
-    if done.kind is LegKind.TRANSACTION:
-        return f"transaction of {done.legs} legs"
-    if done.kind is LegKind.CURRENCY:
-        return (
-            f"currency {done.currency}  exponent {done.exponent}{'  default' * bool(done.settings.get('is_default'))}"
-        )
-    if done.kind is LegKind.CLOSE_PERIOD:
-        return f"close all days up to {done.settings['last_day']}"
-    currency = f"  currency {done.currency}" if done.kind is LegKind.OPEN and done.currency else ""
-    return "  ".join([f"{done.kind} {done.source}{currency}", *named_values((*SETTINGS, SPEND_UNTIL), row_of(done))])
+    if row.kind in HOLD_KINDS:
+        name = " ".join(filter(None, (row.kind, row.hold or row.named_hold)))
+        return f"{name}  {row.source} -> {row.target}  {effect_on_hold(row)}"
+    if row.kind in (LegKind.TRANSFER, LegKind.EMPTY):
+        amount = money_of(row, row.amount)
+        if asked := describe_variable_amount(row):
+            amount = f"{amount} ({asked})" if row.ok else asked
+        return f"{row.source} -> {row.target}  {amount}{'  forced' if row.force else ''}"
+    if row.kind is LegKind.TRANSACTION:
+        return f"transaction of {row.legs} legs"
+    if row.kind is LegKind.CURRENCY:
+        return f"currency {row.currency}  exponent {row.exponent}{'  default' * bool(row.settings.get('is_default'))}"
+    if row.kind is LegKind.CLOSE_PERIOD:
+        return f"close all days up to {row.settings['last_day']}"
+    currency = f"  currency {row.currency}" if row.kind is LegKind.OPEN and row.currency else ""
+    return "  ".join([f"{row.kind} {row.source}{currency}", *named_values((*SETTINGS, SPEND_UNTIL), row_of(row))])
 
 
-def open_amount(done: Transfer) -> str:
-    """Return what a transfer or a hold asked for if the ledger chose its amount, and otherwise ""."""
-    if not (done.continues or done.up_to or done.to_ceiling or done.at_most is not None):
+def describe_variable_amount(row: Transfer) -> str:
+    """Describe the request of a leg whose amount the ledger chose, as in "up to 30.00". Otherwise return ""."""
+    if not (row.continues or row.up_to or row.to_ceiling or row.at_most is not None):
         return ""
-    asked = money_of(done, done.asked or done.amount)
-    if done.sweep and done.asked == BALANCE_MAX and not done.continues:
+    asked = money_of(row, row.asked or row.amount)
+    if row.sweep and row.asked == BALANCE_MAX and not row.continues:
         asked = "all above 0"
     else:
-        asked = f"{'up to ' * (done.up_to or done.to_ceiling)}{'the rest of ' * done.continues}{asked}"
-    cap = "" if done.at_most is None else f", at most {money_of(done, done.at_most)}"
-    return f"{asked}{', to the ceiling' * done.to_ceiling}{cap}"
+        asked = f"{'up to ' * (row.up_to or row.to_ceiling)}{'the rest of ' * row.continues}{asked}"
+    cap = "" if row.at_most is None else f", at most {money_of(row, row.at_most)}"
+    return f"{asked}{', to the ceiling' * row.to_ceiling}{cap}"
 
 
-def effect_on_hold(done: Transfer) -> str:
+def effect_on_hold(row: Transfer) -> str:
     """Return the amount of a row that places or changes a hold, and what happened to the rest."""
-    forced = ["forced"] if done.force else []
-    if done.kind is LegKind.HOLD:
-        amount = money_of(done, done.asked)
-        if asked := open_amount(done):
-            amount = f"{money_of(done, done.held or 0)} ({asked})" if done.ok else asked
-        expiry = "never expires" if done.expires_ns is None else f"expires {to_the_millisecond(done.expires_ns)}"
-        return "  ".join([amount, *forced, *([expiry if done.held else "no hold opened"] if done.ok else [])])
-    if done.kind is LegKind.EXTEND:
-        return _extension(done)
-    figure = done.amount if done.kind is LegKind.CAPTURE else done.released or done.asked
-    parts = [money_of(done, figure) if figure else "the rest", *forced]
-    parts += [f"{money_of(done, done.beyond)} beyond the hold"] if done.beyond else []
-    parts += [f"released {money_of(done, done.released)}"] if done.amount and done.released else []
-    parts += [f"still held {money_of(done, done.held)}"] if done.held else []
+    forced = ["forced"] if row.force else []
+    if row.kind is LegKind.HOLD:
+        amount = money_of(row, row.asked)
+        if asked := describe_variable_amount(row):
+            amount = f"{money_of(row, row.held or 0)} ({asked})" if row.ok else asked
+        expiry = "never expires" if row.expires_ns is None else f"expires {to_the_millisecond(row.expires_ns)}"
+        return "  ".join([amount, *forced, *([expiry if row.held else "no hold opened"] if row.ok else [])])
+    if row.kind is LegKind.EXTEND:
+        return _extension(row)
+    # The amount is 0 if the row asked for all that is left of the hold, and that amount is not known.
+    figure = row.amount if row.kind is LegKind.CAPTURE else row.released or row.asked
+    parts = [money_of(row, figure) if figure else "the rest", *forced]
+    parts += [f"{money_of(row, row.beyond)} beyond the hold"] if row.beyond else []
+    parts += [f"released {money_of(row, row.released)}"] if row.amount and row.released else []
+    parts += [f"still held {money_of(row, row.held)}"] if row.held else []
     return "  ".join(parts)
 
 
-def _extension(done: Transfer) -> str:
-    parts = [f"{money_of(done, done.asked)} more" if done.asked else "more time"]
-    parts += [f"now held {money_of(done, done.held)}"] if done.held else []
-    parts += [f"lasts at least until {to_the_millisecond(done.expires_ns)}"] if done.expires_ns else []
-    parts += ["never expires"] if done.ok and done.settings.get("never_expires") else []
+def _extension(row: Transfer) -> str:
+    """Describe a row that adds an amount to a hold, or postpones its expiry."""
+    parts = [f"{money_of(row, row.asked)} more" if row.asked else "more time"]
+    parts += [f"now held {money_of(row, row.held)}"] if row.held else []
+    parts += [f"lasts at least until {to_the_millisecond(row.expires_ns)}"] if row.expires_ns else []
+    parts += ["never expires"] if row.ok and row.settings.get("never_expires") else []
     return "  ".join(parts)
 
 
@@ -111,17 +119,20 @@ def named_values(wanted: Sequence[Column], row: Row) -> list[str]:
 
 
 def optional_columns(text: Kind, *, later: bool = False, aside: bool = False) -> list[Column]:
-    """Return optional columns of a transfer. `text` is the kind of those that do not hold numbers.
+    """Return the output columns for a transfer's optional fields.
+
+    `text` formats the fields that are not numbers. With `aside`, a narrow table prints the values below their row.
 
     Memo, reference and reverses have their place in the middle of most results. `later` selects the newer columns
     instead. They go at the end, so that no released column moves.
     """
-    found: list[Column] = []
-    for one in columns.OPTIONAL:
-        if (one.since > REVERSALS_SINCE) == later:
-            own = Column(one.name, INT if one.kind.is_number else text, aside=aside, rare=later)
-            found.extend(CURRENCY if one.kind is columns.Kind.CODE else [own])
-    return found
+    selected: list[Column] = []
+    for field in columns.OPTIONAL:
+        # `since` is the cluster version that introduced the field.
+        if (field.since > REVERSALS_SINCE) == later:
+            column = Column(field.name, INT if field.kind.is_number else text, aside=aside, rare=later)
+            selected.extend(CURRENCY if field.kind is columns.Kind.CODE else [column])
+    return selected
 
 
 def row_of(transfer: Transfer) -> Row:

@@ -1,6 +1,10 @@
-"""The columns that transactions and holds add to a row of the history, and the values of a row for them.
+"""The output columns that transactions and holds add to a row of the history, and the values for these columns.
 
-All these columns are `rare` (see printing/columns.py), so the output of a bank without these features does not change.
+`history`, `watch`, `export` and the payment commands combine the column groups below. A `Kind` says how each output
+format shows a value. The client represents every row of the history as a `Transfer`, whatever its kind.
+
+All these columns are `rare`: they are left out of results that have no value for them, so the output of a bank without
+these features does not change. An `aside` column moves below its row in a narrow terminal.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -44,6 +48,7 @@ HOLD_KINDS: Final = (LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELE
 LEG: Final = Kind(
     json=int, cell=lambda leg, row: f"{leg} of {row['legs']}", csv=lambda leg, _: str(leg), takes_row=True
 )
+# The amount that a leg requested. A sweep, which moves all that an account has above 0, requests BALANCE_MAX.
 ASKED: Final = attrs.evolve(MONEY, cell=lambda asked, row: "all" if asked == BALANCE_MAX else MONEY.cell(asked, row))
 
 
@@ -85,7 +90,7 @@ SETTINGS: Final = (
 )
 HOLD: Final = Column("hold", EXACT_TEXT, aside=True, rare=True)  # of a capture, a release or an expiry
 EXCEEDED: Final = Column("exceeded", USE, aside=True, rare=True)  # the velocity limit that refused the row
-OF_HOLDS: Final = (
+HOLD_COLUMNS: Final = (
     HOLD,
     Column("held", MONEY, aside=True, rare=True),  # after the row
     Column("released", MONEY, aside=True, rare=True),
@@ -97,13 +102,15 @@ END: Final = Kind(json=bound(rfc3339), cell=bound(to_the_millisecond), csv=bound
 SPEND_UNTIL: Final = Column("spend_until", END, aside=True, rare=True)
 # Set if the leg covered only the part of the amount that the preceding legs had left.
 CONTINUES: Final = Column("continues", YES_NO, in_table=False, rare=True)
-OF_SPENDING: Final = (CONTINUES, SPEND_UNTIL)
-OF_WATERFALLS: Final = (
+SPENDING_COLUMNS: Final = (CONTINUES, SPEND_UNTIL)
+# A waterfall pays several accounts in order, each up to its ceiling.
+WATERFALL_COLUMNS: Final = (
     Column("to_ceiling", YES_NO, in_table=False, rare=True),
     Column("at_most", MONEY, aside=True, rare=True),
     Column("left_over", MONEY, aside=True, rare=True),
 )
-OF_CARDS: Final = (  # the newest columns, which come after all others
+# Card payments can extend a hold, and capture more than it holds. `beyond` is the excess, such as a tip.
+CARD_COLUMNS: Final = (  # the newest columns, which come after all others
     Column("beyond_hold", YES_NO, in_table=False, rare=True),
     Column("beyond", MONEY, aside=True, rare=True),
     Column("named_hold", EXACT_TEXT, in_table=False, rare=True),
@@ -113,11 +120,12 @@ OTHER_KINDS: Final = (
     Column("kind", WORD, rare=True),
     Column("account", EXACT_TEXT, aside=True, rare=True),
     *SETTINGS,
-    *OF_HOLDS,
+    *HOLD_COLUMNS,
     EXCEEDED,
 )
 
 _TRANSFER: Final = LegKind.TRANSFER  # a global is faster than a member of an enum, and a batch has many rows
+# The fields that a plain transfer leaves empty. They let `leg_values` return early for most rows.
 _UNUSUAL: Final = attrgetter("legs", "value_date", "labels", "caller", "asked", "up_to", "force")
 
 
@@ -140,7 +148,10 @@ def leg_columns(text: Kind) -> list[Column]:
 
 
 def needs_wide(context: CommandContext, columns: Sequence[Column], first_rows: Iterable[Row], *, more: bool) -> bool:
-    """Return whether a listing should have its rare columns. If `more` rows follow, one may have a currency."""
+    """Return whether CSV or tab-separated output should include the rare columns, judging by the first page.
+
+    `more` says that further pages follow. They may need the currency columns if any currency of the bank has a code.
+    """
     if not context.printer.has_fixed_columns:
         return False
     return has_rare_values(columns, first_rows) or (more and Currencies(context, read=Stale()).have_codes())
@@ -163,7 +174,7 @@ def leg_values(row: Transfer) -> Row:
     """Return a row's values for these columns. Only payments get an amount, so that no script pays another row."""
     is_transfer = row.kind is _TRANSFER
     reason = None if row.error is None else row.reason
-    has_reason = bool(reason and reason.beyond_status)
+    has_reason = bool(reason and reason.beyond_status)  # The reason says more than the status.
     if is_transfer and not has_reason and not any(_UNUSUAL(row)):
         return {}
     values: dict[str, Value] = {
@@ -188,7 +199,7 @@ def leg_values(row: Transfer) -> Row:
         values |= {"kind": row.kind.value, "amount": row.amount if row.kind in PAYMENT_KINDS else None}
         if row.kind in HOLD_KINDS:
             values |= _hold_values(row)
-        if not row.target:
+        if not row.target:  # The leg concerns at most one account, as an update does.
             values |= {"account": row.source or None, "from": None, "to": None}
         values.update(_settings(row))
     return values
@@ -211,6 +222,7 @@ def _hold_values(row: Transfer) -> Row:
 
 
 def _settings(row: Transfer) -> Iterator[tuple[str, Value]]:
+    """Yield the column key and the value of each setting that a leg was sent with."""
     if "spend_until" in row.settings:
         end = row.settings["spend_until"]
         yield "spend_until", NO_END if end is NEVER else moment("spend_until", end)
@@ -228,6 +240,6 @@ BATCH_MEMO: Final = "payment list "
 
 
 def batch_of(row: Transfer) -> str:
-    """Return the batch id of which this row is the record, or "" for any other row."""
+    """Return the --batch-id if this row is the marker that `bankctl batch` records for it, and otherwise ""."""
     is_record = row.ok and row.kind is LegKind.CHECK and row.memo.startswith(BATCH_MEMO) and BATCH_ID in row.tx_id
     return row.tx_id.rpartition(BATCH_ID)[2] if is_record else ""

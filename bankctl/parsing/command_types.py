@@ -1,6 +1,6 @@
 """The classes that describe a command line: commands, arguments, flags.
 
-`command_table` lists all commands with them.
+`command_table` declares all commands with these classes. The parser, --help and shell completion read the result.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -17,16 +17,17 @@ class Argument:
     """A positional argument. `name` is the parameter of the command's function that receives it."""
 
     name: str
-    metavar: str
+    metavar: str  # the placeholder in the help, such as ACCOUNT
     summary: str
     parse: Parse = str
     required: bool = True
     may_be_empty: bool = False  # an empty value then counts as left out
     offers: tuple[str, ...] = ()  # the values that shell completion suggests
-    takes_file: bool = False
+    takes_file: bool = False  # shell completion suggests file names
 
     @property
     def typed(self) -> str:
+        """The argument as the usage line shows it: ACCOUNT, or [ACCOUNT] if it is optional."""
         return self.metavar if self.required else f"[{self.metavar}]"
 
 
@@ -38,13 +39,13 @@ class Flag:
     nor the variable is set. `default` is parsed as if the user had typed it.
     """
 
-    word: str
+    word: str  # the long spelling, such as "--output"
     summary: str
     metavar: str = ""
     parse: Parse = str
-    default: str | None = None
+    default: str | None = None  # The default "" also lets the user give an empty value.
     offers: tuple[str, ...] = ()  # the values that shell completion suggests
-    short: str = ""
+    short: str = ""  # the short spelling, such as "-o", if there is one
     env: str = ""
     timeout_s: float | None = None  # if the flag is given, it replaces the command's timeout
     needs: "Flag | None" = None  # a switch without which this flag is refused, and its variable is ignored
@@ -63,6 +64,7 @@ class Flag:
 
     @property
     def typed(self) -> str:
+        """The flag as the help shows it, such as "-o, --output FORMAT"."""
         return " ".join(filter(None, [", ".join(self.words), self.metavar]))
 
 
@@ -76,7 +78,7 @@ class Command:
     examples: tuple[str, str]  # without the leading "bankctl"
     arguments: tuple[Argument, ...] = ()
     flags: tuple[Flag, ...] = ()
-    about: str = ""
+    about: str = ""  # the long description in --help
     timeout_s: float | None = 5.0  # for the whole command, unless --timeout is given; None means no limit
     ignores: tuple[str, ...] = ()  # the global flags that cannot affect it; giving one causes a warning
     # For a command with several forms: picks the form from the arguments and the names of the given flags.
@@ -84,6 +86,7 @@ class Command:
 
     @property
     def typed(self) -> str:
+        """The command as the user types it, such as "account create"."""
         return " ".join(self.path)
 
 
@@ -102,6 +105,8 @@ class Group:
 
 @attrs.frozen
 class Grammar:
+    """All commands, groups and global flags that the parser accepts."""
+
     commands: tuple[Command, ...]
     groups: tuple[Group, ...]
     global_flags: tuple[Flag, ...]
@@ -116,8 +121,8 @@ class Grammar:
         """Return the commands and groups directly below `group`, by their last word."""
         depth = len(group.path)
         everything: list[Command | Group] = [*self.commands, *self.groups]
-        below = (found for found in everything if len(found.path) == depth + 1 and found.path[:depth] == group.path)
-        return {found.path[depth]: found for found in sorted(below, key=lambda found: found.path)}
+        below = (member for member in everything if len(member.path) == depth + 1 and member.path[:depth] == group.path)
+        return {member.path[depth]: member for member in sorted(below, key=lambda member: member.path)}
 
     def flags_of(self, command: Command) -> tuple[Flag, ...]:
         return (*command.flags, *self.global_flags)

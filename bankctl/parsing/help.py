@@ -23,6 +23,7 @@ def help_text(grammar: Grammar, subject: Command | Group | None) -> str:
 
 
 def command_parts(command: Command) -> Iterator[str]:
+    """Yield the paragraphs of a command's help that stand between its summary and its examples."""
     yield " ".join(["usage: bankctl", command.typed, *(argument.typed for argument in command.arguments), "[flags]"])
     if command.about:
         yield from map(paragraph, command.about.split("\n\n"))
@@ -34,6 +35,7 @@ def command_parts(command: Command) -> Iterator[str]:
 
 
 def group_parts(grammar: Grammar, group: Group) -> Iterator[str]:
+    """Yield the paragraphs of a group's help. The root group, whose path is empty, lists its commands by task."""
     command = " ".join([*group.path, "COMMAND"])
     yield f"usage: bankctl {command} [flags]"
     if group.path:
@@ -52,6 +54,7 @@ def overview(grammar: Grammar, member: Command | Group) -> str:
 
 
 def leaves(grammar: Grammar, group: Group) -> Iterator[Command]:
+    """Return all commands in a group."""
     return (command for command in grammar.commands if command.path[: len(group.path)] == group.path)
 
 
@@ -66,6 +69,7 @@ def section(title: str, lines: Iterable[tuple[str, str]], left_max: int = LEFT_M
 
 
 def entry(left: str, right: str, left_max: int) -> str:
+    """Format a name (`left`) and its wrapped description (`right`) in two columns."""
     indent = " " * (left_max + 4)
     if len(left) > left_max:
         return f"  {left}\n" + paragraph(right, initial_indent=indent, subsequent_indent=indent)

@@ -1,5 +1,8 @@
 """Read the values of --velocity, such as out/day=1000.00, and apply them to the limits that an account has.
 
+A velocity limit caps what leaves or enters an account per day, week or month. `out/day=1000.00` caps the amount,
+`in/week=20x` the number of payments, and `@+09:00` moves the start of the period to that UTC offset.
+
 `printing.limits` writes limits in the same way.
 """
 
@@ -16,14 +19,14 @@ _LIMIT: Final = (  # compiled on use, because every command loads this module
     r"(?:@(?P<sign>[+-])(?P<hours>[0-9]{2}):(?P<minutes>[0-5][0-9]))?"
     rf"=(?:{NO_LIMITS}|(?P<count_alone>[0-9]{{1,18}})x|(?P<amount>[0-9][^+x]*)(?:\+(?P<count>[0-9]{{1,18}})x)?)"
 )
-_FORMS: Final = "out/day=1000.00, in/week=20x, out/month=1000.00+20x, out/day@+09:00=1000.00, out/day=none or none"
+_EXAMPLES: Final = "out/day=1000.00, in/week=20x, out/month=1000.00+20x, out/day@+09:00=1000.00, out/day=none or none"
 
 
 class TypedLimit(NamedTuple):
-    """A limit as the user typed it. With neither an amount nor a count, it removes the limit that has its `place`."""
+    """A limit as the user typed it. With neither an amount nor a count, it removes the limit that has its `key`."""
 
-    place: tuple[str, str]  # its direction and its period, which no two limits of an account share
-    amount: str | None
+    key: tuple[str, str]  # its direction and its period, which no two limits of an account share
+    amount: str | None  # still text, because its decimals depend on the account's currency
     count_max: int | None
     utc_offset_minutes: int
 
@@ -32,39 +35,39 @@ class LimitChanges(NamedTuple):
     """All values of --velocity. Unless `removes_others` is set, the limits that they do not name stay."""
 
     named: tuple[TypedLimit, ...]
-    removes_others: bool
+    removes_others: bool  # `--velocity none` was given
 
     def applied_to(self, present: Iterable[Limit], read_amount: Callable[[str], int]) -> list[Limit]:
-        """Return all limits that the account has afterwards."""
-        limits = {} if self.removes_others else {(one.direction, one.period): one for one in present}
-        for place, amount, count, offset in self.named:
+        """Return the `present` limits with these changes applied. `read_amount` converts a text to minor units."""
+        limits = {} if self.removes_others else {(limit.direction, limit.period): limit for limit in present}
+        for key, amount, count, offset in self.named:
             if amount is None and count is None:
-                limits.pop(place, None)
+                limits.pop(key, None)
             else:
-                limits[place] = Limit(*place, None if amount is None else read_amount(amount), count, offset)
+                limits[key] = Limit(*key, None if amount is None else read_amount(amount), count, offset)
         return [*limits.values()]
 
 
 def parse_limit(text: str) -> TypedLimit | None:
-    """Return None for `none`, which stands for all limits. Raises ValueError."""
+    """Parse one value of --velocity. Return None for `none`, which removes all other limits. Raises ValueError."""
     if text == NO_LIMITS:
         return None
     match = re.fullmatch(_LIMIT, text)
     if match is None:
-        raise ValueError(f"{text[:SHOWN_CHARS_MAX]!r} is not a limit: write it as {_FORMS}")
+        raise ValueError(f"{text[:SHOWN_CHARS_MAX]!r} is not a limit: write it as {_EXAMPLES}")
     offset = (int(match["hours"] or 0) * 60 + int(match["minutes"] or 0)) * (-1 if match["sign"] == "-" else 1)
     if offset not in UTC_OFFSETS_MINUTES:
         raise ValueError("an offset from UTC is -12:00 to +14:00")
     amount, count = match["amount"], match["count"] or match["count_alone"]
-    place = match["direction"], match["period"]
-    return TypedLimit(place, amount and check_balance(amount), int(count) if count else None, offset)
+    key = match["direction"], match["period"]
+    return TypedLimit(key, amount and check_balance(amount), int(count) if count else None, offset)
 
 
 def to_limit_changes(given: Sequence[TypedLimit | None]) -> LimitChanges | None:
-    """Return None if the flag is not given. Raises ValueError."""
+    """Combine all values of --velocity. Return None if there are none. Raises ValueError if two conflict."""
     named: dict[tuple[str, str], TypedLimit] = {}
-    for one in filter(None, given):
-        if named.setdefault(one.place, one) != one:
-            place = "/".join(one.place)
-            raise ValueError(f"{place} is given twice: write an amount and a count together, as {place}=1000.00+20x")
+    for limit in filter(None, given):
+        if named.setdefault(limit.key, limit) != limit:
+            key = "/".join(limit.key)
+            raise ValueError(f"{key} is given twice: write an amount and a count together, as {key}=1000.00+20x")
     return LimitChanges(tuple(named.values()), None in given) if given else None

@@ -6,8 +6,8 @@ old script. A value comes from the flag, else from the environment, else from th
 `CommandFailed` with exit code 2.
 
 An empty value is refused, because it usually comes from an unset shell variable, and a transfer with an empty id would
-get a new id on every retry. The table names the exceptions. An empty environment variable counts as not set,
-and a note says so.
+get a new id on every retry. The exceptions are flags whose default is "", and arguments with `may_be_empty`. An empty
+environment variable counts as not set, and a note says so.
 
 argparse and cyclopts do not fit: on Python 3.11 argparse cannot combine flags anywhere with optional arguments and
 `--`, and cyclopts adds 35 ms to the start of each command, which should take 100 ms in all.
@@ -24,14 +24,15 @@ from bankctl.parsing.command_types import Argument, Command, Flag, Grammar, Grou
 from bankctl.parsing.values import url_settings
 from bankd.base.terminal.output import suggestion
 
-HELP: Final = "help"  # before a command, or alone
-FLAGS: Final = "flags"  # after HELP
+HELP: Final = "help"  # as in `bankctl help` and `bankctl help transfer`
+FLAGS: Final = "flags"  # as in `bankctl help flags`
 VERSION: Final = "version"  # the command that --version stands for
 EXPORT: Final = ("export",)  # the command whose --excel is for its file, and not for stdout
 TOKEN_VARIABLE: Final = "BANKCTL_TOKEN"  # there is no flag for it, because other users can read a command line
-OF_SERVERS: Final = ("context", "endpoints", "ca", "certificate", "key", "token_file")  # flags that --data excludes
-OF_LINES: Final = ("account", "since", "until", "timezone", "force", "wide", "excel")  # flags that Parquet excludes
-OF_CLUSTERS: Final = (*OF_SERVERS, "data", "cluster", "node", "read")  # flags that an export of a backup excludes
+SERVER_FLAGS: Final = ("context", "endpoints", "ca", "certificate", "key", "token_file")  # flags that --data excludes
+# The flags of a CSV or JSON lines export, which a Parquet export refuses.
+LINE_EXPORT_FLAGS: Final = ("account", "since", "until", "timezone", "force", "wide", "excel")
+LIVE_BANK_FLAGS: Final = (*SERVER_FLAGS, "data", "cluster", "node", "read")  # flags that an export of a backup excludes
 
 Typed = dict[str, list[str]]  # the values that the user typed for each flag, by the flag's name
 
@@ -42,7 +43,7 @@ class Options:
 
     context: str  # empty for the context in use
     endpoints: tuple[str, ...]
-    data: str | None  # the folder of a bank that runs in this process
+    data: str | None  # the folder of an embedded bank, or None to connect to a cluster
     cluster: str  # empty to accept any cluster
     ca: str  # empty for plain text
     certificate: str
@@ -61,6 +62,8 @@ class Options:
 
 @attrs.frozen
 class Invocation:
+    """A valid command line: the command to run, and its parsed values."""
+
     command: Command
     options: Options
     values: Mapping[str, object]  # the keyword arguments of the command's function
@@ -83,16 +86,18 @@ def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> 
     typed, words = split_flags(grammar, argv)
     if words == [HELP, FLAGS]:
         return HelpRequest(None)
-    given = {name: texts[-1] for name, texts in typed.items()}
+    given = {name: texts[-1] for name, texts in typed.items()}  # The last value of a repeated flag wins.
     command, arguments, asks_help = find_command(grammar, [VERSION] if "version" in given else words)
     if asks_help or "help" in given or not argv:
         return HelpRequest(command)
     if isinstance(command, Group):
-        raise usage(f"{command.typed or 'bankctl'} needs one of: {', '.join(grammar.members(command))}", see(command))
+        raise usage(
+            f"{command.typed or 'bankctl'} needs one of: {', '.join(grammar.members(command))}", help_hint(command)
+        )
     refuse_unknown_flags(grammar, command, given)
     if command.choose_form is not None:
         command = command.choose_form(arguments, given)
-    if "data" in given and (others := [name for name in OF_SERVERS if name in given]):
+    if "data" in given and (others := [name for name in SERVER_FLAGS if name in given]):
         raise usage(f"--data opens a folder, and --{others[0].replace('_', '-')} is for a server", "give one of them")
     if command.path == EXPORT:
         refuse_flags_of_other_exports(given)
@@ -165,16 +170,16 @@ def split_flags(grammar: Grammar, argv: Sequence[str]) -> tuple[Typed, list[str]
         found, _, _ = find_command(grammar, words)
         flags = grammar.every_flag() if isinstance(found, Group) else grammar.flags_of(found)
         meant = suggestion(str(unknown), [flag.word for flag in flags])
-        raise usage(f"unknown flag {unknown}{meant}", see(found)) from None
+        raise usage(f"unknown flag {unknown}{meant}", help_hint(found)) from None
     return given, words
 
 
-def read_short_flags(known: Mapping[str, Flag], bunch: str, rest: Iterator[str], given: Typed) -> None:
+def read_short_flags(known: Mapping[str, Flag], combined: str, rest: Iterator[str], given: Typed) -> None:
     """Read short flags that are combined in one word. The first one that takes a value takes the rest of the word."""
-    for position in range(1, len(bunch)):
-        flag = lookup(known, f"-{bunch[position]}", typed=bunch)
+    for position in range(1, len(combined)):
+        flag = lookup(known, f"-{combined[position]}", typed=combined)
         if flag.metavar:
-            read_flag(known, flag.short, bunch[position + 1 :] or None, rest, given)
+            read_flag(known, flag.short, combined[position + 1 :] or None, rest, given)
             return
         given[flag.name] = [""]
 
@@ -215,6 +220,7 @@ def find_command(grammar: Grammar, words: Sequence[str]) -> tuple[Command | Grou
 
 
 def member(grammar: Grammar, group: Group, word: str) -> Command | Group:
+    """Return the command or group that `word` names within `group`. Otherwise raise a usage error with a suggestion."""
     members = grammar.members(group)
     if word in members:
         return members[word]
@@ -222,17 +228,17 @@ def member(grammar: Grammar, group: Group, word: str) -> Command | Group:
     namesake = next((command.typed for command in grammar.commands if word in command.path), None)
     elsewhere = grammar.guesses.get(typed, namesake)
     meant = f"; did you mean {elsewhere}?" if elsewhere else suggestion(word, [*members, HELP])
-    raise usage(f"unknown command {typed!r}{meant}", see(group))
+    raise usage(f"unknown command {typed!r}{meant}", help_hint(group))
 
 
 def refuse_flags_of_other_exports(given: Mapping[str, str]) -> None:
     """Refuse a flag that this kind of export would ignore, because its files would not have what was asked for."""
     if given.get("format") != "parquet":
         excluded, why, hint = ["backup", "node"], "is only for a Parquet export", "add --format parquet"
-    elif "backup" in given and given.keys().isdisjoint(OF_LINES):
-        excluded, why, hint = [*OF_CLUSTERS], "is for a running bank, and --backup needs none", "give one of them"
+    elif "backup" in given and given.keys().isdisjoint(LINE_EXPORT_FLAGS):
+        excluded, why, hint = [*LIVE_BANK_FLAGS], "is for a running bank, and --backup needs none", "give one of them"
     else:
-        excluded, why = [*OF_LINES], "is not for a Parquet export, which always has all rows and columns"
+        excluded, why = [*LINE_EXPORT_FLAGS], "is not for a Parquet export, which always has all rows and columns"
         hint = "to begin again, name an empty folder" if "force" in given else "leave it out, and select in your query"
     if name := next((name for name in excluded if name in given), None):
         raise usage(f"--{name.replace('_', '-')} {why}", hint)
@@ -243,7 +249,7 @@ def refuse_unknown_flags(grammar: Grammar, command: Command, given: Iterable[str
     for name in given:
         if name not in own:
             word = f"--{name.removesuffix('_').replace('_', '-')}"  # The name of --from is `from_`.
-            raise usage(f"{command.typed} has no flag {word}{suggestion(word, own.values())}", see(command))
+            raise usage(f"{command.typed} has no flag {word}{suggestion(word, own.values())}", help_hint(command))
 
 
 def without_unused_variables(
@@ -256,7 +262,7 @@ def without_unused_variables(
     for flag in command.flags:
         if flag.needs is not None and flag.needs.name not in given:
             if flag.name in given:
-                raise usage(f"{flag.word} works only with {flag.needs.word}", see(command))
+                raise usage(f"{flag.word} works only with {flag.needs.word}", help_hint(command))
             environ = {name: text for name, text in environ.items() if name != flag.env}
     return environ
 
@@ -273,7 +279,7 @@ def with_url_settings(
     try:
         settings = url_settings(given["endpoints"] if is_flag else environ.get(variables["endpoints"], ""))
     except ValueError as error:
-        raise usage(f"{'--endpoints' if is_flag else variables['endpoints']}: {error}", see(command)) from None
+        raise usage(f"{'--endpoints' if is_flag else variables['endpoints']}: {error}", help_hint(command)) from None
     if "data" in given:  # The URL describes another bank than that of the folder.
         return environ
     of_url = {variables[name]: text for name, text in settings.items() if name in variables and text}
@@ -281,14 +287,15 @@ def with_url_settings(
 
 
 def argument_values(grammar: Grammar, command: Command, words: Sequence[str]) -> dict[str, object]:
+    """Parse the positional arguments, and return them by name. An omitted optional argument is None."""
     missing = [argument.metavar for argument in command.arguments[len(words) :] if argument.required]
     if missing:
         # `status` shows a transfer, and is also typed by people who mean `cluster status`.
         namesake = next((other.typed for other in grammar.commands if other.path[1:] == command.path), None)
         meant = f"; did you mean {namesake}?" if namesake and not words else ""
-        raise usage(f"{command.typed} needs {' '.join(missing)}{meant}", see(command))
+        raise usage(f"{command.typed} needs {' '.join(missing)}{meant}", help_hint(command))
     if len(words) > len(command.arguments):
-        raise usage(f"unexpected argument {words[len(command.arguments)]!r}", see(command))
+        raise usage(f"unexpected argument {words[len(command.arguments)]!r}", help_hint(command))
     texts = [*words, *[None] * (len(command.arguments) - len(words))]
     return {
         argument.name: argument_value(command, argument, text)
@@ -299,33 +306,37 @@ def argument_values(grammar: Grammar, command: Command, words: Sequence[str]) ->
 def argument_value(command: Command, argument: Argument, text: str | None) -> object:
     if text is None or (argument.may_be_empty and not text):
         return None
-    return value(command, argument.metavar, argument.parse, text)
+    return parse_value(command, argument.metavar, argument.parse, text)
 
 
 def flag_value(command: Command, flag: Flag, typed: Typed, environ: Mapping[str, str]) -> object:
+    """Return a flag's parsed value: from the command line, or else its environment variable, or else its default."""
+    # A flag without a metavar is a boolean switch. An absent switch is False, unless it has a variable to consult.
     if not flag.metavar and (flag.name in typed or not flag.env):
         return flag.name in typed
     if flag.collect:
-        values = [value(command, flag.word, flag.parse, text) for text in typed.get(flag.name, ())]
+        values = [parse_value(command, flag.word, flag.parse, text) for text in typed.get(flag.name, ())]
         try:
             return flag.collect(values)
         except ValueError as error:
-            raise usage(f"{flag.word}: {error}", see(command)) from None
+            raise usage(f"{flag.word}: {error}", help_hint(command)) from None
     if flag.name in typed:
-        return value(command, flag.word, flag.parse, typed[flag.name][-1], may_be_empty=flag.default == "")
+        return parse_value(command, flag.word, flag.parse, typed[flag.name][-1], may_be_empty=flag.default == "")
     if flag.env and environ.get(flag.env):
-        return value(command, flag.env, flag.parse, environ[flag.env])
+        return parse_value(command, flag.env, flag.parse, environ[flag.env])
     return None if flag.default is None else flag.parse(flag.default)
 
 
-def value(command: Command, name: str, parse: Parse, text: str, *, may_be_empty: bool = False) -> object:
+def parse_value(command: Command, name: str, parse: Parse, text: str, *, may_be_empty: bool = False) -> object:
+    """Parse the text of the flag, argument or variable called `name`. Raises a usage error if it is invalid."""
     if not text and not may_be_empty:
-        raise usage(f"{name} is empty: perhaps a shell variable is not set", see(command))
+        raise usage(f"{name} is empty: perhaps a shell variable is not set", help_hint(command))
     try:
         return parse(text)
     except ValueError as error:
-        raise usage(f"{name}: {error}", see(command)) from None
+        raise usage(f"{name}: {error}", help_hint(command)) from None
 
 
-def see(subject: Command | Group) -> str:
+def help_hint(subject: Command | Group) -> str:
+    """Return the hint that points to the help, such as "see bankctl transfer --help"."""
     return f"see {' '.join(filter(None, ['bankctl', subject.typed, '--help']))}"

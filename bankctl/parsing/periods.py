@@ -1,6 +1,8 @@
-"""Times, months and time zones as people type them.
+"""Parse the times, months and time zones in flags such as --since, --month and --timezone.
 
-Without an offset a time is in UTC, or in the zone that is given with it.
+This takes two steps, because a time without an offset depends on --timezone, whose default is UTC. The `parse_`
+functions check the text of one flag, and raise ValueError. The command then converts the results to nanoseconds since
+1970 with `nanoseconds`, `end_ns` or `period`.
 """
 
 from contextlib import suppress
@@ -55,6 +57,7 @@ def nanoseconds(flag: str, moment: datetime | None, zone: tzinfo) -> int | None:
     if moment is None:
         return None
     local = in_zone(moment, zone)
+    # `fold` changes the UTC offset only of a local time that a clock change skips or repeats (PEP 495).
     other = local.replace(fold=1)
     if local.utcoffset() != other.utcoffset() and local.time() != time():
         raise usage(
@@ -70,7 +73,10 @@ def end_ns(end: datetime | str, zone: tzinfo = UTC) -> int:
 
 
 def period(since: datetime | None, until: datetime | None, zone: tzinfo) -> tuple[int, int | None]:
-    """Return --since and --until in nanoseconds. None is no end, also for 9999-12-31. Raises CommandFailed (usage)."""
+    """Return --since and --until in nanoseconds. Raises CommandFailed (usage).
+
+    Without --since, the start is 0. The end is None without --until, and also for a far date such as 9999-12-31.
+    """
     since_ns, until_ns = nanoseconds("--since", since, zone) or 0, nanoseconds("--until", until, zone)
     if until_ns is not None and until_ns < since_ns:
         raise usage("--until is before --since", "exchange them")

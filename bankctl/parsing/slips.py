@@ -30,6 +30,7 @@ def warn_of_value_dates(printer: Printer, days: Iterable[date | None]) -> None:
     """Warn once if any of these value dates is more than a year ahead, by the clock of this machine."""
     today = datetime.now(UTC).date()
     latest = max(filter(None, days), default=today)
+    # Compare tuples, because 29 February minus one year is not a valid date.
     if (latest.year - 1, latest.month, latest.day) > (today.year, today.month, today.day):
         printer.warn(f"the value date {latest} is more than a year ahead")
 
@@ -41,14 +42,20 @@ def warn_of_end(printer: Printer, account: str, end_ns: int) -> None:
 
 
 def warn_of_currency(printer: Printer, new: Currency, existing: Sequence[Currency]) -> None:
-    """Warn of a currency that is about to be added. `existing` are those of the bank, the default one first."""
-    usual = iso_exponent(new.code)
+    """Warn if a new currency has other decimals than in ISO 4217, or if the user may have forgotten --default.
+
+    `existing` has the bank's currencies. The first is the default currency, which starts without a code and can be
+    given one later, but only a code that no other currency has.
+    """
+    iso_decimals = iso_exponent(new.code)
     default = existing[0]
-    if usual is None or any(currency.code == new.code for currency in existing):
+    if iso_decimals is None or any(currency.code == new.code for currency in existing):
         return
-    if usual != new.exponent:
-        printer.warn(f"{new.code} has {usual} decimals in ISO 4217, not {new.exponent}, and an exponent never changes")
-    elif not new.is_default and not default.code and usual == default.exponent:
+    if iso_decimals != new.exponent:
+        printer.warn(
+            f"{new.code} has {iso_decimals} decimals in ISO 4217, not {new.exponent}, and an exponent never changes"
+        )
+    elif not new.is_default and not default.code and iso_decimals == default.exponent:
         printer.warn(
             f"the default currency has no code yet, and can never get {new.code} once that is a currency of its own "
             f"(if the accounts without a currency hold {new.code}, the right command is: "

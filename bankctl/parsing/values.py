@@ -1,6 +1,9 @@
 """Parse the values of flags and environment variables: durations, counts, endpoints, read modes.
 
 Each function returns the value, or raises ValueError with a message that says what is wrong.
+
+`command_table` attaches these functions to flags. A `parse_` function converts one text. A `check_` function only
+validates an amount, whose currency is not known yet. A `to_` function combines the values of a repeated flag.
 """
 
 import re
@@ -29,7 +32,9 @@ from bankd.types import (
     Stale,
 )
 
-RUN_BYTES_MAX: Final = 60  # of a run name; a computed id of 128 bytes must also fit "batch", 32 digits and a number
+# The longest name for `batch --run` or `--batch-id`. The name goes into the ids that are computed for the file's rows,
+# whose 128 bytes must also fit "batch", 32 hex digits and a row number.
+RUN_BYTES_MAX: Final = 60
 INDEX_MAX: Final = 2**64 - 1  # a log index is a u64 on the wire
 NO_BOUND: Final = "none"  # as a floor or a ceiling
 NO_EXPIRY: Final = "never"
@@ -145,6 +150,7 @@ def parse_encoding(text: str) -> str:
 
 
 def parse_columns(text: str) -> tuple[str, ...]:
+    """Parse a comma-separated list of column names, and normalize each: `Tx ID` becomes `tx_id`."""
     return tuple(to_key(name) for name in text.split(",") if name)
 
 
@@ -159,6 +165,7 @@ def parse_heading(text: str) -> tuple[str, str]:
 
 
 def to_headings(pairs: list[tuple[str, str]]) -> dict[str, str]:
+    """Map each heading to its meaning. Raises ValueError if a heading is given two different ones."""
     columns = dict(pairs)
     if twice := [heading for heading, column in pairs if columns[heading] != column]:
         raise ValueError(f"the heading {twice[0]!r} is given two meanings")

@@ -33,8 +33,8 @@ class Kind:
     `takes_row` set, the functions `cell` and `csv` get the whole row as a second argument.
     """
 
-    json: Callable[[Any], JsonValue]
-    cell: Callable[..., str]
+    json: Callable[[Any], JsonValue]  # converts a value for JSON
+    cell: Callable[..., str]  # formats a value for people, in text and tables
     csv: Callable[..., str] | None = None
     right: bool = False  # aligned right in a table
     brief: Callable[[str], str] | None = None  # shortens a cell where a terminal is too narrow for the table
@@ -51,9 +51,9 @@ class Column:
     have no value for it are printed without it.
     """
 
-    key: str
+    key: str  # the key in a `Row` and in JSON, and the heading in CSV
     kind: Kind
-    title: str = ""
+    title: str = ""  # the heading in a table; "" derives it from `key`
     in_table: bool = True
     aside: bool = False
     rare: bool = False
@@ -64,7 +64,8 @@ class Column:
 
 
 def to_the_millisecond(time_ns: int) -> str:
-    return f"{rfc3339(time_ns)[:-7]}Z"
+    """Format a time for people, as in 2026-11-30T12:00:00.123Z."""
+    return f"{rfc3339(time_ns)[:-7]}Z"  # The slice drops the last six of nine decimals, and the Z.
 
 
 def how_old(age_ms: int) -> str:
@@ -97,6 +98,7 @@ def quoted_pairs(labels: Labels) -> str:
 
 
 def bound(write: Callable[..., str]) -> Callable[..., str]:
+    """Wrap a formatter so that it writes "none" for the sentinels that mean no floor, no ceiling or no expiry."""
     return lambda value, *row: "none" if value in (NO_FLOOR, NO_CEILING, NO_END) else write(value, *row)
 
 
@@ -112,6 +114,7 @@ def money_in(minor_units: int, row: Row) -> str:
 
 
 def decimal_in(minor_units: int, row: Row) -> str:
+    """Format an amount with the decimals of the row's currency, and without its code: 1250 becomes 12.50."""
     exponent = row.get("exponent")
     return format_money(minor_units, exponent if isinstance(exponent, int) else DEFAULT_CURRENCY.exponent)
 
@@ -120,9 +123,10 @@ def unchanged(value: Any) -> Any:
     return value
 
 
+# A user's text. In CSV it gets a leading apostrophe if a spreadsheet would run it as a formula.
 TEXT: Final = Kind(json=str, cell=str, csv=for_spreadsheet)
-# The commands of 0.1.0 must not use this kind: scripts that read their CSV would see a different id where it looks like
-# a number, such as 007.
+# Like TEXT, but CSV also protects texts that a spreadsheet would convert, such as the id 007. Commands that existed in
+# release 0.1.0 must not use this kind, because scripts that read their CSV would see a changed id.
 EXACT_TEXT: Final = Kind(json=str, cell=str, csv=exactly_for_spreadsheet)
 WORD: Final = Kind(json=str, cell=str)  # a fixed word of ours, which no spreadsheet changes
 INT: Final = Kind(json=str, cell=str, right=True)  # a string in JSON, because many parsers round 64-bit numbers
@@ -165,8 +169,8 @@ def to_cells(columns: Sequence[Column], row: Row) -> list[str]:
 def to_csv(columns: Sequence[Column], rows: Iterable[Row]) -> Iterator[list[str]]:
     """Yield the fields of each CSV record. An unknown value is an empty field."""
     writers = {
-        column.key: (place, column.kind.csv or column.kind.cell, column.kind.takes_row)
-        for place, column in enumerate(columns)
+        column.key: (position, column.kind.csv or column.kind.cell, column.kind.takes_row)
+        for position, column in enumerate(columns)
     }
     assert len(writers) == len(columns), "two columns have the same key"
     for row in rows:
@@ -174,8 +178,8 @@ def to_csv(columns: Sequence[Column], rows: Iterable[Row]) -> Iterator[list[str]
         # Loop over the row, not the columns, because a row fills only a few of the many columns.
         for key, value in row.items():
             if value is not None and key in writers:
-                place, write, takes_row = writers[key]
-                fields[place] = write(value, row) if takes_row else write(value)
+                position, write, takes_row = writers[key]
+                fields[position] = write(value, row) if takes_row else write(value)
         yield fields
 
 

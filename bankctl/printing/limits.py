@@ -1,5 +1,8 @@
 """Write velocity limits as --velocity takes them, and say how much of them is used.
 
+A velocity limit caps the amount or the number of payments that leave or enter an account in a day, week or month. The
+three `Kind` constants at the end are the formatters for output columns that hold limits.
+
 The amounts have the currency of the row. In JSON, a limit is the object that the Python client makes of it.
 """
 
@@ -13,6 +16,7 @@ from bankd.core.velocity import NO_LIMITS, Limit, LimitUse
 
 
 def limit_text(limit: Limit, row: Row) -> str:
+    """Format a limit, as in out/day@+09:00=1000.00+20x: at most 1000.00 and 20 payments out per day in UTC+9."""
     hours, minutes = divmod(abs(limit.utc_offset_minutes), 60)
     offset = f"@{'-' if limit.utc_offset_minutes < 0 else '+'}{hours:02}:{minutes:02}" if hours or minutes else ""
     figures = [] if limit.amount is None else [decimal_in(limit.amount, row)]
@@ -25,6 +29,7 @@ def limits_text(limits: Sequence[Limit], row: Row) -> str:
 
 
 def use_text(use: LimitUse, row: Row) -> str:
+    """Format a limit with how much of it is used, and when its period starts again."""
     used = used_text(use, lambda amount: money_in(amount, row))
     return f"{limit_text(use.limit, row)} (used {used}; starts again {to_the_millisecond(use.resets_ns)})"
 

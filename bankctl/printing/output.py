@@ -28,6 +28,7 @@ from bankd.base.terminal.terminal import Progress
 from bankd.base.text.wrapping import wrap
 
 BOLD, RED, GREEN = "1", "31", "32"  # SGR codes
+# The control sequences that bankctl itself puts into a text: line breaks and its colors.
 OWN_CONTROLS: Final = re.compile(rf"(\n|\x1b\[(?:0|{BOLD};{RED}|{BOLD};{GREEN})m)")
 # The Unicode categories of control characters, format characters, and line and paragraph separators.
 HIDDEN: Final = frozenset({"Cc", "Cf", "Zl", "Zp"})
@@ -69,8 +70,8 @@ class Listing:
     last row, such as their sums. In JSON, the footer has its own key. After a table it is printed as text. In the other
     formats all lines must have the same shape, so the footer becomes a note on stderr.
 
-    CSV and tab-separated cells get their columns before the rows are known. They have the rare ones only if `is_wide`,
-    and otherwise a warning says if a value is left out.
+    CSV and tab-separated cells get their columns before the rows are known. They have the `rare` columns (those of
+    features that many banks do not use) only if `is_wide`, and otherwise a warning says if a value is left out.
     """
 
     name: str
@@ -84,6 +85,8 @@ class Listing:
 
 @attrs.frozen
 class Printer:
+    """Writes the results and messages of one command, in the format that the global flags ask for."""
+
     host: Host
     format: Format = Format.TEXT
     color: str = "auto"  # auto, always, never
@@ -107,7 +110,7 @@ class Printer:
                 self._json(to_json(record.columns, record.row))
             case Format.CSV:
                 is_wide = has_rare_values(record.columns, [record.row])
-                self._csv(*self._fixed(record.columns, [record.row], is_wide=is_wide))
+                self._csv(*self._fix_columns(record.columns, [record.row], is_wide=is_wide))
 
     def listing(self, listing: Listing) -> None:
         match self.format:
@@ -123,7 +126,7 @@ class Printer:
                 for row in listing.rows:
                     self._json(to_json(listing.columns, row))
             case Format.CSV:
-                self._csv(*self._fixed(listing.columns, listing.rows, is_wide=listing.is_wide))
+                self._csv(*self._fix_columns(listing.columns, listing.rows, is_wide=listing.is_wide))
         if listing.foot and self.format is not Format.JSON:
             self._foot(listing.foot())
 
@@ -134,7 +137,7 @@ class Printer:
 
     def page(self, text: str) -> None:
         """Print a text for people in every format, such as help. On a terminal its long lines are wrapped."""
-        self.raw(wrap(text, self._room))
+        self.raw(wrap(text, self._line_width))
 
     def details(self, *fields: str) -> tuple[str, ...]:
         """Return the fields of a line that a terminal shows only with -v. A pipe always gets them, for scripts."""
@@ -152,15 +155,16 @@ class Printer:
         """End the output of a command that succeeded."""
         self.flush()
         if self._warnings:
-            self._say(dump({"warning": "; ".join(self._warnings)}, self.host.stderr))
+            self._to_stderr(dump({"warning": "; ".join(self._warnings)}, self.host.stderr))
 
     @property
     def columns(self) -> int:
         """The width of the terminal, which the variable COLUMNS overrides. Without a terminal it is 80."""
-        return int(self._room) if self._is_terminal else COLUMNS
+        return int(self._line_width) if self._is_terminal else COLUMNS
 
     @property
-    def _room(self) -> float:
+    def _line_width(self) -> float:
+        """The width at which stdout is wrapped. It is infinite unless stdout is a terminal."""
         return room_of(self.host.stdout, self.host.environ) if self._is_terminal else inf
 
     @property
@@ -170,6 +174,7 @@ class Printer:
 
     @property
     def for_programs(self) -> bool:
+        """Whether the output is JSON or JSON lines. Warnings and errors on stderr are then JSON, too."""
         return self.format in (Format.JSON, Format.JSONL)
 
     @property
@@ -180,7 +185,7 @@ class Printer:
     def note(self, text: str) -> None:
         """Print a note for people to stderr. It is not part of the result."""
         if self.takes_notes:
-            self._say(one_line(text))
+            self._to_stderr(one_line(text))
 
     def warn(self, text: str) -> None:
         """Say that the result may not be what was asked for. -q does not silence this.
@@ -190,12 +195,12 @@ class Printer:
         if self.for_programs:
             self._warnings.append(text)
         else:
-            self._say(f"warning: {one_line(text)}")
+            self._to_stderr(f"warning: {one_line(text)}")
 
     def warn_now(self, text: str, fields: Mapping[str, object]) -> None:
         """Warn at once, for a command that may never end. JSON output gets a separate object, with `fields` added."""
         if self.for_programs:
-            self._say(dump({"warning": text, **fields}, self.host.stderr))
+            self._to_stderr(dump({"warning": text, **fields}, self.host.stderr))
         else:
             self.warn(text)
 
@@ -211,22 +216,22 @@ class Printer:
     def detail(self, text: str) -> None:
         """Print a line to stderr, but only with -v."""
         if self.verbose:
-            self._say(one_line(text))
+            self._to_stderr(one_line(text))
 
     def complain(self, text: str) -> None:
         """Print one part of an error on its own line. JSON output skips this, because the error's metadata has it."""
         if not self.for_programs:
-            self._say(one_line(text))
+            self._to_stderr(one_line(text))
 
     def failure(self, failure: Failure) -> None:
         if self.for_programs:
             warnings = {"warning": "; ".join(self._warnings)} if self._warnings else {}
-            self._say(
+            self._to_stderr(
                 dump(attrs.evolve(failure, metadata={**failure.metadata, **warnings}).as_json(), self.host.stderr)
             )
             return
         label = styled("error:", f"{BOLD};{RED}", self.colored(self.host.stderr))
-        self._say(f"{label} {failure.reason}: {one_line(failure.sentence)}")
+        self._to_stderr(f"{label} {failure.reason}: {one_line(failure.sentence)}")
         for key, value in sorted(failure.metadata.items()):
             self.detail(f"  {key}: {value}")
 
@@ -248,7 +253,7 @@ class Printer:
             return True
         return stream.isatty() and environ.get("TERM") != "dumb"
 
-    def _say(self, line: str) -> None:
+    def _to_stderr(self, line: str) -> None:
         room = inf if self.for_programs else room_of(self.host.stderr, self.host.environ)
         tell(f"{wrap(line, room)}\n", to=self.host.stderr, verbatim=True)
 
@@ -279,7 +284,7 @@ class Printer:
             self._table(listing.columns, listing.rows)
         else:
             in_table = [column for column in listing.columns if column.in_table]
-            shown, rows = self._fixed(in_table, listing.rows, is_wide=listing.is_wide)
+            shown, rows = self._fix_columns(in_table, listing.rows, is_wide=listing.is_wide)
             for row in rows:
                 self._line("\t".join(map(visible, to_cells(shown, row))))
 
@@ -293,18 +298,19 @@ class Printer:
                 self._wrapped(line)
 
     def _wrapped(self, text: str) -> None:
-        self._line(wrap(visible_lines(text), self._room))
+        self._line(wrap(visible_lines(text), self._line_width))
 
-    def _fixed(
+    def _fix_columns(
         self, columns: Sequence[Column], rows: Iterable[Row], *, is_wide: bool
     ) -> tuple[Sequence[Column], Iterable[Row]]:
         """Return the columns and rows for a format in which all rows have the same columns."""
         rare = [column.key for column in columns if column.rare]
         if is_wide or not rare:
             return columns, rows
-        return [column for column in columns if not column.rare], self._warn_of(frozenset(rare), rows)
+        return [column for column in columns if not column.rare], self._warn_of_lost_values(frozenset(rare), rows)
 
-    def _warn_of(self, left_out: frozenset[str], rows: Iterable[Row]) -> Iterator[Row]:
+    def _warn_of_lost_values(self, left_out: frozenset[str], rows: Iterable[Row]) -> Iterator[Row]:
+        """Yield the rows unchanged, and warn once if a row has a value in one of the columns that are `left_out`."""
         rows = iter(rows)
         for row in rows:
             yield row
@@ -315,7 +321,7 @@ class Printer:
 
     def _table(self, every_column: Sequence[Column], rows: Iterable[Row]) -> None:
         columns = [column for column in every_column if column.in_table]
-        lines = table_lines(columns, ((row, [*map(visible, to_cells(columns, row))]) for row in rows), self._room)
+        lines = table_lines(columns, ((row, [*map(visible, to_cells(columns, row))]) for row in rows), self._line_width)
         for line, has_headings in lines:
             self._line(styled(line, BOLD, has_headings and self.colored(self.host.stdout)))
 

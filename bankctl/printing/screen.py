@@ -1,4 +1,4 @@
-"""Redraw a full-screen picture on a terminal until the user types q.
+"""Redraw a full-screen display on a terminal until the user types q. `cluster top` uses this.
 
 Like less and vim, this uses the terminal's alternate screen, so the earlier content returns afterwards. Each drawing
 overwrites the previous one in a single write, so nothing flickers. Keys are not echoed. Ctrl-Z is read as a key, so
@@ -24,6 +24,7 @@ except ImportError:  # Windows lacks it.
 
 ENTER: Final = "\x1b[?1049h\x1b[?25l"  # switch to the alternate screen, and hide the cursor
 LEAVE: Final = "\x1b[?25h\x1b[?1049l"
+# These move the cursor to the top left, erase the rest of the line, and erase the rest of the screen.
 HOME, END_OF_LINE, REST_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"
 QUIT: Final = (b"q", b"Q", b"")  # an empty key means that the terminal is gone
 CTRL_Z: Final = b"\x1a"
@@ -88,7 +89,7 @@ class Screen:
 
 
 class Keyboard:
-    """A keyboard on which no key is ever typed, for a stdin that is no terminal."""
+    """The base class of keyboards. It never reports a key, and is used as it is if stdin is not a terminal."""
 
     def begin(self) -> None:
         """Switch the terminal to reading single keys."""
@@ -114,7 +115,7 @@ class _TerminalKeyboard(Keyboard):
         mode = termios.tcgetattr(self._descriptor)
         # mode[3] has the local flags, and mode[6] the control characters. Turn off echo, line buffering and Ctrl-Z.
         mode[3] &= ~(termios.ECHO | termios.ICANON)
-        mode[6][termios.VMIN], mode[6][termios.VTIME] = 1, 0
+        mode[6][termios.VMIN], mode[6][termios.VTIME] = 1, 0  # A read returns after one byte, and has no timer.
         mode[6][termios.VSUSP] = os.fpathconf(self._descriptor, "PC_VDISABLE")
         termios.tcsetattr(self._descriptor, termios.TCSADRAIN, mode)
 

@@ -1,4 +1,9 @@
-"""Lay out the cells of a table for a terminal."""
+"""Lay out the cells of a table for a terminal.
+
+`Printer` calls `table_lines` with rows whose cells are already formatted. The rows are laid out in blocks, so a long
+listing is never in memory as a whole. If a table is wider than the terminal, some cells are shortened, or printed below
+their row as "heading: value". `arranged` decides which.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -14,7 +19,7 @@ TABLE_BLOCK_ROWS: Final = 500  # column widths are found block by block and neve
 GAP: Final = "  "
 FRACTION, SECONDS = r"\.\d+", r"(?<=[T ]\d\d:\d\d):[\d.]+"  # patterns of the parts of a time that a table may omit
 
-Shown = tuple[Row, list[str]]  # a row and its cells
+FormattedRow = tuple[Row, list[str]]  # a row and its cells
 
 
 @attrs.frozen
@@ -30,57 +35,61 @@ class Arrangement:
     omitted: str = ""  # FRACTION or SECONDS, if times are shown without them
 
     @property
-    def total(self) -> int:
+    def total_width(self) -> int:
         return sum(self.widths.values()) + len(GAP) * (len(self.widths) - 1)
 
-    def widened(self, block: Sequence[Shown]) -> "Arrangement":
+    def widened(self, block: Sequence[FormattedRow]) -> "Arrangement":
+        """Return this arrangement with each column wide enough for the cells of `block`."""
         widths = {
-            place: max([before, *(width(self._shown(place, cells[place])) for _, cells in block)])
-            for place, before in self.widths.items()
+            index: max([before, *(width(self._shown(index, cells[index])) for _, cells in block)])
+            for index, before in self.widths.items()
         }
         return attrs.evolve(self, widths=widths)
 
     def line(self, cells: Sequence[str]) -> str:
-        shown = [self._shown(place, cells[place]) for place in self.widths]
-        return aligned([self.columns[place] for place in self.widths], shown, [*self.widths.values()])
+        shown = [self._shown(index, cells[index]) for index in self.widths]
+        return aligned([self.columns[index] for index in self.widths], shown, [*self.widths.values()])
 
     def below(self, row: Row, cells: Sequence[str]) -> list[str]:
         """Return "heading: value" for each cell that is missing or shortened in the line of a row."""
         return [
             f"{column.heading.lower()}: {cell if column.kind.takes_row else _quoted(cell)}"
-            for place, (column, cell) in enumerate(zip(self.columns, cells, strict=True))
-            if row.get(column.key) is not None and (place not in self.widths or self._brief(place, cell) != cell)
+            for index, (column, cell) in enumerate(zip(self.columns, cells, strict=True))
+            if row.get(column.key) is not None and (index not in self.widths or self._brief(index, cell) != cell)
         ]
 
-    def _shown(self, place: int, cell: str) -> str:
-        if self.omitted and self.columns[place].kind.is_time:
+    def _shown(self, index: int, cell: str) -> str:
+        if self.omitted and self.columns[index].kind.is_time:
             return re.sub(self.omitted, "", cell)
-        return self._brief(place, cell)
+        return self._brief(index, cell)
 
-    def _brief(self, place: int, cell: str) -> str:
-        brief = self.columns[place].kind.brief
+    def _brief(self, index: int, cell: str) -> str:
+        brief = self.columns[index].kind.brief
         return brief(cell) if brief and self.is_brief else cell
 
 
-def table_lines(columns: Sequence[Column], rows: Iterable[Shown], room: float) -> Iterator[tuple[str, bool]]:
-    """Yield the lines of a table, none wider than `room`, each with a flag that marks a line of headings.
+def table_lines(
+    columns: Sequence[Column], rows: Iterable[FormattedRow], width_max: float
+) -> Iterator[tuple[str, bool]]:
+    """Yield the lines of a table, none wider than `width_max`, each with a flag that marks a line of headings.
 
     If a later block no longer fits, the table is arranged again, under new headings.
     """
     blocks = _in_blocks(rows, TABLE_BLOCK_ROWS)
     table = None
+    # Without any rows, one empty block still prints the headings.
     for block in chain([next(blocks, [])], blocks):
         table = table and table.widened(block)
-        if table is None or table.total > room:
-            table = arranged(columns, block, room)
+        if table is None or table.total_width > width_max:
+            table = arranged(columns, block, width_max)
             yield table.line([column.heading for column in columns]), True
         for row, cells in block:
             yield table.line(cells), False
-            parts = chain.from_iterable(_broken(part, room - len(GAP)) for part in table.below(row, cells))
-            yield from ((GAP + some, False) for some in filled(parts, room - len(GAP)))
+            parts = chain.from_iterable(_broken(part, width_max - len(GAP)) for part in table.below(row, cells))
+            yield from ((GAP + line, False) for line in filled(parts, width_max - len(GAP)))
 
 
-def arranged(columns: Sequence[Column], block: Sequence[Shown], room: float) -> Arrangement:
+def arranged(columns: Sequence[Column], block: Sequence[FormattedRow], width_max: float) -> Arrangement:
     """Return the first arrangement that fits.
 
     Rare columns without a value are always left out. If the table is too wide, the `aside` columns move below their
@@ -88,33 +97,34 @@ def arranged(columns: Sequence[Column], block: Sequence[Shown], room: float) -> 
     the widest texts, then the widest numbers, and the first column last.
     """
 
-    def with_only(places: Iterable[int], *, is_brief: bool = False, omitted: str = "") -> Arrangement:
-        headings = {place: width(columns[place].heading) for place in places}
+    def with_only(indexes: Iterable[int], *, is_brief: bool = False, omitted: str = "") -> Arrangement:
+        headings = {index: width(columns[index].heading) for index in indexes}
         return Arrangement(columns, headings, is_brief, omitted).widened(block)
 
-    def is_empty(place: int) -> bool:
-        return all(row.get(columns[place].key) is None for row, _ in block)
+    def is_empty(index: int) -> bool:
+        return all(row.get(columns[index].key) is None for row, _ in block)
 
-    def rank(place: int) -> tuple[bool, bool, bool, int]:
-        return is_empty(place), place > 0, not columns[place].kind.right, table.widths[place]
+    def rank(index: int) -> tuple[bool, bool, bool, int]:
+        """Return a sort key. The column with the highest key is the next to move below the rows."""
+        return is_empty(index), index > 0, not columns[index].kind.right, table.widths[index]
 
-    table = with_only(place for place, column in enumerate(columns) if not (column.rare and is_empty(place)))
-    if table.total > room:
-        table = with_only(place for place in table.widths if not columns[place].aside)
+    table = with_only(index for index, column in enumerate(columns) if not (column.rare and is_empty(index)))
+    if table.total_width > width_max:
+        table = with_only(index for index in table.widths if not columns[index].aside)
     for is_brief, omitted in ((False, FRACTION), (True, ""), (True, FRACTION), (True, SECONDS)):
-        if table.total > room:
+        if table.total_width > width_max:
             table = with_only(table.widths, is_brief=is_brief, omitted=omitted)
-    while table.total > room and table.widths:
+    while table.total_width > width_max and table.widths:
         leaving = max(table.widths, key=rank)
-        table = attrs.evolve(table, widths={place: size for place, size in table.widths.items() if place != leaving})
+        table = attrs.evolve(table, widths={index: size for index, size in table.widths.items() if index != leaving})
     return table
 
 
-def filled(parts: Iterable[str], room: float) -> Iterator[str]:
+def filled(parts: Iterable[str], width_max: float) -> Iterator[str]:
     """Yield lines with as many whole parts as fit."""
     line = ""
     for part in parts:
-        if line and width(line + GAP + part) > room:
+        if line and width(line + GAP + part) > width_max:
             yield line
             line = ""
         line += GAP + part if line else part
@@ -123,6 +133,7 @@ def filled(parts: Iterable[str], room: float) -> Iterator[str]:
 
 
 def aligned(columns: Sequence[Column], cells: list[str], widths: list[int]) -> str:
+    """Pad each cell to the width of its column, and join the cells into one line."""
     padding = (" " * (column_width - width(cell)) for cell, column_width in zip(cells, widths, strict=True))
     parts = (
         pad + cell if column.kind.right else cell + pad
@@ -136,17 +147,18 @@ def _quoted(cell: str) -> str:
     return '"' + cell.replace('"', '""') + '"' if '"' in cell or cell.split() != [cell] else cell
 
 
-def _broken(part: str, room: float) -> Iterator[str]:
+def _broken(part: str, width_max: float) -> Iterator[str]:
     """Yield the part in pieces that fit. Only a word that is wider than a whole line is cut."""
-    for line in wrap(part, room).split("\n"):
-        while len(line) > 1 and width(line) > room:
-            end = max(1, sum(used <= room for used in accumulate(map(width, line))))
+    for line in wrap(part, width_max).split("\n"):
+        while len(line) > 1 and width(line) > width_max:
+            # The number of characters that fit.
+            end = max(1, sum(used <= width_max for used in accumulate(map(width, line))))
             yield line[:end]
             line = line[end:]
         yield line
 
 
-def _in_blocks(rows: Iterable[Shown], size: int) -> Iterator[list[Shown]]:
+def _in_blocks(rows: Iterable[FormattedRow], size: int) -> Iterator[list[FormattedRow]]:
     rows = iter(rows)
     while block := list(islice(rows, size)):
         yield block

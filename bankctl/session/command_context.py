@@ -1,4 +1,9 @@
-"""The context of one command: its options, printer and client, and the time that is left."""
+"""The context of one command: its options, printer and client, and the time that is left.
+
+`cli` creates one `CommandContext`, and passes it to the command's function. Its client connects to a cluster, or, with
+--data, to an embedded bank in a local folder. A "saved context" is something else: a named set of endpoints and
+credentials in the user's configuration, as in kubectl (see `contexts`).
+"""
 
 import os
 import re
@@ -31,7 +36,7 @@ EXPLAIN_AFTER_S: Final = 1.0  # when to tell the user why a call is slow; a norm
 TOKEN_CHARS_MAX: Final = 1000
 TOKEN_START: Final = "bank_"  # what bankd token add prints
 # After these errors, a note names the saved context, because its addresses or token may be wrong.
-ASKS_FOR_CONTEXT: Final = frozenset({Exit.UNAVAILABLE, Exit.NOT_ALLOWED})
+EXITS_THAT_NAME_CONTEXT: Final = frozenset({Exit.UNAVAILABLE, Exit.NOT_ALLOWED})
 ASK_S_MAX: Final = 1.0  # the timeout of the Explainer's status request to each node
 LOOK_UP_S: Final = 30.0  # the default timeout of one query; long enough for several failovers
 HISTORY_S: Final = 60.0  # the default timeout of a history page; the first takes some seconds per million transfers
@@ -44,19 +49,22 @@ FIRST_WRITES: Final = frozenset(
 )
 
 
-def may_create_bank(asked: Invocation) -> bool:
+def may_create_bank(invocation: Invocation) -> bool:
     """Return whether this command may make a new bank in the folder of --data.
 
     The folder is also empty if its volume is not mounted. A backup or an audit of a new bank would then report success.
     A payment would be refused, and would leave a bank behind for the next backup.
     """
-    return asked.command.typed in FIRST_WRITES and not asked.values.get("dry_run")
+    return invocation.command.typed in FIRST_WRITES and not invocation.values.get("dry_run")
 
 
 class CommandContext:
     """The options, printer and client of one command. The client is created on first use, and closed on exit.
 
     A command that writes keeps `reached` up to date. If anything cuts the command short, the error includes it.
+
+    `may_create` allows a new bank in an empty --data folder. `needs_leader` is false for a stale read, so that a slow
+    call is not blamed on a missing leader.
     """
 
     def __init__(
@@ -66,11 +74,11 @@ class CommandContext:
         self.printer = printer
         self._may_create = may_create
         self._needs_leader = needs_leader
-        self.reached: Reached | None = None
+        self.reached: Reached | None = None  # the progress of the writes so far; None if there is none to report
         self._bank: SyncBankClient | None = None
-        self._node: SharedNode | None = None  # of --data
+        self._node: SharedNode | None = None  # the embedded node, with --data
         self._explainer: Explainer | None = None
-        self._context_in_use = ""
+        self._context_in_use = ""  # the name of the saved context, once `target` has used one
         self._started_at = time.monotonic()
 
     def __enter__(self) -> Self:
@@ -78,7 +86,7 @@ class CommandContext:
         return self
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:
-        if self._context_in_use and isinstance(error, BankError) and exit_code(error) in ASKS_FOR_CONTEXT:
+        if self._context_in_use and isinstance(error, BankError) and exit_code(error) in EXITS_THAT_NAME_CONTEXT:
             self.printer.note(f"context {self._context_in_use} was used (bankctl context list shows it)")
         self.stop_explaining()
         if self._bank is not None:
@@ -93,6 +101,7 @@ class CommandContext:
 
     @property
     def bank(self) -> "SyncBankClient":
+        """The blocking client of this command."""
         if self._bank is None:
             from bankd.client import SyncBankClient  # This import is half of the startup time. `version` avoids it.
 
@@ -142,16 +151,16 @@ class CommandContext:
         """What the ids that this command makes begin with. Raises as `target` does."""
         return self.target.id_prefix if self.options.data is None else self.options.id_prefix
 
-    def make_client(self, kind: Callable[..., T], **arguments: object) -> T:
+    def make_client(self, client_class: Callable[..., T], **arguments: object) -> T:
         """Make a client for the cluster of this command. Raises CommandFailed (usage): a certificate cannot be used."""
         if self.options.data is None:
-            return make_client(self.target, kind, **arguments)
+            return make_client(self.target, client_class, **arguments)
         with self.clock_stopped():
             node = self._node or self._open_folder(self.options.data)
-        return kind(node.address, local_node=node, id_prefix=self.id_prefix, **arguments)
+        return client_class(node.address, local_node=node, id_prefix=self.id_prefix, **arguments)
 
     def _open_folder(self, folder: str) -> "SharedNode":
-        """Share the bank of --data until the command ends. Raises NodeError, or CommandFailed (usage)."""
+        """Open the embedded bank of --data in shared mode. Raises NodeError, or CommandFailed (usage)."""
         if not os.path.isdir(folder):  # A mistyped name must not become a new bank.
             raise usage(f"there is no folder {folder}", "correct --data; for a new bank, make an empty folder first")
         from bankd.client.toolkit.options import TIMEOUT_S
@@ -169,6 +178,7 @@ class CommandContext:
         if not self._may_create and lacks_bank(Path(folder)):
             advice = "correct --data, or mount its volume; `account create` or `currency add` begins a new bank"
             raise usage(f"there is no bank in {folder}", advice)
+        # This warns of writes that the folder's continuous backup does not copy.
         node.on_write = UnshippedWrites(Path(folder), self.printer.warn).note_write
         node.open()
         return node
@@ -217,12 +227,12 @@ class CommandContext:
         )
 
     @contextmanager
-    def writing(self, what: str, *, go_on: str, metadata: Mapping[str, str]) -> Iterator[None]:
-        """Wrap a write whose response may be lost. `go_on` is the advice for that case.
+    def writing(self, what: str, *, resume_hint: str, metadata: Mapping[str, str]) -> Iterator[None]:
+        """Wrap a write whose response may be lost. `resume_hint` is the advice for that case.
 
         If the command is cut short from here on, the outcome is unknown. The failure then has `metadata`.
         """
-        self.reached = sent = Reached(f"{what} was sent, and its outcome is unknown", go_on, metadata)
+        self.reached = sent = Reached(f"{what} was sent, and its outcome is unknown", resume_hint, metadata)
         try:
             yield
         except (BankError, OutOfTime) as error:
@@ -230,7 +240,7 @@ class CommandContext:
                 raise
             self.reached = None  # the error says whether the write may have taken effect
             if isinstance(error, OutcomeUnknown):
-                raise CommandFailed(attrs.evolve(failure_of(error), hint=sent.go_on)) from None
+                raise CommandFailed(attrs.evolve(failure_of(error), hint=sent.resume_hint)) from None
             raise
 
     def conclude(self, result: Record | Listing) -> None:
@@ -244,11 +254,11 @@ class CommandContext:
             self.printer.listing(result)
 
 
-def make_client(target: Target, kind: Callable[..., T], **arguments: object) -> T:
+def make_client(target: Target, client_class: Callable[..., T], **arguments: object) -> T:
     """Create a client for the target. Raises CommandFailed (usage): a certificate cannot be used."""
     files = {name: getattr(target, name) or None for name in ("ca", "certificate", "key")}
     try:
-        return kind(
+        return client_class(
             target.endpoints,
             cluster=target.cluster,
             token=target.token,
@@ -289,11 +299,11 @@ def ask_token(host: Host) -> str:
         return ""
 
 
-def parse_token(text: str, place: str) -> str:
-    """Return a token without the line end around it. Raises ValueError, which does not show the text."""
+def parse_token(text: str, origin: str) -> str:
+    """Return a token without surrounding whitespace. Raises ValueError, which names `origin` but never the text."""
     token = text.strip()
     if not token or len(token) > TOKEN_CHARS_MAX or not re.fullmatch(r"[!-~]+", token):
-        raise ValueError(f"{place} holds no token")
+        raise ValueError(f"{origin} holds no token")
     return token
 
 

@@ -1,7 +1,8 @@
 """Ask the user before a command does something that cannot be undone.
 
-A command that removes a node always asks. Other commands ask only if --confirm, BANKCTL_CONFIRM or the context says so,
-because scripts that were written for earlier versions must keep running. --yes skips every question.
+A command that removes a node always asks. Other commands ask only if --confirm, BANKCTL_CONFIRM or the saved context
+(the user's connection profile) says so, because scripts that were written for earlier versions must keep running. --yes
+skips every question.
 
 A command with optional confirmation has the `CONFIRMING` flags in `command_table`, and does this before it writes:
 
@@ -24,6 +25,7 @@ def wants_confirmation(context: CommandContext, *, confirm: bool | None, yes: bo
         return False
     if confirm is not None:
         return confirm
+    # Saved contexts describe servers, so they do not apply to the embedded bank of --data.
     return context.options.data is None and context.target.confirm
 
 
@@ -33,6 +35,7 @@ def ask_user(context: CommandContext, *lines: str, answer: str = terminal.YES) -
     Raises CommandFailed (usage): the user typed something else, or there is no terminal.
     """
     host = context.printer.host
+    # JSON output holds warnings back until the command ends, but the user must see them before answering.
     shown = [*(f"warning: {text}" for text in context.printer.held_warnings), *lines]
     try:
         with context.clock_stopped():

@@ -1,4 +1,4 @@
-"""Saved contexts: which cluster `bankctl` talks to, and as whom.
+"""Load and save "contexts": named sets of endpoints and credentials, as in kubectl.
 
 They are in bankctl/contexts.json, in $XDG_CONFIG_HOME or else ~/.config. The file holds tokens, so it has mode 0600,
 and is refused if all users can read it. For certificates and keys, the file stores only the paths.
@@ -24,6 +24,7 @@ IDENTITY: Final = frozenset({"certificate", "key", "token"})  # fields of a Targ
 
 
 def _text(*, secret: bool = False) -> str:
+    """Declare a string field that defaults to "". A `secret` field is left out of the repr."""
     field: str = attrs.field(default="", validator=instance_of(str), repr=not secret)
     return field
 
@@ -42,7 +43,7 @@ class Target:
     confirm: bool = attrs.field(default=False, validator=instance_of(bool))  # whether --confirm is the default
 
     def completed(self, given: Set[str], saved: "Target") -> "Target":
-        """Return this target, with the saved one's values for all fields but the `given` ones.
+        """Return this target, filled in from a saved context. The fields in `given` keep their values.
 
         The parts of an identity belong together, and the saved identity is sent only to nodes that the saved CA has
         signed. So if a CA or a part of an identity is given, the saved identity is left out.
@@ -55,6 +56,8 @@ class Target:
 
 @attrs.frozen
 class Contexts:
+    """The content of the file: all saved contexts, and the name of the one that commands use by default."""
+
     in_use: str = attrs.field(default=DEFAULT, validator=instance_of(str))
     targets: Mapping[str, Target] = attrs.field(factory=dict)  # by name
 

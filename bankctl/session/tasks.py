@@ -6,27 +6,27 @@ from typing import Final, TypeVar
 
 import trio
 
-from bankctl.errors import ENDINGS
+from bankctl.errors import EXPECTED_ERRORS
 from bankctl.session.command_context import CommandContext
 from bankd.errors import BankError
 
 T = TypeVar("T")
 
-TASKS: Final = 64
+TASKS: Final = 64  # the default number of concurrent calls
 
 
 def run_tasks(main: Callable[[], Awaitable[T]]) -> T:
-    """Like `trio.run`, but unwrap an expected error (ENDINGS), such as Ctrl-C in a task, from its exception group."""
+    """Like `trio.run`, but unwrap one of EXPECTED_ERRORS, such as Ctrl-C in a task, from its exception group."""
     try:
         return trio.run(main)
     except BaseExceptionGroup as group:
-        ending: BaseException | None
-        ending, bugs = group.split(ENDINGS)
-        if ending is None or bugs is not None:
+        expected: BaseException | None
+        expected, bugs = group.split(EXPECTED_ERRORS)
+        if expected is None or bugs is not None:
             raise
-        while isinstance(ending, BaseExceptionGroup):
-            ending = ending.exceptions[0]
-        raise ending from None
+        while isinstance(expected, BaseExceptionGroup):
+            expected = expected.exceptions[0]
+        raise expected from None
 
 
 def run_in_time(context: CommandContext, main: Callable[[], Awaitable[T]]) -> T:

@@ -6,7 +6,7 @@ from uuid import UUID
 import pytest
 
 from bankctl.batch.computed_ids import NAMES_BYTES_MAX
-from bankctl.commands.batch.command import how_to_go_on
+from bankctl.commands.batch.command import how_to_resume
 from bankd.client import SyncBankClient
 from bankd.errors import Exit
 from bankd.types import ID_PREFIX_BYTES_MAX, LegKind
@@ -85,7 +85,7 @@ def test_file_that_was_sent_with_the_prefix_or_with_none_is_not_paid_again(type_
 
 
 def test_advice_to_send_a_file_again_names_the_prefix():
-    assert "again with --run may and the same id prefix:" in how_to_go_on("may", "a")
+    assert "again with --run may and the same id prefix:" in how_to_resume("may", "a")
 
 
 def test_context_saves_the_prefix_and_a_flag_wins_over_it(type_):

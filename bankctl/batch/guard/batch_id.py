@@ -29,7 +29,9 @@ from bankd.core.versions import CLUSTER_VERSION_FIRST, TRANSACTIONS_SINCE
 from bankd.errors import Code, Exit, IdConflict, NotAllowed
 from bankd.types import LegKind
 
-ACCOUNTS_TRIED_MAX: Final = 8  # of the payers, and then of the payees. Only a tenant may need more than the first.
+# How many payers, and then how many payees, are tried as the account of the marker's check. Only a tenant (a caller
+# that is restricted to some accounts) can be denied the first one.
+ACCOUNTS_TRIED_MAX: Final = 8
 UNPAID_ALONE: Final = "send the unpaid rows alone under a new --batch-id"
 
 
@@ -57,13 +59,15 @@ def is_recorded(context: CommandContext, plan: Plan, name: str, at_least: int | 
     return True
 
 
-def record(context: CommandContext, plan: Plan, name: str, decided: DryRunResult, go_on: str) -> None:
-    """Bind the name to this list. No row may be sent unless this returns. Raises CommandFailed and BankError.
+def record(context: CommandContext, plan: Plan, name: str, dry_run: DryRunResult, resume_hint: str) -> None:
+    """Write the marker that binds `name` to this list. No row may be sent unless this returns.
+
+    `dry_run` is the result of a dry run of the whole plan. Raises CommandFailed and BankError.
 
     The check names an account of a row that passed the dry run. That account exists, so the check cannot be refused.
     A list without such a row pays nothing, and is not recorded.
     """
-    steps = zip(plan.steps(), cast("Sequence[Result]", decided.results), strict=True)
+    steps = zip(plan.steps(), cast("Sequence[Result]", dry_run.results), strict=True)
     accepted = [request for step, result in steps if result.ok for request in step.requests]
     tx_id = record_id(context, name)
     memo = memo_of(plan)
@@ -72,7 +76,7 @@ def record(context: CommandContext, plan: Plan, name: str, decided: DryRunResult
     for account in (*payers, *payees):
         check = legs.check(account, balance_min=NO_FLOOR, memo=memo)
         try:
-            with context.writing(f"only the record of the batch {name}", go_on=go_on, metadata={}):
+            with context.writing(f"only the record of the batch {name}", resume_hint=resume_hint, metadata={}):
                 context.bank.submit([check], tx_id=tx_id, timeout_s=context.at_most_s(LOOK_UP_S))
         except NotAllowed as error:  # A tenant may check only an account that it may both read and pay from.
             denials.append(error)
@@ -109,6 +113,7 @@ def line_of(payment: Payment, request: TransferRequest) -> str:
 
 
 def other_list(name: str, time_ns: int) -> CommandFailed:
+    """Return the error for a batch id that was used at `time_ns` for a different list of payments."""
     message = (
         f"the batch {name} was sent on {rfc3339(time_ns)[:DAY_CHARS]} with another list of payments, or another --label"
     )
@@ -120,6 +125,7 @@ def other_list(name: str, time_ns: int) -> CommandFailed:
 
 
 def other_prefix(name: str, time_ns: int, id_prefix: str) -> CommandFailed:
+    """Return the error for a list that was sent under the same batch id, but with a different --id-prefix."""
     how = f"with the id prefix {id_prefix}" if id_prefix else "without an id prefix"
     message = f"this list was sent on {rfc3339(time_ns)[:DAY_CHARS]} as the batch {name}, {how}"
     advice = f"to go on with it, send it {how}; only new payments get a new --batch-id"
@@ -127,6 +133,7 @@ def other_prefix(name: str, time_ns: int, id_prefix: str) -> CommandFailed:
 
 
 def taken(tx_id: str) -> CommandFailed:
+    """Return the error for a marker id that is in use, but not by a marker that this caller can read."""
     message = f"the id {tx_id} belongs to another write, or to a batch that this caller may not see"
     return id_refusal("BATCH_ID_USED", message, f"find out whether rows were paid, and {UNPAID_ALONE}")
 

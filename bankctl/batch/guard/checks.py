@@ -3,6 +3,8 @@
 A "look-alike" is a row with the same accounts and amount as a recent payment. It causes only a warning, because equal
 payments are often intended. The file is refused with --refuse-lookalikes, or if it was evidently paid before (see
 `lookalikes`).
+
+`bankctl batch` calls `check`, for real runs and dry runs alike. The recent payments that match a row are its "twins".
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -43,15 +45,15 @@ PAY_TWICE: Final = "--allow-lookalikes pays all rows, also those that were paid"
 
 @attrs.frozen
 class BatchOptions:
-    """What the flags say. `totals` are amounts as they were typed, each with its currency if there are several."""
+    """The flags of `bankctl batch` that affect the checks."""
 
-    rows: int | None
-    totals: Sequence[str]
+    rows: int | None  # --expect-rows
+    totals: Sequence[str]  # the values of --expect-total as typed, such as "3900.00" or "1630 JPY"
     run: str | None  # of --run or --batch-id
     batch_id: str | None
     refuses_lookalikes: bool
     allows_lookalikes: bool
-    confirms: bool
+    confirms: bool  # the user will be asked before anything is sent
 
 
 @attrs.frozen
@@ -60,14 +62,14 @@ class Verdict:
 
     warnings: Sequence[str] = ()
     details: Sequence[str] = ()
-    refusal: CommandFailed | None = None
+    refusal: CommandFailed | None = None  # the error that `enforce` raises; None if the file may be sent
     free_batch_id: str | None = None  # The file's batch id, if no list is recorded under it yet.
 
     def warn(self, context: CommandContext) -> None:
-        for sentence in self.warnings:
-            context.printer.warn(sentence)
-        for sentence in self.details:
-            context.printer.detail(sentence)
+        for message in self.warnings:
+            context.printer.warn(message)
+        for message in self.details:
+            context.printer.detail(message)
 
     def enforce(self) -> None:
         if self.refusal is not None:
@@ -76,35 +78,37 @@ class Verdict:
 
 def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int) -> Verdict:
     """Check a file against the bank as of this log index or later. Raises BankError and CommandFailed."""
-    name = options.batch_id
-    free_batch_id = name if name and not is_recorded(context, plan, name, index) else None
+    batch_id = options.batch_id
+    free_batch_id = batch_id if batch_id and not is_recorded(context, plan, batch_id, index) else None
     if differences := [*unexpected(plan, options)]:
         return Verdict(refusal=refusal("NOT_AS_EXPECTED", "; ".join(differences), "check the file"))
     if not plan.requests:
         return Verdict()
     # A new batch id gets a dry run of the whole file, and `require_every_row` checks for moved ids if a row fails.
-    if not name and (moved := refuse_moved_ids(context, plan, index)):
+    if not batch_id and (moved := refuse_moved_ids(context, plan, index)):
         return Verdict(refusal=moved)
     is_strict = options.refuses_lookalikes and not options.allows_lookalikes
     recent = Recent(context, plan.requests, index)
     ledger = Lookups(context, at_least=index)
     can_wait = options.confirms or len(plan.requests) < MANY_ROWS
     recent.search(LIMIT_S if is_strict else PATIENCE_S if can_wait else 0.0)
-    found = Lookalikes(plan, recent.found, ledger.payment)
-    if name and (use := found.find_other_use(name, context.id_prefix)):
+    lookalikes = Lookalikes(plan, recent.found, ledger.payment)
+    if batch_id and (use := lookalikes.find_other_use(batch_id, context.id_prefix)):
         paid, prefix = use
         if prefix == context.id_prefix:
-            raise other_list(name, paid.time_ns)
-        raise other_prefix(name, paid.time_ns, prefix)
-    refunded = Refunds(context, index).read([one.tx_id for one in found.payments])
-    earlier = still_paid_first(found.payments, refunded)
+            raise other_list(batch_id, paid.time_ns)
+        raise other_prefix(batch_id, paid.time_ns, prefix)
+    refunded = Refunds(context, index).read([one.tx_id for one in lookalikes.payments])
+    earlier = still_paid_first(lookalikes.payments, refunded)
     warnings = [
-        *filter(None, [describe(found, earlier), describe_unchecked(plan, found, recent, was_thorough=is_strict)])
+        *filter(
+            None, [describe(lookalikes, earlier), describe_unchecked(plan, lookalikes, recent, was_thorough=is_strict)]
+        )
     ]
-    details = [*describe_rows(found, refunded)] if context.printer.verbose else []
-    failed = None if options.allows_lookalikes else refuse_paid_file(found, earlier, options.run)
+    details = [*describe_rows(lookalikes, refunded)] if context.printer.verbose else []
+    failed = None if options.allows_lookalikes else refuse_paid_file(lookalikes, earlier, options.run)
     if failed is None and is_strict and warnings:
-        why = "some rows look like recent payments" if found.rows else "the check for look-alikes is incomplete"
+        why = "some rows look like recent payments" if lookalikes.rows else "the check for look-alikes is incomplete"
         state = "is still paid" if refunded else "was paid"
         failed = refusal("LOOKALIKES", why, f"if you are sure that no row {state}, add --allow-lookalikes")
     return Verdict(warnings, details, failed, free_batch_id)
@@ -122,26 +126,32 @@ def unexpected(plan: Plan, options: BatchOptions) -> Iterator[str]:
 
 
 def unexpected_totals(plan: Plan, expected: Sequence[str]) -> Iterator[str]:
+    """Yield a message for each currency whose total differs from --expect-total, or is missing from that flag."""
     totals = totals_of(plan.payments) if expected else {}
     stated = set[Currency]()
     for text in expected:
         try:
             written = Amounts(lambda: ()).read(text)
-            named = [one for one in totals if all(is_sign_of(sign, one.code) for sign in written.signs)]
-            if len(named) > 1:  # The default currency may have no code to name it by.
-                named = [one for one in named if not one.code] or named
-            if len(named) > 1:
-                example = shell_word(f"{written.number} {named[-1].code}")
+            # Find the file's currencies that fit the symbols or codes in the text. A bare number fits all of them.
+            candidates = [one for one in totals if all(is_sign_of(sign, one.code) for sign in written.signs)]
+            if len(candidates) > 1:  # The default currency may have no code to name it by.
+                candidates = [one for one in candidates if not one.code] or candidates
+            if len(candidates) > 1:
+                example = shell_word(f"{written.number} {candidates[-1].code}")
                 raise ValueError(f"{text} does not say which currency it is, as in {example}")
-            is_equal = bool(named) and written.minor_units(named[0]) == totals[named[0]]
+            is_equal = bool(candidates) and written.minor_units(candidates[0]) == totals[candidates[0]]
         except ValueError as error:
             # Drop the advice about --decimal-mark, which applies only to the file.
             why = str(error).partition(" (or add --decimal-mark")[0]
             raise usage(f"--expect-total: {why}", "nothing was sent") from None
-        stated.update(named)
+        stated.update(candidates)
         if not is_equal:
-            own = f"a total of {money(totals[named[0]], named[0])}" if named else "no payment in this currency"
-            yield f"the file has {own}, and --expect-total says {text}"
+            actual = (
+                f"a total of {money(totals[candidates[0]], candidates[0])}"
+                if candidates
+                else "no payment in this currency"
+            )
+            yield f"the file has {actual}, and --expect-total says {text}"
     for currency in [one for one in totals if one not in stated]:
         yield f"the file has a total of {money(totals[currency], currency)}, which no --expect-total names"
 
@@ -177,10 +187,10 @@ def describe(found: Lookalikes, earlier: Sequence[Transfer]) -> str | None:
     return f"{warning} ({PAYS_AGAIN}; only new payments get a new --batch-id)"
 
 
-def describe_rows(found: Lookalikes, refunded: Mapping[str, Transfer]) -> Iterator[str]:
+def describe_rows(lookalikes: Lookalikes, refunded: Mapping[str, Transfer]) -> Iterator[str]:
     """Yield a line for each possible duplicate, with a payment that is still paid if it has one."""
     described: dict[Key, str] = {}  # Equal rows have the same payments, and there may be thousands of both.
-    for row in found.rows:
+    for row in lookalikes.rows:
         if (key := key_of(row.twins[0])) not in described:
             first, *others = twins = still_paid_first(row.twins, refunded)
             described[key] = f"{first.tx_id} of {rfc3339(first.time_ns)[:DAY_CHARS]}{refund_mark(first)}"
@@ -189,8 +199,9 @@ def describe_rows(found: Lookalikes, refunded: Mapping[str, Transfer]) -> Iterat
         yield f"line {row.payment.line} looks like {described[key]}"
 
 
-def describe_unchecked(plan: Plan, found: Lookalikes, recent: Recent, *, was_thorough: bool) -> str | None:
-    rows = zip(plan.requests, found.row_ids, strict=True) if recent.unchecked else ()
+def describe_unchecked(plan: Plan, lookalikes: Lookalikes, recent: Recent, *, was_thorough: bool) -> str | None:
+    """Return a warning if the search of recent payments did not cover all unsent rows, and otherwise None."""
+    rows = zip(plan.requests, lookalikes.row_ids, strict=True) if recent.unchecked else ()
     count = sum((row.source, row.target) in recent.unchecked and row_id not in recent.found for row, row_id in rows)
     if not count:
         return None
@@ -202,13 +213,13 @@ def describe_unchecked(plan: Plan, found: Lookalikes, recent: Recent, *, was_tho
     )
 
 
-def refuse_paid_file(found: Lookalikes, earlier: Sequence[Transfer], run: str | None) -> CommandFailed | None:
+def refuse_paid_file(lookalikes: Lookalikes, earlier: Sequence[Transfer], run: str | None) -> CommandFailed | None:
     """Return the refusal for a file that was plainly paid before, or None. Raises BankError."""
-    if pair := found.find_respelled():
+    if pair := lookalikes.find_respelled():
         row, twin = pair
         why = f"the id {row.row_id} in line {row.payment.line} was written {twin.tx_id} then"
         advice = "to continue it, write its ids as they were; for a correction, send only the unpaid rows"
-    elif pair := found.find_repeated_file(run):
+    elif pair := lookalikes.find_repeated_file(run):
         row, twin = pair
         why = f"it repeats all payments of an earlier file, and line {row.payment.line} has the value date of {twin.tx_id}"  # noqa: E501
         why += "" if day_of(twin) == row.payment.value_date else ", with day and month swapped"
@@ -218,6 +229,6 @@ def refuse_paid_file(found: Lookalikes, earlier: Sequence[Transfer], run: str | 
     if counts := count_still_paid(earlier):
         why += f"; of the earlier payments: {counts}"
     if any(map(is_wholly_refunded, earlier)):
-        advice += f"; {advice_for_refused_file([one.payment for one in found.rows])}"
+        advice += f"; {advice_for_refused_file([one.payment for one in lookalikes.rows])}"
     day = rfc3339(twin.time_ns)[:DAY_CHARS]
     return refusal("PAID_BEFORE", f"this file was paid on {day}: {why}", f"{advice}; {PAY_TWICE}")

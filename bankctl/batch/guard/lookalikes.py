@@ -38,7 +38,7 @@ from bankd.client import Transfer, TransferRequest
 ASKED_MAX: Final = 200
 # Transactions, and rows with their own id, leave gaps in the numbers of computed ids. A longer gap ends the file.
 GAP_MAX: Final = 10
-FORMS_MAX: Final = 4  # the most spellings that `forms` returns for an id: one exact and three rounded
+SPELLINGS_MAX: Final = 4  # the most spellings that `id_spellings` returns for an id: one exact and three rounded
 
 _COMPUTED: Final = re.compile(
     rf"(?P<file>(?P<prefix>.*?)batch-(?:(?P<run>.+)-)?(?P<digest>[0-9a-f]{{{HASH_DIGITS}}}))-[0-9]+(?:#[0-9]+)?"
@@ -48,7 +48,7 @@ _NUMBER: Final = re.compile(r"'?\+?((?:[0-9]{1,3}(?:,[0-9]{3})+|[0-9]+)(?:\.[0-9
 _LEADING_ZEROS: Final = re.compile(r"(?<![0-9])0+(?=[0-9])")
 
 Key = tuple[str, str, int]  # a source, a target and an amount
-Ask = Callable[[str], Transfer | None]  # returns what is recorded under an id
+LookUp = Callable[[str], Transfer | None]  # returns what is recorded under an id
 
 
 class Lookalike(NamedTuple):
@@ -60,17 +60,22 @@ class Lookalike(NamedTuple):
 
 
 class Lookalikes:
-    """Compares the rows of a file with `recent`, which maps ids to recently recorded transfers."""
+    """Compares the rows of a file with `recent`, which maps ids to recently recorded transfers.
 
-    def __init__(self, plan: Plan, recent: Mapping[str, Transfer], ask: Ask) -> None:
+    `row_ids` has the ledger id of every row of the file. `rows` has the unsent rows that have twins, and `payments` has
+    all those twins. `look_up` reads one id from the ledger.
+    """
+
+    def __init__(self, plan: Plan, recent: Mapping[str, Transfer], look_up: LookUp) -> None:
         self._plan = plan
         self._recent = recent
-        self._ask = ask
+        self._look_up = look_up
         self.row_ids = [
             f"{request.tx_id}#{payment.leg}" if payment.leg else str(request.tx_id)
             for payment, request in zip(plan.payments, plan.requests, strict=True)
         ]
         own_ids = set(self.row_ids)
+        # The successful payments that are not from this file.
         self._others = [one for one in recent.values() if one.ok and one.tx_id not in own_ids]
         self._others.sort(key=lambda one: -one.index)
         twins: defaultdict[Key, list[Transfer]] = defaultdict(list)
@@ -89,21 +94,28 @@ class Lookalikes:
         rows_with_ids = [row for row in self.rows if row.payment.tx_id]
         if not rows_with_ids:
             return None
-        form_mask = possible_forms(self.row_ids)
+        rounding_mask = possible_roundings(self.row_ids)
         # Index each recorded payment under every spelling that a spreadsheet may have turned its id into.
-        twins_by_id_form = {
-            (key_of(paid), form): paid for paid in self.payments for form in compress(forms(paid.tx_id), form_mask)
+        twins_by_spelling = {
+            (key_of(paid), spelling): paid
+            for paid in self.payments
+            for spelling in compress(id_spellings(paid.tx_id), rounding_mask)
         }
-        pairs = ((row, twins_by_id_form.get((key_of(row.twins[0]), forms(row.row_id)[0]))) for row in rows_with_ids)
+        pairs = (
+            (row, twins_by_spelling.get((key_of(row.twins[0]), id_spellings(row.row_id)[0]))) for row in rows_with_ids
+        )
         matches = ((row, twin) for row, twin in pairs if twin is not None)
         # `recent` is not the whole ledger, so confirm that the row's own id is not recorded.
-        return next(((row, twin) for row, twin in islice(matches, ASKED_MAX) if self._ask(row.row_id) is None), None)
+        return next(
+            ((row, twin) for row, twin in islice(matches, ASKED_MAX) if self._look_up(row.row_id) is None), None
+        )
 
     def find_repeated_file(self, run: str | None) -> tuple[Lookalike, Transfer] | None:
         """Detect that this file repeats an earlier file. Return a row and its twin with the same value date.
 
         With `run`, only a file that was sent under that run name counts. Raises BankError.
         """
+        # `swapped_date` has day and month exchanged, in case the earlier file was sent with the other --date-order.
         days = ((row, day) for row in self.rows for day in (row.payment.swapped_date, row.payment.value_date) if day)
         dated_rows = {(key_of(row.twins[0]), day): row for row, day in days}
         candidate_files: dict[str | int, tuple[Lookalike, Transfer]] = {}
@@ -111,7 +123,7 @@ class Lookalikes:
             row = dated_rows.get((key_of(twin), day_of(twin)))
             if row and not row.payment.tx_id and (run is None or run_of(twin) == run):
                 candidate_files.setdefault(file_of(twin), (row, twin))
-        if not candidate_files or self._is_begun():
+        if not candidate_files or self._was_started():
             return None
         return next((row_and_twin for file, row_and_twin in candidate_files.items() if self._repeats(file)), None)
 
@@ -130,16 +142,18 @@ class Lookalikes:
             if other_id and other_id["run"] == run:
                 is_same_list = own_id is not None and own_id["digest"] == other_id["digest"]
                 if is_same_list or other_id["prefix"] == id_prefix:
-                    return None if self._is_begun() else (other, other_id["prefix"])
+                    return None if self._was_started() else (other, other_id["prefix"])
         return None
 
     def _computed_ids(self) -> Iterator[str]:
         return (row_id for row_id, row in zip(self.row_ids, self._plan.payments, strict=True) if not row.tx_id)
 
-    def _is_begun(self) -> bool:
+    def _was_started(self) -> bool:
         """Return whether sending of this file has started, that is, whether one of its computed ids is recorded."""
         computed = [*self._computed_ids()]
-        return not self._recent.keys().isdisjoint(computed) or any(self._ask(one) is not None for one in computed[:1])
+        return not self._recent.keys().isdisjoint(computed) or any(
+            self._look_up(one) is not None for one in computed[:1]
+        )
 
     @cached_property
     def _own_keys(self) -> Counter[Key]:
@@ -147,6 +161,7 @@ class Lookalikes:
 
     @cached_property
     def _files(self) -> Mapping[str | int, list[Transfer]]:
+        """The recent payments of other files, grouped by `file_of`."""
         files = defaultdict(list)
         for other in self._others:
             files[file_of(other)].append(other)
@@ -161,7 +176,7 @@ class Lookalikes:
         keys = Counter(map(key_of, known))
         if any(number > self._own_keys[key] for key, number in keys.items()):
             return False
-        if isinstance(file, int):
+        if isinstance(file, int):  # The file is a log entry, so it has no numbered ids to look up.
             return len(known) > 1 or len(self.row_ids) == 1
         for payment in self._unlisted_payments(file, known):
             keys[key := key_of(payment)] += 1
@@ -182,10 +197,10 @@ class Lookalikes:
         for number, tx_id in islice(candidates, ASKED_MAX):
             if number > last_number + GAP_MAX:
                 return
-            if (first := self._ask(f"{tx_id}#1") or self._ask(tx_id)) is not None:
+            if (first := self._look_up(f"{tx_id}#1") or self._look_up(tx_id)) is not None:
                 last_number = max(last_number, number)
                 ids = [first.tx_id, *(f"{tx_id}#{leg}" for leg in range(2, first.legs + 1))]
-                recorded = (self._ask(one) for one in ids if one not in known_ids)
+                recorded = (self._look_up(one) for one in ids if one not in known_ids)
                 yield from (one for one in recorded if one is not None and one.ok)
 
 
@@ -200,22 +215,25 @@ def file_of(payment: Transfer) -> str | int:
 
 
 def run_of(payment: Transfer) -> str | None:
+    """Return the RUN part of a payment's computed id (its --run or --batch-id), or None if it has none."""
     computed = _COMPUTED.fullmatch(payment.tx_id)
     return computed["run"] if computed else None
 
 
-def possible_forms(tx_ids: Sequence[str]) -> list[bool]:
-    """Return a mask for the result of `forms`: True for each kind of rounding that these ids may have undergone.
+def possible_roundings(tx_ids: Sequence[str]) -> list[bool]:
+    """Return a mask for the result of `id_spellings`: True for each kind of rounding that these ids may have undergone.
 
     A tool that rounds one long id rounds them all. So if a kind of rounding would still change some id, the file has
     not been through it. In that case 2026122700000010 is simply the next id after 2026122700000009, and must not be
     taken for its rounded form.
     """
-    long_ids = [spellings for tx_id in tx_ids if len(tx_id) > FLOAT_DIGITS_MAX and len(spellings := forms(tx_id)) > 1]
-    return [all(spellings[position] == spellings[0] for spellings in long_ids) for position in range(FORMS_MAX)]
+    long_ids = [
+        spellings for tx_id in tx_ids if len(tx_id) > FLOAT_DIGITS_MAX and len(spellings := id_spellings(tx_id)) > 1
+    ]
+    return [all(spellings[position] == spellings[0] for spellings in long_ids) for position in range(SPELLINGS_MAX)]
 
 
-def forms(tx_id: str) -> list[str]:
+def id_spellings(tx_id: str) -> list[str]:
     """Return the spellings under which an id is compared.
 
     The first is normalized: 000101, 101.0 and 1.01E+2 all become 101. If the id is a number with too many digits for a

@@ -3,6 +3,11 @@
 The ledger would answer most rows with an id conflict, and pay the last row again under its new id. The ids have moved
 if an id of the file is recorded for another payment, and that payment now stands in a row with another id. A row that
 is recorded under its own id does not count, because equal payments are often meant.
+
+For example, a file paid ann under the id 1, and bob under 2. After a row for eve is inserted at the top, the file has
+eve under 1, ann under 2, and bob under 3. The first two rows conflict, and bob would be paid twice.
+
+A `Step` is one transfer or transaction of the file. `index` is the log index that the answering node must have applied.
 """
 
 from collections.abc import Iterator
@@ -22,9 +27,9 @@ from bankd.types import PAYMENT_KINDS, AtLeast, LogIndex
 
 
 class Details(NamedTuple):
-    """What tells two payments apart. Their texts and days are needed only if their keys are equal."""
+    """What identifies a payment, apart from its id. The texts and the date matter only if two keys are equal."""
 
-    key: Key
+    key: Key  # source, target and amount
     memo: str
     reference: str
     value_date: str
@@ -45,6 +50,8 @@ def refuse_moved_ids(context: CommandContext, plan: Plan, index: int) -> Command
         keys_in_file = {details.key for details in in_file}
         for details in on_record:
             if details not in in_file:
+                # If the row still has the recorded accounts and amount, only a match in all details shows where the
+                # payment went. Otherwise the key is enough. `unrecorded` is indexed both ways.
                 displaced.setdefault(details if details.key in keys_in_file else details.key, step.tx_id)
         for details in in_file.keys() - on_record:
             unrecorded.setdefault(details, in_file[details])

@@ -1,5 +1,7 @@
 """Find the recent payments between the accounts of a file, in a bounded time.
 
+`checks` compares these payments with the file's rows, to warn of duplicates before `bankctl batch` sends them.
+
 The history of either account of a row contains all payments between the two. So the search starts with the account that
 appears in the most rows, and reads its history newest first. An account's priority drops with every page, so a busy
 payer soon gives way to its quiet payees. If the file has many payers and many payees, the search first reads the
@@ -29,13 +31,13 @@ LIMIT_S: Final = 10.0  # for the whole search
 SHARE_OF_TIMEOUT: Final = 1 / 3  # The rest of --timeout is for the payments.
 LISTED_PER_ROW: Final = 0.3
 LISTED_ROWS_MIN: Final = 3000
-QUESTION_ROWS: Final = 300  # In a long history, a page costs at least as much as listing this many rows.
+PAGE_COST_ROWS_MIN: Final = 300  # In a long history, a page costs at least as much as listing this many rows.
 # Each log entry of an account costs this many rows, because the node reads its block from a file.
-ENTRY_ROWS: Final = 10
+ENTRY_COST_ROWS: Final = 10
 SHORT_PAGE_ROWS: Final = 100  # until an account is known to have many rows in each entry
 ACCOUNTS_PER_PAGE: Final = 50  # In a short history, listing this many accounts takes as long as one full page.
-FEW_ACCOUNTS: Final = 4
-SAMPLE_PAGES: Final = 2
+FEW_ACCOUNTS: Final = 4  # With at most this many payers or payees, the history of the whole bank is not read.
+SAMPLE_PAGES: Final = 2  # read after the budget is spent
 
 Pair = tuple[str, str]  # a source and a target
 
@@ -47,7 +49,7 @@ class Recent:
         self.found: dict[str, Transfer] = {}  # by id, including refused transfers and those of other pairs
         # The pairs that are not fully searched, with their numbers of rows.
         self.unchecked = Counter((row.source, row.target) for row in requests)
-        self.failure: BankError | None = None
+        self.failure: BankError | None = None  # the error that ended the search before its time limit, if any
         self._context = context
         self._at_least = at_least
         self._since_ns = time.time_ns() - DAYS * DAY_NS
@@ -55,7 +57,7 @@ class Recent:
         for pair in self.unchecked:
             self._pairs[pair[0]].append(pair)
             self._pairs[pair[1]].append(pair)
-        self._tokens: dict[str | None, str] = {}  # of the next page of an account. None is the whole bank.
+        self._page_tokens: dict[str | None, str] = {}  # of the next page of an account. None is the whole bank.
         self._ended: set[str | None] = set()  # listed to the end, or hidden from this caller
         self._dense: set[str | None] = {None}  # accounts with many rows per log entry, which are read in full pages
         self._budget_rows = max(len(requests) * LISTED_PER_ROW, LISTED_ROWS_MIN)
@@ -63,6 +65,7 @@ class Recent:
         self._limit_s = min(LIMIT_S, (context.left_s() or inf) * SHARE_OF_TIMEOUT)
 
     def search(self, patience_s: float) -> None:
+        """Fill `found`, and remove the fully searched pairs from `unchecked`. A failed read only ends the search."""
         try:
             for account in self._accounts_by_priority():
                 if self._budget_rows <= 0 and self._elapsed_s > patience_s:
@@ -81,6 +84,7 @@ class Recent:
 
     def _accounts_by_priority(self) -> Iterator[str | None]:
         """Yield the account whose next page should be read, until all pairs are checked. None is the whole bank."""
+        # Reading all payers or all payees covers every pair, so the smaller of the two sets counts.
         accounts = min(len({pair[side] for pair in self.unchecked}) for side in (0, 1))
         for _ in range(accounts // ACCOUNTS_PER_PAGE + 1 if accounts > FEW_ACCOUNTS else 0):
             if None not in self._ended:
@@ -89,6 +93,8 @@ class Recent:
         for (source, target), count in self.unchecked.items():
             rows[source] += count
             rows[target] += count
+        # Each entry is (-priority, number of the next page, account), because heapq pops the smallest. The priority is
+        # the account's number of rows in the file, divided by that page number.
         queue = [(-float(count), 1, account) for account, count in rows.items()]
         heapq.heapify(queue)
         while queue and self.unchecked:
@@ -101,7 +107,7 @@ class Recent:
         """Yield the accounts to read in order to finish one unchecked pair. A single match can reveal a paid file."""
         pair = next(iter(self.unchecked), None)
         for account in reversed(pair or ()):
-            if account not in self._tokens:  # Otherwise it is known to be busy.
+            if account not in self._page_tokens:  # Otherwise it is known to be busy.
                 while pair in self.unchecked and account not in self._ended:
                     yield account
 
@@ -109,14 +115,14 @@ class Recent:
         """Read the next page of an account's history. Raises BankError, or TimeoutError at the time limit."""
         if (left_s := self._limit_s - self._elapsed_s) <= 0:
             raise TimeoutError
-        self._budget_rows -= QUESTION_ROWS
+        self._budget_rows -= PAGE_COST_ROWS_MIN
         try:
             page = self._context.bank.list_transfers(
                 account,
                 since=self._since_ns,
                 newest_first=True,
                 limit=PAGE_ROWS if account in self._dense else SHORT_PAGE_ROWS,
-                page_token=self._tokens.get(account, ""),
+                page_token=self._page_tokens.get(account, ""),
                 at_least=self._at_least,
                 timeout_s=left_s,
             )
@@ -128,15 +134,17 @@ class Recent:
             self._ended.add(account)  # A tenant sees at least one account of each payment that it may make.
         else:
             entries = 0 if account is None else len({transfer.index for transfer in page.transfers})
-            if 0 < entries * ENTRY_ROWS <= len(page.transfers):
+            if 0 < entries * ENTRY_COST_ROWS <= len(page.transfers):
                 self._dense.add(account)
-            self._budget_rows -= max(len(page.transfers) + entries * ENTRY_ROWS - QUESTION_ROWS, 0)
+            # The minimum cost was charged before the request, so charge only the excess.
+            self._budget_rows -= max(len(page.transfers) + entries * ENTRY_COST_ROWS - PAGE_COST_ROWS_MIN, 0)
             self.found.update({transfer.tx_id: transfer for transfer in page.transfers})
-            self._tokens[account] = page.next_page_token
+            self._page_tokens[account] = page.next_page_token
             if not page.next_page_token:
                 self._finish(account)
 
     def _finish(self, account: str | None) -> None:
+        """Mark all pairs of an account as searched. None stands for the whole bank, and so for every pair."""
         self._ended.add(account)
         for pair in list(self.unchecked) if account is None else self._pairs[account]:
             self.unchecked.pop(pair, None)

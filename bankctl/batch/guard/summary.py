@@ -1,4 +1,8 @@
-"""Summarize a file for the person who confirms it. A dry run ends with the same lines."""
+"""Summarize a payment file for `bankctl batch --confirm` and `--dry-run`.
+
+The summary has the predicted outcomes, the totals, the largest payment, the balances of the payers afterwards, and an
+example of how amounts were parsed. It lets the user spot a misread file before any money moves.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -14,11 +18,11 @@ from bankd.base.text.units import format_money
 from bankd.types import Currency
 
 PAYERS_MAX: Final = 10  # Those that pay the most are shown.
-EXAMPLE: Final = 1250
+EXAMPLE: Final = 1250  # the number that `how_read` explains if the file has only plain amounts
 
 
 def summary_of(source: Source, plan: Plan, results: Sequence[Result], refunds: Refunds, ledger: Lookups) -> list[str]:
-    """Return the lines. `results` is what a dry run gave for each step. Raises BankError."""
+    """Return the summary's lines. `results` has the dry run of each transfer or transaction. Raises BankError."""
     counts = Counter[str]()
     sums = Sums()
     paid, received = Counter[str](), Counter[str]()
@@ -55,15 +59,16 @@ def money(amount: int, currency: Currency) -> str:
 
 def largest(payments: Iterable[Payment]) -> Iterator[str]:
     """Yield a line with the largest payment in each currency."""
-    found: dict[str, Payment] = {}
+    by_currency: dict[str, Payment] = {}
     for payment in payments:
-        if payment.amount > found.setdefault(payment.currency.code, payment).amount:
-            found[payment.currency.code] = payment
-    for row in found.values():
+        if payment.amount > by_currency.setdefault(payment.currency.code, payment).amount:
+            by_currency[payment.currency.code] = payment
+    for row in by_currency.values():
         yield f"largest: {money(row.amount, row.currency)} from {row.source} to {row.target}, in line {row.line}"
 
 
 def payers(paid: Counter[str], received: Counter[str], ledger: Lookups) -> Iterator[str]:
+    """Yield a line for each of the largest payers, with its balance after the batch. Both counters are by account."""
     shown = dict(paid.most_common(PAYERS_MAX))
     accounts = {one.account: one for one in ledger.settings(shown)}
     for name, amount in shown.items():
@@ -78,7 +83,7 @@ def payers(paid: Counter[str], received: Counter[str], ledger: Lookups) -> Itera
 
 
 def how_read(source: Source, payments: Sequence[Payment]) -> str:
-    """Show by an example how amounts were read. It comes from the file if an amount there has marks or signs."""
+    """Show by an example how amounts were parsed. Prefer an unusual amount of the file, such as €1,250.00."""
     row = next((one for one in payments if one.written), payments[0])
     if row.written:
         example = f"{row.written.text} in line {row.line} is {money(row.amount, row.currency)}"

@@ -1,5 +1,9 @@
 """Parse CSV as spreadsheets and people write it: find the header and the cells of every row. This module does no I/O.
 
+The entry point is `csv_records`. Its `Layout` lists the columns that this kind of file may have, and its `Naming` has
+the user's --column and --ignore. `layout.is_record` means that bankctl wrote the file, and `layout.is_foreign` that it
+is another bank's statement, which is only compared.
+
 Rules
 - Commas, semicolons, tabs or bars separate the cells. The separator that finds the most known column names wins, so
   a `sep=` line above the header is not needed.
@@ -34,7 +38,7 @@ import attrs
 
 from bankctl.batch.amounts import GROUP_DIGITS
 from bankctl.batch.layout import Cells, Layout, Naming, find_unknown_columns, how_to_name, words
-from bankctl.batch.source.typing_slips import LINE_BREAK, Pair, cut_sentence, find_cut_thousands, has_ditto_marks
+from bankctl.batch.source.typing_slips import LINE_BREAK, Pair, cut_message, find_cut_thousands, has_ditto_marks
 from bankd.base.text.currency_signs import is_known_sign, split_signs
 from bankd.base.text.tidy import tidy
 
@@ -106,7 +110,7 @@ def csv_records(
             yield line, cells
         elif line == header.line or is_blank(cells):
             continue
-        elif problem := misplaced(line, cells, header, layout, has_total=has_total) or row_errors.get(line):
+        elif problem := find_shape_error(line, cells, header, layout, has_total=has_total) or row_errors.get(line):
             yield line, ValueError(problem)
         elif line > header.line:
             yield line, tuple("" if position is None else cells[position] for position in positions)
@@ -117,21 +121,23 @@ def find_cut_amounts(text: str, header: Header, layout: Layout, ignored: Collect
     messages: dict[int, str] = {}
     if header.separator != "," or layout.is_record:
         return messages
-    for place, (column, key) in enumerate(pairwise(header.keys)):
+    for position, (column, key) in enumerate(pairwise(header.keys)):
         may_be_cut = column in layout.amounts and column not in ignored and key not in ("", *layout.required)
         if may_be_cut and _COMMA_IN_NUMBER.search(text):  # Most files have none, and are not read again.
-            for row in find_cut_thousands(partial(pairs_at, place, text, header), is_next_money=key in layout.amounts):
-                message = cut_sentence(tidy(row.amount), tidy(row.following))
+            for row in find_cut_thousands(
+                partial(pairs_at, position, text, header), is_next_money=key in layout.amounts
+            ):
+                message = cut_message(tidy(row.amount), tidy(row.following))
                 messages.setdefault(row.line, layout.suspicion(f"{column}: {message}"))
     return messages
 
 
-def pairs_at(place: int, text: str, header: Header) -> Iterator[Pair]:
-    """Yield the cell in column `place` of each data row, together with the next cell."""
+def pairs_at(position: int, text: str, header: Header) -> Iterator[Pair]:
+    """Yield the cell in column `position` of each data row, together with the next cell."""
     raw_lines = LINE_BREAK.split(text)
     for line, cells in csv_rows(text, ","):
         if line > header.line and isinstance(cells, list) and len(cells) == len(header.keys):
-            amount, following = cells[place : place + 2]
+            amount, following = cells[position : position + 2]
             is_quoted = f'"{amount}",' in raw_lines[line - 1] or f',"{following}"' in raw_lines[line - 1]
             yield Pair(line, amount, following, is_quoted)
 
@@ -143,10 +149,12 @@ def find_split_thousands(text: str, layout: Layout, naming: Naming) -> dict[int,
 
 
 def may_be_cents(whole: str, rest: str) -> bool:
+    """Return whether two cells may be the halves of 12,50 or 1,250.00."""
     return _REST_OF_AMOUNT.fullmatch(rest) is not None
 
 
 def may_be_thousands(whole: str, rest: str) -> bool:
+    """Return whether two cells may be the halves of 1,630."""
     return rest.isdecimal() and len(whole) <= len(rest) == GROUP_DIGITS
 
 
@@ -158,18 +166,18 @@ def find_split_amounts(
     Return None as soon as one row contradicts that pattern.
     """
     amount_column = layout.amounts[0]
-    place = header.keys.index(amount_column) if amount_column in header.keys else len(header.keys)
-    next_keys = header.keys[place + 1 : place + 2]
+    position = header.keys.index(amount_column) if amount_column in header.keys else len(header.keys)
+    next_keys = header.keys[position + 1 : position + 2]
     if header.separator != "," or not next_keys or next_keys[0] in layout.required:
         return None
     suspects: list[tuple[int, str, str]] = []
     for line, cells in csv_rows(text, ","):
-        if line <= header.line or isinstance(cells, ValueError) or is_blank(cells[place + 1 : place + 2]):
+        if line <= header.line or isinstance(cells, ValueError) or is_blank(cells[position + 1 : position + 2]):
             continue
-        integer, rest = map(tidy, cells[place : place + 2])
+        integer, rest = map(tidy, cells[position : position + 2])
         (integer, _), (rest, signs) = split_signs(integer), split_signs(rest)
         is_amount = integer.isdecimal() and may_be_one(integer, rest) and all(map(is_known_sign, signs))
-        if len(cells) > len(header.keys) or not is_amount or (signs and not tidy(cells[place + 1]).startswith(rest)):
+        if len(cells) > len(header.keys) or not is_amount or (signs and not tidy(cells[position + 1]).startswith(rest)):
             return None
         suspects.append((line, integer, rest))
     rests = [rest for _, _, rest in suspects]
@@ -177,7 +185,7 @@ def find_split_amounts(
     if not suspects or counts_up([*dict.fromkeys(rests)] if next_keys[0] == "transaction" else rests):
         return None
     line, integer, rest = suspects[0]
-    return line, layout.suspicion(f"{amount_column}: {split_sentence(integer, rest)}")
+    return line, layout.suspicion(f"{amount_column}: {split_message(integer, rest)}")
 
 
 def counts_up(digits: Sequence[str]) -> bool:
@@ -185,7 +193,7 @@ def counts_up(digits: Sequence[str]) -> bool:
     return len(digits) > 1 and all(float(after) == float(before) + 1 for before, after in pairwise(digits))
 
 
-def split_sentence(whole: str, rest: str) -> str:
+def split_message(whole: str, rest: str) -> str:
     amount = f"{whole},{rest}"
     return (
         f"a comma separates the cells, so {amount} may be one amount, here and in every row "
@@ -203,7 +211,7 @@ def find_header(text: str, layout: Layout, naming: Naming) -> Header:
         raise ValueError(1, "the file is empty")
     if layout.is_foreign and (numbered := find_numbered_columns(text, layout, naming)):
         return numbered
-    best_match: tuple[int, list[str]] = (1, [])
+    best_match: tuple[int, list[str]] = (1, [])  # the line and the keys of the best row so far
     header: Header | None = None
     for separator in SEPARATORS:
         for line, cells in islice(csv_rows(text, separator), TITLE_ROWS_MAX):
@@ -230,10 +238,10 @@ def find_numbered_columns(text: str, layout: Layout, naming: Naming) -> Header |
     names = {int(key): name for key, name in naming.renamed.items() if _COLUMN_NUMBER.fullmatch(key)}
     if naming.missing(names.values(), layout):
         return None
-    money_places = [number - 1 for number, name in names.items() if name in layout.amounts]
+    money_positions = [number - 1 for number, name in names.items() if name in layout.amounts]
 
     def has_money(cells: Sequence[str]) -> bool:
-        return any(_ONE_FIGURE.fullmatch(cells[place]) for place in money_places if place < len(cells))
+        return any(_ONE_FIGURE.fullmatch(cells[position]) for position in money_positions if position < len(cells))
 
     widths: dict[str, list[int]] = {}
     for separator in reversed(SEPARATORS):  # The comma loses a tie, because it may be the decimal mark.
@@ -246,7 +254,7 @@ def find_numbered_columns(text: str, layout: Layout, naming: Naming) -> Header |
         return None
     # With commas, take the most common width. A wider row must be an error, because its amount may be cut in two.
     width = min(multimode(widths[separator])) if separator == "," else max(widths[separator])
-    width = max(width, max(money_places) + 1)  # Rows with a debit may end before the column of the credits.
+    width = max(width, max(money_positions) + 1)  # Rows with a debit may end before the column of the credits.
     keys = [naming.key(str(number)) for number in range(1, width + 1)]
     return None if naming.missing(keys, layout) else Header(0, separator, keys)
 
@@ -326,6 +334,7 @@ def without_padding(line: str, separator: str, *, begins_in_quotes: bool) -> str
     if begins_in_quotes:
         return without_padding(f'"{line}', separator, begins_in_quotes=False)[1:]
     blanks = " \t".replace(separator, "")
+    # The lookbehind matches only at the start of a cell. The closing quote may be on a later line.
     quoted_cell = rf'(?<![^{separator}])("(?:[^"]|"")*+"?)'
     padding = rf"[{blanks}]++(?=[{separator}\r\n]|\Z)"
     return re.sub(f"{quoted_cell}(?:{padding})?", r"\1", line)
@@ -335,7 +344,7 @@ def is_blank(cells: Sequence[str]) -> bool:
     return not "".join(cells).strip()
 
 
-def misplaced(line: int, cells: Sequence[str], header: Header, layout: Layout, *, has_total: bool) -> str | None:
+def find_shape_error(line: int, cells: Sequence[str], header: Header, layout: Layout, *, has_total: bool) -> str | None:
     """Return what is wrong with a row's position or its number of cells, or with a value in an unnamed column."""
     keys = header.keys
     if line < header.line:
@@ -347,15 +356,16 @@ def misplaced(line: int, cells: Sequence[str], header: Header, layout: Layout, *
         return None if is_title or has_total else layout.suspicion(message)
     if len(cells) == len(keys) and "" not in keys:
         return None
-    named = [place for place, key in enumerate(keys) if key]
+    named = [position for position, key in enumerate(keys) if key]
     # Extra empty cells count as padding only if the last column is required. Otherwise a comma in a text could have
     # shifted an id or an account without changing the sum, so --expect-total would not notice.
     is_padded = len(cells) > len(keys) and is_blank(cells[len(keys) :]) and keys[-1] in layout.required
+    # A row must reach the last named column, and must not be wider than the header.
     if not (named[-1] < len(cells) <= len(keys) or (is_padded and has_total)):
         count = f"{len(cells)} field{'' if len(cells) == 1 else 's'}"
         message = f"{count}, and {named[-1] + 1} columns{why_miscounted(cells, len(keys), header.separator)}"
         return layout.suspicion(message) if is_padded else message
-    stray = [place for place, cell in enumerate(cells) if place not in named and not is_blank(cell)]
+    stray = [position for position, cell in enumerate(cells) if position not in named and not is_blank(cell)]
     if not stray:
         return None
     advice = UNNAMED_ADVICE if "tx_id" in layout.columns and "tx_id" not in keys else " (name it, or add --ignore {})"
@@ -372,6 +382,7 @@ def fills_required(cells: Sequence[str], keys: Sequence[str], layout: Layout) ->
 
 
 def why_miscounted(cells: Sequence[str], columns: int, separator: str) -> str:
+    """Return advice in parentheses for a row with the wrong number of cells, or "" if no cause is apparent."""
     if any(_QUOTE_AFTER_SPACE.fullmatch(cell) for cell in cells):
         return " (remove the spaces before the quotes)"
     causes = []

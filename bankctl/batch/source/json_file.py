@@ -1,4 +1,9 @@
-"""Parse JSON lines, or one JSON array of objects, into rows with their line numbers. This module does no I/O."""
+"""Parse JSON lines, or one JSON array of objects, into rows with their line numbers. This module does no I/O.
+
+`json.loads` does not say where a value stands, and errors must name their line. So this module steps through an array
+itself, and decodes one element at a time. Errors are yielded as ValueError objects and not raised, so that the caller
+can report all bad rows at once.
+"""
 
 import json
 import re
@@ -24,38 +29,45 @@ def json_values(text: str) -> Iterator[tuple[int, object]]:
 
 
 def only_object(text: str) -> object | None:
-    """Return the object that is the whole text, however many lines it takes, or its fault. Otherwise return None."""
-    first = behind_blanks(text, 0)
+    """Parse a text that is one JSON object, such as an API response. Return None if the text is anything else.
+
+    If the text is invalid and its first line is a lone brace, it cannot be JSON lines, and a ValueError is returned.
+    """
+    first = skip_whitespace(text, 0)
     if not text.startswith("{", first):
         return None
     try:
-        value, end = json.JSONDecoder(object_pairs_hook=once_each).raw_decode(text, first)
+        value, end = json.JSONDecoder(object_pairs_hook=dict_without_duplicates).raw_decode(text, first)
     except (ValueError, RecursionError) as error:
         return not_json(error) if _LONE_BRACE.match(text, first) else None  # JSON lines have a fault for each line.
-    return value if behind_blanks(text, end) == len(text) else None
+    return value if skip_whitespace(text, end) == len(text) else None
 
 
 def listed_lines(text: str, key: str) -> Iterator[int]:
-    """Yield the line of each value in a list. The text is one valid object, which has that list under this key."""
+    """Yield the line number of each element of the list under `key`. `text` must be one valid JSON object."""
     decoder = json.JSONDecoder()
     members = starts_within(text, text.index("{"))
     # Zipping one iterator with itself pairs each key with its value.
     pairs = zip(members, members, strict=True)
     opening = next(value for name, value in pairs if decoder.raw_decode(text, name)[0] == key)
-    line, counted = 1, 0
-    for place in starts_within(text, opening):
-        line, counted = line + text.count("\n", counted, place), place
+    line = 1
+    counted_until = 0
+    for offset in starts_within(text, opening):
+        line, counted_until = line + text.count("\n", counted_until, offset), offset
         yield line
 
 
 def starts_within(text: str, opening: int) -> Iterator[int]:
-    """Yield where each key and each value begins in a valid array or object that is not empty."""
+    """Yield where each key and each value begins in a valid array or object that is not empty.
+
+    `opening` is the offset of the opening bracket or brace.
+    """
     decoder = json.JSONDecoder()
-    place = opening
-    while text[place] not in "]}":
-        place = behind_blanks(text, place + 1)
-        yield place
-        place = behind_blanks(text, decoder.raw_decode(text, place)[1])
+    offset = opening
+    while text[offset] not in "]}":
+        offset = skip_whitespace(text, offset + 1)  # Step over the bracket, comma or colon.
+        yield offset
+        offset = skip_whitespace(text, decoder.raw_decode(text, offset)[1])
 
 
 def line_values(text: str) -> Iterator[tuple[int, object]]:
@@ -63,48 +75,49 @@ def line_values(text: str) -> Iterator[tuple[int, object]]:
         row = match[1]
         if row.strip():
             try:
-                yield line, json.loads(row, object_pairs_hook=once_each)
+                yield line, json.loads(row, object_pairs_hook=dict_without_duplicates)
             except (ValueError, RecursionError) as error:
                 yield line, not_json(error)
 
 
 def array_values(text: str) -> Iterator[tuple[int, object]]:
     """Yield each value of an array with its line number. Stop after the first error, since parsing cannot resume."""
-    decoder = json.JSONDecoder(object_pairs_hook=once_each)
-    place = behind_blanks(text, text.index("[") + 1)
+    decoder = json.JSONDecoder(object_pairs_hook=dict_without_duplicates)
+    offset = skip_whitespace(text, text.index("[") + 1)
     line = 1
-    counted = 0  # the offset up to which line breaks are counted
-    mark = ","  # what follows the last value
-    if text.startswith("]", place):
-        mark, place = "]", place + 1
-    while mark == ",":
-        place = behind_blanks(text, place)
-        line, counted = line + text.count("\n", counted, place), place
+    counted_until = 0  # the offset up to which line breaks are counted
+    delimiter = ","  # what follows the last value
+    if text.startswith("]", offset):
+        delimiter, offset = "]", offset + 1
+    while delimiter == ",":
+        offset = skip_whitespace(text, offset)
+        line, counted_until = line + text.count("\n", counted_until, offset), offset
         try:
-            value, end = decoder.raw_decode(text, place)
+            value, end = decoder.raw_decode(text, offset)
         except (ValueError, RecursionError) as error:
             yield line, not_json(error)
             return
         yield line, value
-        place = behind_blanks(text, end)
-        mark = text[place : place + 1]
-        place += 1
-    if mark != "]":
+        offset = skip_whitespace(text, end)
+        delimiter = text[offset : offset + 1]
+        offset += 1
+    if delimiter != "]":
         yield line, ValueError("the array breaks off after this value: the file may be incomplete")
         return
-    place = behind_blanks(text, place)
-    if place < len(text):
-        line += text.count("\n", counted, place)
+    offset = skip_whitespace(text, offset)
+    if offset < len(text):
+        line += text.count("\n", counted_until, offset)
         yield line, ValueError("more text follows the end of the array (send each array in a file of its own)")
 
 
-def behind_blanks(text: str, place: int) -> int:
-    found = _BLANKS.match(text, place)
+def skip_whitespace(text: str, offset: int) -> int:
+    """Return the first offset from `offset` on that is not whitespace."""
+    found = _BLANKS.match(text, offset)
     assert found is not None, "no blanks match as well"
     return found.end()
 
 
-def once_each(pairs: list[tuple[str, object]]) -> dict[str, object]:
+def dict_without_duplicates(pairs: list[tuple[str, object]]) -> dict[str, object]:
     fields = dict(pairs)
     if len(fields) != len(pairs):
         raise ValueError("a key appears twice")
@@ -122,6 +135,7 @@ def not_json(error: Exception) -> ValueError:
 
 
 def to_cells(value: object, layout: Layout, naming: Naming) -> Cells | ValueError:
+    """Return an object's values in the order of the layout's columns, with None for an absent key, or an error."""
     if not isinstance(value, dict):
         return ValueError(f"this is not a JSON object with {words(layout.required)}")
     if naming.renamed or not value.keys() <= set(layout.columns):

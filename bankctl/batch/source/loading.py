@@ -1,4 +1,9 @@
-"""Read the file that a command was given, in any format, or say what is wrong with it."""
+"""Read the file that a command was given, in any format, or say what is wrong with it.
+
+`batch` and `account import` call `read_versions`, and `reconcile` calls `read_source`. Both load the whole file, detect
+its format, and convert a workbook to CSV and Parquet to JSON lines. The result is a `Source`: the bytes, and the flags
+for parsing them. A `Layout` lists the columns that the command expects.
+"""
 
 import os
 from collections.abc import Collection, Mapping
@@ -52,19 +57,22 @@ def read_source(context: CommandContext, file: str, layout: Layout, flags: FileF
 def read_versions(
     context: CommandContext, file: str, layout: Layout, flags: FileFlags, supplied: Mapping[str, str] | None = None
 ) -> FileVersions:
-    """Read a file. `supplied` has a value for each column that it may lack. Raises CommandFailed (usage)."""
+    """Load a file, together with any workbook rows that bankctl 0.3.0 parsed differently and may have sent.
+
+    `supplied` has the values that flags such as --from give to a whole column. Raises CommandFailed (usage).
+    """
     naming = Naming(flags["ignore"], flags["column"], supplied or {})
     if unknown := [name for name in naming.renamed.values() if name not in (*layout.columns, *naming.ignored)]:
         raise usage(f"--column: {layout.item} has no column {unknown[0]}", f"it has {words(layout.columns)}")
     content = read_file(context, file)
-    form = format_of(file, content, flags["format"])
-    if flags["sheet"] and form != "xlsx":
+    file_format = format_of(file, content, flags["format"])
+    if flags["sheet"] and file_format != "xlsx":
         raise usage(f"{file} is not a workbook, so it has no sheets", "leave --sheet out")
-    source = Source(content, form, naming, flags["encoding"], flags["decimal_mark"] or "", flags["units"])
-    is_text = form not in ("parquet", "xlsx")
-    readings = FileVersions(source) if is_text else converted(context, file, source, layout, flags["sheet"])
-    refuse_partition(file, readings.present, layout)
-    return readings
+    source = Source(content, file_format, naming, flags["encoding"], flags["decimal_mark"] or "", flags["units"])
+    is_text = file_format not in ("parquet", "xlsx")
+    versions = FileVersions(source) if is_text else converted(context, file, source, layout, flags["sheet"])
+    refuse_partition(file, versions.present, layout)
+    return versions
 
 
 def converted(context: CommandContext, file: str, source: Source, layout: Layout, sheet: str | None) -> FileVersions:
@@ -134,11 +142,11 @@ def read_file(context: CommandContext, file: str) -> bytes:
 
 
 def read_in_steps(stream: BinaryIO) -> bytes:
-    """Read to the end, or to just above FILE_BYTES_MAX. A single `read` reserves all the memory that it is allowed."""
+    """Read to the end, or to just above FILE_BYTES_MAX. One `read(FILE_BYTES_MAX)` would allocate that much at once."""
     content = BytesIO()
-    while content.tell() <= FILE_BYTES_MAX and (step := stream.read(READ_BYTES)):
-        content.write(step)
-        if len(step) < READ_BYTES and stream.isatty():  # It would wait for a second Ctrl-D.
+    while content.tell() <= FILE_BYTES_MAX and (chunk := stream.read(READ_BYTES)):
+        content.write(chunk)
+        if len(chunk) < READ_BYTES and stream.isatty():  # Another read from a terminal would wait for a second Ctrl-D.
             break
     return content.getvalue()
 
@@ -153,10 +161,10 @@ def format_of(file: str, content: bytes, stated: str | None) -> str:
             raise usage(f"{file} is a workbook or another ZIP archive", f"leave --format {stated} out")
         return "xlsx"
     is_parquet = content.startswith(PARQUET_MARK) and content.endswith(PARQUET_MARK)
-    form = stated or ("parquet" if is_parquet else SUFFIXES.get(Path(file).suffix.lower()))
-    if form is None:
+    file_format = stated or ("parquet" if is_parquet else SUFFIXES.get(Path(file).suffix.lower()))
+    if file_format is None:
         raise usage(f"the name {file!r} does not say whether this is CSV or JSON lines", "add --format csv or jsonl")
-    return form
+    return file_format
 
 
 def refuse_file(context: CommandContext, file: str, error: BatchInvalid, layout: Layout | None = None) -> CommandFailed:

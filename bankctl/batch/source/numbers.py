@@ -1,4 +1,8 @@
-"""Write the numbers of a file as exact texts. No amount is rounded. This module does no I/O."""
+"""Write the numbers of a file as exact texts. No amount is rounded. This module does no I/O.
+
+JSON, Parquet and workbooks can store an amount as a number, and even as a float. The amount parser takes text, so the
+readers of these formats convert their numbers here.
+"""
 
 import re
 from decimal import Decimal
@@ -8,14 +12,14 @@ from bankctl.batch.amounts import GROUP_DIGITS
 
 FLOAT_DIGITS_MAX: Final = 15  # a float64 keeps every decimal number of this many digits exactly (DBL_DIG of C)
 FLOAT_MAX: Final = 10 ** (FLOAT_DIGITS_MAX - 2)  # a larger amount may have lost its cents as a float
-UNITS: Final = "add --units major if 1250 means 1250.00, or --units minor if it means 12.50"
+UNITS_ADVICE: Final = "add --units major if 1250 means 1250.00, or --units minor if it means 12.50"
 
 _WHOLE: Final = re.compile(r"\s*'?[-+]?[0-9]+(?:[, ][0-9]{3})*(?:\.0)?\s*")
 _FLOAT_OF_INTEGER: Final = re.compile(r"(-?[0-9]{1,15})\.0")
 
 
 def is_whole(text: str) -> bool:
-    """Whether a tool may have written this text for a number of minor units."""
+    """Return whether a text is a whole number, such as 1250, 1,250 or 1250.0, and so could be in minor units."""
     return _WHOLE.fullmatch(text) is not None
 
 
@@ -26,7 +30,11 @@ def integer_text(cell: object) -> str:
 
 
 def in_units(cell: object, *, is_minor: bool) -> object:
-    """Return the cell of an amount whose units are known. A number becomes a text. Raises as `exact_text` does."""
+    """Prepare an amount cell for parsing, once it is known whether it has major or minor units.
+
+    A number becomes text, and "1250.0" in minor units becomes "1250". Other cells are unchanged. Raises as `exact_text`
+    does.
+    """
     if isinstance(cell, str):
         return integer_text(cell.strip()) if is_minor else cell
     return exact_text(cell) if isinstance(cell, int | float) and not isinstance(cell, bool) else cell

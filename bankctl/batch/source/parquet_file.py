@@ -28,7 +28,7 @@ import pyarrow.parquet as pq
 
 from bankctl.batch.layout import AS_NAMED, Naming
 from bankctl.batch.payment import AS_WRITTEN
-from bankctl.batch.source.numbers import UNITS, exact_text
+from bankctl.batch.source.numbers import UNITS_ADVICE, exact_text
 from bankctl.batch.source.parquet_size import is_larger
 from bankctl.batch.source.table import FILE_BYTES_MAX, Unreadable, too_large
 from bankd.core.ledger.validation import SYSTEM_PREFIX
@@ -42,7 +42,8 @@ HISTORY: Final = frozenset({"seq", "kind", "ok", "source", "target", "amount", "
 ACCOUNTS: Final = frozenset({"account", "exponent", "initial_balance", "created_index", "log_index"})
 NO_VELOCITY: Final = "an export has no velocity limits of accounts: set them with bankctl account update --velocity"
 
-_OF_PAYMENT: Final = (
+# The columns of an exported history that are copied under the same names.
+_PAYMENT_COLUMNS: Final = (
     *("kind", "tx_id", "amount", "currency", "exponent", "value_date", "labels", "leg", "legs", "time", "hold"),
     *(column.name for column in AS_WRITTEN),
 )
@@ -67,7 +68,7 @@ class Lines:
 def to_lines(
     content: bytes, units: str | None, amounts: Collection[str], *, of_accounts: bool, naming: Naming = AS_NAMED
 ) -> Lines:
-    """Convert a file of payments, or one `of_accounts`. `amounts` names the columns with money.
+    """Convert a file of payments, or of accounts if `of_accounts` is set. `amounts` names the columns with money.
 
     `units` is "major" or "minor", if the user stated them.
 
@@ -90,11 +91,12 @@ def to_lines(
         indexes = [field for field in file.schema_arrow if _PANDAS_INDEX.fullmatch(naming.key(field.name))]
         lines = _to_json_lines(_rows(file, read, [field.name for field in indexes]))
         if units is None and _has_only_whole_numbers(file, [name for name in names if naming.key(name) in amounts]):
-            raise Unreadable("does not say what its amounts count, because all are whole numbers", UNITS)
+            raise Unreadable("does not say what its amounts count, because all are whole numbers", UNITS_ADVICE)
     except OverflowError:
         where = "correct or delete the column that has it in a list, a map or a struct"
         raise Unreadable("has a date or a duration that is out of range", where) from None
     except (pa.ArrowException, OSError, UnicodeDecodeError) as error:
+        # Keep the first line of pyarrow's message, without the quoted name of the buffer that precedes the cause.
         why = str(error).partition("\n")[0].rpartition("': ")[2]
         raise Unreadable(f"cannot be read as Parquet: {why:.200}", "write or copy it again") from None
     return Lines(lines, units or "major", _index_warning(indexes, naming.ignored))
@@ -123,14 +125,14 @@ def _named_ranges(file: pq.ParquetFile) -> dict[str, range]:
 
 def _has_only_whole_numbers(file: pq.ParquetFile, names: list[str]) -> bool:
     """Whether no amount has decimals or a currency, and at least one is not 0. Words such as "none" do not count."""
-    is_found = False
+    has_nonzero = False
     for batch in file.iter_batches(CONVERTED_ROWS, columns=names, use_threads=False):
         for cell in [str(cell) for column in batch.columns for cell in _values(column)]:
             if _WHOLE_NUMBER.fullmatch(cell):
-                is_found = is_found or Decimal(cell) != 0
+                has_nonzero = has_nonzero or Decimal(cell) != 0
             elif any(map(str.isdigit, cell)):
                 return False
-    return is_found
+    return has_nonzero
 
 
 def _exported(file: pq.ParquetFile, units: str | None, *, of_accounts: bool) -> Lines:
@@ -168,13 +170,14 @@ def _not_as_exported() -> Unreadable:
 def _payment(row: ParquetRow) -> ParquetRow:
     """Convert a row of an exported history. A refused row is never sent, so any refusal status will do for it."""
     status = TransferStatus.COMMITTED_OK if row["ok"] is True else TransferStatus.COMMITTED_LIMIT_EXCEEDED
-    own = {name: row[name] for name in _OF_PAYMENT if row.get(name) is not None}
+    own = {name: row[name] for name in _PAYMENT_COLUMNS if row.get(name) is not None}
     if row.get("force"):
         own["force"] = True
     return {"status": status.name, "from": row["source"], "to": row["target"], **own}
 
 
 def _account(row: ParquetRow) -> ParquetRow:
+    """Convert a row of exported accounts. A null bound becomes "none", because an empty cell would mean the default."""
     del row["log_index"]
     return row | {bound: "none" for bound in ("floor", "ceiling") if bound in row and row[bound] is None}
 
@@ -194,9 +197,9 @@ def _to_json_lines(rows: Iterable[ParquetRow]) -> bytes:
 def _rows(file: pq.ParquetFile, read: ReadColumn, skipped: Collection[str]) -> Iterator[ParquetRow]:
     """Yield each row with values for JSON."""
     ranges = _named_ranges(file)
-    first = 0
+    first_row = 0
     for batch in file.iter_batches(CONVERTED_ROWS, use_threads=False):
-        arrays = {name: pa.array(numbers[first : first + batch.num_rows]) for name, numbers in ranges.items()}
+        arrays = {name: pa.array(numbers[first_row : first_row + batch.num_rows]) for name, numbers in ranges.items()}
         arrays |= zip(batch.schema.names, batch.columns, strict=True)
         columns = {
             name: read(name, array.dictionary_decode() if pa.types.is_dictionary(array.type) else array)
@@ -204,7 +207,7 @@ def _rows(file: pq.ParquetFile, read: ReadColumn, skipped: Collection[str]) -> I
             if name not in skipped
         }
         yield from [dict(zip(columns, cells, strict=True)) for cells in zip(*columns.values(), strict=True)]
-        first += batch.num_rows
+        first_row += batch.num_rows
 
 
 def _values(column: pa.Array) -> list[Any]:
@@ -230,13 +233,15 @@ def _text(value: object) -> str:
 
 
 def _value(cell: object) -> object:
+    """Convert one cell to a JSON value, or to None if it is empty."""
     match cell:
         case bytes():
             return _text(cell) or None
         case UUID():
             return str(cell)
         case float() | Decimal():
-            return float(cell) if cell == cell else None  # pandas writes NaN for an empty cell
+            # Only NaN differs from itself. pandas writes it for an empty cell.
+            return float(cell) if cell == cell else None
         case dict():
             return {key: value for key, value in cell.items() if value is not None} or None
         case _:
@@ -245,12 +250,13 @@ def _value(cell: object) -> object:
 
 def _amounts(name: str, column: pa.Array, units: str | None) -> list[Any]:
     """Return the amounts of a column. Decimals become texts, which JSON keeps exact. Raises Unreadable."""
-    kind, cells = column.type, _values(column)
+    kind = column.type
+    cells = _values(column)
     is_float, is_decimal = pa.types.is_floating(kind), pa.types.is_decimal(kind)
     if not (is_float or is_decimal or pa.types.is_integer(kind)) or cells.count(None) == len(cells):
         return cells
     if is_float and not pa.types.is_float64(kind):
         raise Unreadable(f"has floats of only {kind.bit_width} bits in {name}, which lose cents", "write decimals")
     if units is None and not (is_decimal and kind.scale > 0):
-        raise Unreadable(f"does not say what the numbers in {name} count, because their type is {kind}", UNITS)
+        raise Unreadable(f"does not say what the numbers in {name} count, because their type is {kind}", UNITS_ADVICE)
     return [None if one is None else exact_text(one) for one in column.to_pylist()] if is_decimal else cells

@@ -1,5 +1,8 @@
 """Measure what a Parquet file holds without unpacking it all. This module does no I/O.
 
+`parquet_file` calls `is_larger` first, so that a small file cannot exhaust the memory when it is decompressed. A
+Parquet file consists of row groups. Each has one chunk per column, and a chunk is a series of compressed pages.
+
 The header of a page has its size before compression. But a page can still expand to much more: dictionary encoding
 stores a text once for all its rows, delta encoding stores a common prefix once, and run-length encoding stores one
 value for many rows.
@@ -22,9 +25,10 @@ STEP_ROWS: Final = 65_536
 STEP_BYTES_MAX: Final = 128 * 1024 * 1024
 
 _UNPACKED_SIZE, _PACKED_SIZE = 2, 3  # the ids of these fields of a page header
+# The type codes of Thrift's compact protocol.
 _STOP, _TRUE, _FALSE, _BYTE, _I16, _I32, _I64, _DOUBLE, _BINARY, _LIST, _SET, _MAP, _STRUCT, _UUID = range(14)
 _FIXED_BYTES: Final = {_TRUE: 1, _FALSE: 1, _BYTE: 1, _DOUBLE: 8, _UUID: 16}
-_LONG_LIST: Final = 15  # in place of a count, which then follows
+_LONG_LIST: Final = 15  # As the size in a list's header, this means that the real size follows as a varint.
 
 
 def is_larger(content: bytes, file: pq.ParquetFile, limit_bytes: int) -> bool:
@@ -36,38 +40,41 @@ def is_larger(content: bytes, file: pq.ParquetFile, limit_bytes: int) -> bool:
         return True
     left_bytes = limit_bytes
     for number, group in enumerate(groups):
-        chunks = [group.column(place) for place in range(group.num_columns)]
+        chunks = [group.column(column) for column in range(group.num_columns)]
+        # Values in excess of one per row are items of lists or maps.
         if sum(chunk.num_values - group.num_rows for chunk in chunks) * NESTED_VALUE_BYTES > limit_bytes:
             return True
-        for place, chunk in enumerate(chunks):
+        for column, chunk in enumerate(chunks):
             if chunk.physical_type == "FIXED_LEN_BYTE_ARRAY":
-                left_bytes -= chunk.num_values * file.schema.column(place).length
+                left_bytes -= chunk.num_values * file.schema.column(column).length
             elif chunk.physical_type == "BYTE_ARRAY":
-                left_bytes -= _text_bytes(content, metadata, number, place, left_bytes)
+                left_bytes -= _text_bytes(content, metadata, number, column, left_bytes)
             if left_bytes < 0:
                 return True
     return False
 
 
 def _pages_bytes(content: bytes, groups: Sequence[Any]) -> int:
-    chunks = [group.column(place) for group in groups for place in range(group.num_columns)]
+    """Return the uncompressed size of all pages."""
+    chunks = [group.column(column) for group in groups for column in range(group.num_columns)]
     if sum(abs(chunk.total_compressed_size) for chunk in chunks) > len(content):  # Pages would be read many times.
         raise pa.ArrowInvalid("its columns are larger than the file")
     return sum(unpacked_bytes(content, chunk) for chunk in chunks)
 
 
-def _text_bytes(content: bytes, metadata: Any, group: int, place: int, limit_bytes: int) -> int:
+def _text_bytes(content: bytes, metadata: Any, group: int, column: int, limit_bytes: int) -> int:
     """Return the size of the texts in one column of one row group, or a size above the limit."""
-    chunk = metadata.row_group(group).column(place)
+    chunk = metadata.row_group(group).column(column)
     if any(encoding.startswith("DELTA") for encoding in chunk.encodings):  # pyarrow cannot read it as a dictionary.
+        # One text can be as long as the whole chunk, so read only as many rows at once as fit in that case.
         dictionaries, step_rows = [], min(STEP_BYTES_MAX // (unpacked_bytes(content, chunk) + 1) + 1, STEP_ROWS)
     elif chunk.has_dictionary_page or any("DICTIONARY" in encoding for encoding in chunk.encodings):
-        dictionaries, step_rows = [place], STEP_ROWS
+        dictionaries, step_rows = [column], STEP_ROWS
     else:
         return unpacked_bytes(content, chunk)
     reader = pq.ParquetFile(pa.BufferReader(content), metadata=metadata, read_dictionary=dictionaries).reader
     size = 0
-    for batch in reader.iter_batches(step_rows, [group], column_indices=[place], use_threads=False):
+    for batch in reader.iter_batches(step_rows, [group], column_indices=[column], use_threads=False):
         size += _decoded_bytes(batch.column(0))
         if size > limit_bytes:
             break
@@ -75,6 +82,7 @@ def _text_bytes(content: bytes, metadata: Any, group: int, place: int, limit_byt
 
 
 def _decoded_bytes(array: pa.Array) -> int:
+    """Return the size that an array would have with its dictionaries expanded, without expanding them."""
     if isinstance(array, pa.DictionaryArray):
         return pc.sum(pc.binary_length(array.dictionary).take(array.indices)).as_py() or 0
     if isinstance(array, pa.StructArray):
@@ -99,30 +107,32 @@ def unpacked_bytes(content: bytes, chunk: Any) -> int:
 
 
 class _Reader:
-    """Each method raises IndexError at the end of the bytes, and ValueError if they are not Thrift."""
+    """Decodes Thrift's compact protocol. Methods raise IndexError at the end, and ValueError for invalid bytes."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content
-        self._at = 0
+        self._offset = 0
 
     def struct(self) -> dict[int, int]:
         """Return the 32-bit integers of a struct by the ids of their fields, and skip its other fields."""
         integers: dict[int, int] = {}
         field = 0
         while True:
-            step, kind = divmod(self._byte(), 16)
+            # The low four bits are the type. The high four are the difference from the previous field id, or 0 if the
+            # id follows in full.
+            id_delta, kind = divmod(self._byte(), 16)
             if kind == _STOP:
                 return integers
-            field = field + step if step else self._signed()
+            field = field + id_delta if id_delta else self._signed()
             if kind == _I32:
                 integers[field] = self._signed()
             elif kind not in (_TRUE, _FALSE):  # A boolean field has no payload: its type code is its value.
                 self._skip(kind)
 
     def skip_bytes(self, count: int) -> None:
-        if not 0 <= count <= len(self._content) - self._at:
+        if not 0 <= count <= len(self._content) - self._offset:
             raise ValueError("a length is wrong")
-        self._at += count
+        self._offset += count
 
     def _skip(self, kind: int) -> None:
         if kind in _FIXED_BYTES:
@@ -147,8 +157,8 @@ class _Reader:
             raise ValueError("a kind is not known")
 
     def _byte(self) -> int:
-        self._at += 1
-        return self._content[self._at - 1]
+        self._offset += 1
+        return self._content[self._offset - 1]
 
     def _unsigned(self) -> int:
         """Read a varint: seven bits from each byte, the lowest first. The top bit says that another byte follows."""

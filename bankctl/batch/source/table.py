@@ -1,5 +1,8 @@
 """The rows of a file as named cells, whatever its format. This module does no I/O.
 
+`loading` makes a `Source` from a file's bytes and the command's flags. `Source.read` decodes it into a `Table`.
+`Table.records` then yields each row's cells in the order of a `Layout`, which lists the columns that a command expects.
+
 A `Table` has one of two forms: CSV, or JSON lines. A workbook is first converted to CSV, and a Parquet file to JSON
 lines. Line numbers then equal the original row numbers.
 
@@ -16,7 +19,7 @@ from bankctl.batch.cells import FileDates
 from bankctl.batch.layout import AS_NAMED, BatchInvalid, Cells, Fault, Layout, Naming
 from bankctl.batch.source.csv_file import column_names, csv_records, find_header
 from bankctl.batch.source.json_file import json_records, json_values
-from bankctl.batch.source.numbers import UNITS, in_units, is_whole
+from bankctl.batch.source.numbers import UNITS_ADVICE, in_units, is_whole
 from bankd.base.text.textfile import MARKS, NotText, decode
 from bankd.base.text.tidy import tidy
 from bankd.base.text.units import byte_size
@@ -25,7 +28,7 @@ T = TypeVar("T")
 
 FILE_BYTES_MAX: Final = 512 * 1024 * 1024  # ten million payments
 DATE_COLUMNS: Final = ("value_date", "spend_until")
-_END_OF_POINTED_DATE: Final = re.compile(r"\.\s?[0-9]{1,2}\.\s?[0-9]{4}")
+_END_OF_POINTED_DATE: Final = re.compile(r"\.\s?[0-9]{1,2}\.\s?[0-9]{4}")  # the .11.2026 of 03.11.2026
 _JSON_KEY: Final = re.compile(r'[{,]\s*"([^"]*)"\s*:')
 
 
@@ -43,18 +46,19 @@ class Source:
 
     content: bytes
     form: str  # "csv" or "jsonl"
-    naming: Naming = AS_NAMED
+    naming: Naming = AS_NAMED  # --column, --ignore and --from
     code_page: str | None = None  # the encoding of a file that is not Unicode
-    mark: str = ""  # the decimal mark
+    mark: str = ""  # the value of --decimal-mark, or "" to infer it
     units: str | None = None  # "major" or "minor". Otherwise CSV has major units, and JSON has minor units.
     shown_signs: Mapping[int, str] = attrs.Factory(dict)  # the currency that a workbook shows in a line's amount
     # The cell errors of a workbook that is only compared, by line. They are deferred, because the line may turn out to
-    # be a notice, and not a payment.
+    # be a title or a balance, and not a payment.
     cell_faults: Mapping[int, str] = attrs.Factory(dict)
-    format_faults: Sequence[Fault] = ()  # of cells that `content` has as plain numbers; `local_formats` decides
+    # The errors of workbook cells with a locale-specific format, which `content` has as plain numbers.
+    format_faults: Sequence[Fault] = ()  # `local_formats` decides whether they are reported.
     # Whether the user gave --units. Converting a workbook or a Parquet file sets `units` even without that flag.
     has_stated_units: bool = attrs.Factory(lambda own: own.units is not None, takes_self=True)
-    date_order: str | None = None
+    date_order: str | None = None  # "day-first" or "month-first", from --date-order
     skips_zero_rows: bool = False
     labels: str = ""  # of --label, packed (`core.labels`)
     # The values of --expect-total. They turn off heuristic checks, so the caller must verify them before it sends.
@@ -66,6 +70,7 @@ class Source:
 
     @property
     def has_decimals(self) -> bool:
+        """Whether amounts are in major units (12.50), and not in minor units (1250)."""
         return self.units == "major" if self.units else self.is_csv
 
     def read(self, read_rows: Callable[["Table"], list[T]], is_ascii: Callable[[T], bool]) -> list[T]:
@@ -156,11 +161,11 @@ class Table:
         return json_records(self.text, layout, self.source.naming)
 
     def _with_iso_dates(self, layout: Layout) -> Iterator[tuple[int, Cells | ValueError]]:
-        places = [place for place, name in enumerate(layout.columns) if name in DATE_COLUMNS]
+        positions = [position for position, name in enumerate(layout.columns) if name in DATE_COLUMNS]
 
         def date_cells() -> Iterator[object]:
             rows = (cells for _, cells in self._as_written(layout) if not isinstance(cells, ValueError))
-            return (cells[place] for cells in rows for place in places)
+            return (cells[position] for cells in rows for position in positions)
 
         is_ignored = "value_date" in self.source.naming.ignored
         dates = FileDates(date_cells, None if is_ignored else self.source.date_order)
@@ -170,14 +175,15 @@ class Table:
                 continue
             row = list(cells)
             try:
-                for place in places:
-                    row[place] = dates.as_iso(row[place])
+                for position in positions:
+                    row[position] = dates.as_iso(row[position])
             except ValueError as error:
-                yield line, ValueError(f"{layout.columns[place]}: {error}")
+                yield line, ValueError(f"{layout.columns[position]}: {error}")
             else:
                 yield line, row
 
     def _apply_flags(self, cells: Cells | ValueError, layout: Layout) -> Cells | ValueError:
+        """Fill in the columns that flags such as --from supply, and convert numeric amounts to text for --units."""
         if isinstance(cells, ValueError):
             return cells
         row = dict(zip(layout.columns, cells, strict=True))
@@ -210,11 +216,13 @@ class Table:
                 cell = row.get(name)
                 if not any(map(str.isdigit, str(cell))):
                     continue
+                # The original form is a string in JSON, and a number with decimals in CSV.
                 if isinstance(cell, str) and not (self.source.is_csv and is_whole(cell)):
                     return
-                if fault is None and str(cell).strip("0."):
+                if fault is None and str(cell).strip("0."):  # 0 is the same in both units.
                     fault = Fault(
-                        line, f"{name}: another tool has saved this record, and {cell} has two meanings ({UNITS})"
+                        line,
+                        f"{name}: another tool has saved this record, and {cell} has two meanings ({UNITS_ADVICE})",
                     )
         if fault is not None:
             raise BatchInvalid([fault])

@@ -19,6 +19,7 @@ from bankd.base.text.tidy import tidy
 
 LINE_BREAK: Final = re.compile(r"\r\n|\r|\n")
 
+# The first pattern matches the suspicious amounts, such as 1,250.00 and 2,000. The second also matches 1,250.
 _THOUSANDS: Final = re.compile(r"[-−]?[1-9][0-9]{0,2},(?:[0-9]{3}\.[0-9]{2,}|000(?:\.[0-9])?)")
 _ANY_THOUSANDS: Final = re.compile(r"[-−]?[1-9][0-9]{0,2},[0-9]{3}(?:\.[0-9]+)?")
 _DECIMAL: Final = re.compile(r"[-−]?[0-9,]+\.[0-9]+")
@@ -34,13 +35,17 @@ class Pair(NamedTuple):
     is_quoted: bool  # one of them has quotes, so they are certainly two cells
 
     def may_be_one(self, amounts: re.Pattern[str]) -> bool:
+        """Return whether the two cells, joined by a comma, form one number that matches the pattern `amounts`."""
         if self.is_quoted or not self.following[:GROUP_DIGITS].isdecimal():
             return False
         return amounts.fullmatch(number_in(f"{self.amount},{self.following}")) is not None
 
 
 def find_cut_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: bool) -> list[Pair]:
-    """Return the rows in which a comma may have cut an amount, because the next column has no such numbers."""
+    """Return the rows in which a comma may have cut an amount, because the next column has no such numbers.
+
+    `rows` is a function because the file is read twice. `is_next_money` says that the next column holds amounts, too.
+    """
     if not (suspects := [row for row in rows() if row.may_be_one(_THOUSANDS)]):
         return []
     has_decimals = is_next_money  # The next column has decimal numbers of its own.
@@ -53,6 +58,7 @@ def find_cut_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: boo
             has_zero_cents |= number_in(row.amount).endswith(".00")
 
     def is_own_value(rest: str) -> bool:
+        """Return whether the cell after the amount is a plausible value of its own column."""
         if rest.startswith("000"):
             return counts_from_000
         return has_decimals and not has_zero_cents  # A file with zero cents would have 1.00 in place of 1.
@@ -60,7 +66,7 @@ def find_cut_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: boo
     return [row for row in suspects if not is_own_value(row.following)]
 
 
-def cut_sentence(whole: str, rest: str) -> str:
+def cut_message(whole: str, rest: str) -> str:
     return (
         f"a comma separates the cells, so {whole},{rest} may be one amount "
         f'(if so, remove this comma, and add one at the end of the row; if not, write "{whole}" in quotes)'
@@ -75,10 +81,13 @@ def number_in(cell: str) -> str:
 
 def has_ditto_marks(cells: Sequence[str], separator: str) -> bool:
     """Whether the quotes of a cell stand alone, in the same column of two lines. Either row may be short."""
-    for place, cell in enumerate(cells):
+    for column, cell in enumerate(cells):
+        # With ditto marks, the cell holds the end of one row and the start of another. Split it into their cells. A
+        # quote stood alone if the piece next to it is blank, and the number of pieces in the last line gives the column
+        # of the closing quote.
         first, *later = (line.split(separator) for line in LINE_BREAK.split(cell))
         stand_alone = later and not first[0].strip() and not later[-1][-1].strip()
         # A text in the first column may begin and end with a line break. A row has further cells after its quote.
-        if stand_alone and len(later[-1]) == place + 1 and (place > 0 or len(first) > 1):
+        if stand_alone and len(later[-1]) == column + 1 and (column > 0 or len(first) > 1):
             return True
     return False

@@ -2,6 +2,8 @@
 
 Release 0.3.0 left escapes such as _x000D_ in the texts, and paid the total row of a table. `older_versions` decides for
 each row whether the old or the current interpretation (its "reading") is sent.
+
+A row that 0.3.0 has sent must be sent with the same values again. Otherwise it could get a new id, and be paid twice.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -14,20 +16,20 @@ from bankctl.batch.source.table import Source
 
 @attrs.frozen
 class RowIn030:
-    """A row as 0.3.0 read it. If the present reading of the row has `faults`, its line there is empty."""
+    """A workbook row as release 0.3.0 read it."""
 
-    csv: bytes
-    faults: Sequence[Fault]
-    is_total: bool
+    csv: bytes  # the row as one line of CSV
+    faults: Sequence[Fault]  # its errors in the current reading; if there are any, its line in `present` is empty
+    is_total: bool  # the row adds up other rows
 
 
 @attrs.frozen
 class FileVersions:
-    present: Source
+    present: Source  # the file in the current reading; a workbook is already converted to CSV
     rows_in_0_3_0: Mapping[int, RowIn030] = attrs.Factory(dict)  # by line
 
     def in_0_3_0(self) -> Source:
-        """Return the whole file as 0.3.0 read it. This is only for looking it up."""
+        """Return the whole file as 0.3.0 read it. The result is only for looking up ids, and must not be sent."""
         return self._with_rows_of_0_3_0(self.rows_in_0_3_0)
 
     def choose(self, old_lines: Collection[int]) -> Source:

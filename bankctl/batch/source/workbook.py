@@ -10,7 +10,12 @@ So a sheet has the same checks, ids and results as its rows in CSV. A cell count
 | an error, or a formula without a stored value | refused | refused | refused |
 
 Hidden rows and merged cells are refused, so that nothing the sender cannot see is paid or silently skipped. A total row
-is refused, too. Only a comparison, which pays nothing, leaves out the total row of a table, with a warning.
+is refused, too. Only `bankctl reconcile` (`layout.is_foreign`), which pays nothing, leaves out the total row of a
+table, with a warning.
+
+Older releases read some cells differently: 0.3.0 kept escapes such as _x000D_, and up to 0.4.0 a date in a
+locale-specific format was a plain number. The old values are kept, so that rows which were sent with them are not paid
+again.
 
 Limits: those of `xlsx_parts`, and `_csv_bytes_max`.
 """
@@ -32,7 +37,7 @@ from openpyxl.styles.numbers import is_builtin
 
 from bankctl.batch.layout import BatchInvalid, Fault, Layout, Naming, words
 from bankctl.batch.source.csv_file import TITLE_ROWS_MAX, Header, find_header
-from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX, UNITS, exact_text, is_whole
+from bankctl.batch.source.numbers import FLOAT_DIGITS_MAX, UNITS_ADVICE, exact_text, is_whole
 from bankctl.batch.source.table import FILE_BYTES_MAX, Source, Unreadable, too_large
 from bankctl.batch.source.versions import FileVersions, RowIn030
 from bankctl.batch.source.xlsx_sheets import Area, Book, Cell, Row, Sheet, is_blank, unescape
@@ -80,7 +85,7 @@ def to_csv(source: Source, layout: Layout, sheet_name: str | None, warn: Warn) -
         why = f"it lacks {error}" if isinstance(error, KeyError) else str(error) or "it ends too early"
         raise Unreadable(f"cannot be read as a workbook: {why:.200}", "save it as .xlsx or as CSV") from None
     if converter.has_whole_amounts and not (source.units or converter.shows_decimals):
-        raise Unreadable("does not say what its amounts count, because none is shown with decimals", UNITS)
+        raise Unreadable("does not say what its amounts count, because none is shown with decimals", UNITS_ADVICE)
     units = source.units or "major"
     present = attrs.evolve(source, content=content, form="csv", units=units, shown_signs=converter.signs)
     present = attrs.evolve(
@@ -148,12 +153,12 @@ class _Converter:
 
     def __init__(self, sheet: Sheet, source: Source, layout: Layout, warn: Warn) -> None:
         """Prepare the conversion of a sheet. Raises BatchInvalid if the sheet has no header."""
-        self.has_whole_amounts = False  # other than 0
-        self.shows_decimals = False
+        self.has_whole_amounts = False  # some amount other than 0 is shown without decimals
+        self.shows_decimals = False  # some amount is shown with decimals, which implies major units
         self.signs: dict[int, str] = {}  # of the currency that the format of an amount shows, by row
         self.rows_in_0_3_0: dict[int, RowIn030] = {}
         self.cell_faults: dict[int, str] = {}  # by row, if the file is only compared
-        self.format_faults: dict[int, Fault] = {}  # by row
+        self.format_faults: dict[int, Fault] = {}  # by row, for cells in a locale-specific format
         self._bytes_max = _csv_bytes_max(source)
         self._handled_bytes = 0  # of texts that may not get into the CSV
         self._sheet = sheet
@@ -164,13 +169,14 @@ class _Converter:
         self._faults: list[Fault] = []
 
         header = _header_of(sheet, layout, source)
-        self._header_line, self._width = header.line, len(header.keys)
+        self._header_line = header.line
+        self._width = len(header.keys)
         known = {column: key for column, key in enumerate(header.keys, 1) if key in layout.columns}
-        self._read = {column: key for column, key in known.items() if key not in source.naming.ignored}
+        self._used_columns = {column: key for column, key in known.items() if key not in source.naming.ignored}
         # This includes ignored columns, because the file may have been sent with them before. It excludes amounts,
         # because 0.3.0 refused an amount with an escape.
         self._may_be_escaped = {column for column, key in known.items() if key not in layout.amounts}
-        self._totals = Totals(sheet, self._read)
+        self._totals = Totals(sheet, self._used_columns)
 
     def convert(self) -> bytes:
         """Convert the sheet to CSV. Raises BatchInvalid, unless all faults are in `rows_in_0_3_0`."""
@@ -220,6 +226,7 @@ class _Converter:
             raise too_large(self._bytes_max)
 
     def _texts(self, row: Row) -> tuple[Texts, list[Fault]]:
+        """Convert the cells of a data row, and return them with the row's errors."""
         texts: Texts = {}
         faults = [Fault(row.number, HIDDEN)] if row.is_hidden else []
         unnamed: list[int] = []
@@ -228,7 +235,7 @@ class _Converter:
                 continue
             if column > self._width:
                 unnamed.append(column)
-            elif name := self._read.get(column):
+            elif name := self._used_columns.get(column):
                 try:
                     texts[column] = self._text(name, cell, row.number)
                 except ValueError as error:
@@ -273,6 +280,7 @@ class _Converter:
         return value if isinstance(value, str) else _digits(value, cell.number_format)
 
     def _amount(self, value: object, number_format: str) -> str:
+        """Return an amount as text, and note whether the sheet shows it with decimals. Raises ValueError."""
         if isinstance(value, str):
             text, has_zeros = value, False
         elif isinstance(value, int | float) and not isinstance(value, bool):
@@ -292,7 +300,7 @@ class _Converter:
     def _check_merged_cells(self) -> None:
         """Report cells that are merged across rows. The value seems to apply to all rows, but only the first has it."""
         for area in map(Area.named, self._sheet.merged):
-            names = [name for column, name in self._read.items() if column in area.columns]
+            names = [name for column, name in self._used_columns.items() if column in area.columns]
             if names and len(area.rows) > 1 and area.rows[0] > self._header_line:
                 advice = "split them, and write the value in each row"
                 fault = Fault(area.rows[0], f"{names[0]}: the cells {area.name} are merged ({advice})")
@@ -305,6 +313,7 @@ class _Converter:
 @lru_cache
 def _sign_of(number_format: str) -> str:
     """Return the currency that the format of an amount shows, or "". Raises ValueError: it shows a percentage."""
+    # Collect the literal text of the format's first section, which is the one for positive numbers.
     shown = "".join(map("".join, _FORMAT_PART.findall(number_format.partition(";")[0]))).strip()
     if "%" in shown:
         raise ValueError("shows a percentage, which is not an amount")
@@ -336,11 +345,13 @@ def _encode_csv(rows: Iterable[tuple[int, Mapping[int, str]]], width: int, bytes
     line = 1
     for number, texts in rows:
         lines.write(b"\n" * (number - line))
-        line, column = number, 1
-        for place, text in sorted(texts.items()):
+        line = number
+        column = 1
+        for cell_column, text in sorted(texts.items()):
             quoted = text.replace('"', '""')
-            lines.write(f'{";" * (place - column)}"{quoted}"'.encode(errors="replace"))
-            column = place
+            # Empty cells are not stored, so write one separator for each column since the previous cell.
+            lines.write(f'{";" * (cell_column - column)}"{quoted}"'.encode(errors="replace"))
+            column = cell_column
             if lines.tell() > bytes_max:
                 raise too_large(bytes_max)
         if texts:

@@ -53,8 +53,8 @@ class Parts:
             raise ValueError(f"its part {name} is not compressed as in a workbook")
         parser = _Parser()
         with self._archive.open(name) as part:
-            while step := part.read(STEP_BYTES):
-                yield from parser.feed(step)
+            while chunk := part.read(STEP_BYTES):
+                yield from parser.feed(chunk)
         yield from parser.feed(b"")
 
     def relationships(self, name: str, kind: str) -> dict[str, str]:
@@ -74,12 +74,13 @@ class _Parser:
 
     def __init__(self) -> None:
         self._names: dict[str, str] = {}  # The parser adds each name that it meets.
+        # The stack of unclosed elements, above a dummy parent of the root.
         self._open: list[tuple[str, Attributes]] = [("", {})]
         self._text: list[str] = []
-        self._ended: list[Element] = []
+        self._ended: list[Element] = []  # the complete elements that `feed` has not returned yet
         self._pending_bytes = 0  # since an element ended
         self._expat = expat.ParserCreate(namespace_separator=" ", intern=self._names)
-        self._expat.namespace_prefixes = True  # The parser keeps each prefixed name, so these must count.
+        self._expat.namespace_prefixes = True  # expat stores each prefixed name, so each must count toward NAMES_MAX.
         self._expat.buffer_text = True
         self._expat.StartElementHandler = self._start
         self._expat.EndElementHandler = self._end
@@ -87,11 +88,11 @@ class _Parser:
         self._expat.StartNamespaceDeclHandler = self._check_namespace
         self._expat.StartDoctypeDeclHandler = self._refuse_doctype
 
-    def feed(self, step: bytes) -> list[Element]:
+    def feed(self, chunk: bytes) -> list[Element]:
         """Return the elements that end in these bytes. No bytes mean that the document ends."""
-        self._expat.Parse(step, not step)
+        self._expat.Parse(chunk, not chunk)
         ended, self._ended = self._ended, []
-        self._pending_bytes = 0 if ended else self._pending_bytes + len(step)
+        self._pending_bytes = 0 if ended else self._pending_bytes + len(chunk)
         if self._pending_bytes > ELEMENT_BYTES_MAX:
             raise ValueError(f"an XML element has more than {byte_size(ELEMENT_BYTES_MAX)}")
         if len(self._names) > NAMES_MAX:

@@ -1,5 +1,10 @@
 """Read the sheets of a workbook row by row, as ECMA-376 describes them. This module does no I/O.
 
+`workbook` converts these rows to CSV. An .xlsx file is a ZIP archive of XML "parts". In a sheet, `c` is a cell, `v` its
+stored value, and `f` its formula. A cell's attribute `r` is its address, `s` its style, and `t` its type: "n" for a
+number, "s" for an index into the workbook's shared texts, "str" or "inlineStr" for a text, "b" for a boolean, "d" for a
+date, and "e" for an error. A text consists of "runs", which are its pieces with different formatting.
+
 Only the rules for dates and for the names of cells come from openpyxl. Its readers do not fit: they build whole parts
 or rows in memory, leave the escapes in texts, and find no sheets in the strict variant of the format.
 
@@ -55,7 +60,7 @@ class Cell:
     number_format: str
     formula: str = ""
     is_error: bool = False
-    is_uncalculated: bool = False
+    is_uncalculated: bool = False  # the cell has a formula, but no stored result
     escaped: str | None = None  # the text as bankctl 0.3.0 read it, if that differs
     plain: "Cell | None" = None  # the cell without its local format, as bankctl 0.3.0 and 0.4.0 read it
 
@@ -63,7 +68,7 @@ class Cell:
 @attrs.frozen
 class Row:
     number: int
-    cells: Mapping[int, Cell]  # by column from 1 on; a cell that is blank in both readings is left out
+    cells: Mapping[int, Cell]  # by column from 1 on; a cell is left out if both `value` and `escaped` are blank
     is_hidden: bool
 
     def name_of(self, column: int) -> str:
@@ -109,12 +114,12 @@ def is_blank(value: object) -> bool:
 
 def _both_readings(runs: Sequence[str], *, is_shared: bool) -> tuple[str, str | None]:
     """Return the text of these runs, and how bankctl 0.3.0 read it if that differs. Spaces alone count as no text."""
-    meant, escaped = "".join(map(unescape, runs)), "".join(runs)
+    decoded, escaped = "".join(map(unescape, runs)), "".join(runs)
     if is_shared:  # That version read with openpyxl, which does this to shared texts only.
         escaped = escaped.replace("x005F_", "")
-    meant = "" if meant.isspace() else meant
+    decoded = "" if decoded.isspace() else decoded
     escaped = "" if escaped.isspace() else escaped
-    return meant, None if escaped == meant else escaped
+    return decoded, None if escaped == decoded else escaped
 
 
 class Book:
@@ -123,9 +128,9 @@ class Book:
     def __init__(self, content: bytes) -> None:
         self.parts = Parts(content)
         self.sheets: list[Sheet] = []
-        self.epoch: datetime = WINDOWS_EPOCH
-        self.awaits_calculation = False
-        self.texts: list[str] = []
+        self.epoch: datetime = WINDOWS_EPOCH  # Dates are stored as days since this time.
+        self.awaits_calculation = False  # the workbook asks to be recalculated when it is opened
+        self.texts: list[str] = []  # the shared texts, which cells refer to by index
         self.escaped_texts: dict[int, str] = {}  # those that bankctl 0.3.0 read differently
         self.formats = self._read_formats() if STYLES in self.parts else []
 
@@ -137,7 +142,7 @@ class Book:
     def format_of(self, style: int) -> NumberFormat:
         if style < len(self.formats):
             return self.formats[style]
-        if style != 0:  # A workbook needs no styles.
+        if style != 0:  # Style 0 is valid even in a workbook without styles.
             raise ValueError(f"a number has the style {style}, which the workbook lacks")
         return _GENERAL
 
@@ -175,10 +180,10 @@ class Book:
             if name == "t" and parent in _TEXT_PARENTS:
                 runs.append(text)
             elif name == "si":
-                meant, escaped = _both_readings(runs, is_shared=True)
+                decoded, escaped = _both_readings(runs, is_shared=True)
                 if escaped is not None:
                     self.escaped_texts[len(self.texts)] = escaped
-                self.texts.append(meant)
+                self.texts.append(decoded)
                 runs.clear()
 
     def _read_formats(self) -> list[NumberFormat]:
@@ -232,7 +237,7 @@ class Sheet:
         for parent, name, attributes, _ in self._book.parts.elements(part):
             if name == "tableColumn":
                 headings.append(unescape(attributes["name"]))
-            elif not parent:
+            elif not parent:  # The root element comes last, after its children.
                 area = Area.named(attributes["ref"])
                 # Not totalsRowShown, which only says that the table has had such a row at some time.
                 total_row = area.rows.stop - 1 if int(attributes.get("totalsRowCount", 0)) else None
@@ -240,7 +245,7 @@ class Sheet:
         raise ValueError(f"its part {part} has no table")
 
     def rows(self) -> Iterator[Row]:
-        """Yield the rows that are not blank. A row or a cell that does not state its place follows the last one."""
+        """Yield the rows that are not blank. A row or a cell without an address follows the previous one."""
         number, column = 0, 0
         cells: dict[int, Cell] = {}
         content = _Content()

@@ -1,7 +1,7 @@
 """Find the rows of a sheet that add up other rows, and so must not be paid. This module does no I/O.
 
-A table marks its total row, whatever that row shows. Outside a table, the formula of a cell gives a total away. A total
-that is a plain number is found later, as in CSV.
+An Excel table (a range made with "Format as Table") declares its total row in its metadata. Any other total is
+recognized by a formula that sums its own column. A total that is a plain number is found later, as in CSV.
 """
 
 import re
@@ -14,31 +14,32 @@ from bankctl.batch.layout import TOTAL_ADVICE, Fault
 from bankctl.batch.source.xlsx_sheets import Row, Sheet
 
 _SUM: Final = re.compile(r"(?:SUM\(|SUBTOTAL\([0-9]+, *)(.+)\)", re.IGNORECASE | re.DOTALL)
+# A range within one column, such as C2:C9 or Sheet1!$C$2:$C$9. The groups are the sheet and the column's letters.
 _CELLS_OF_COLUMN: Final = re.compile(r"(?:(.+)!)?\$?([A-Z]+)\$?[0-9]+:\$?\2\$?[0-9]+", re.IGNORECASE)
 
 
 class Totals:
-    """Finds the total rows of a sheet. `read` has the name of each column whose cells are used."""
+    """Finds the total rows of a sheet. `used_columns` maps the number of each column that is read to its name."""
 
-    def __init__(self, sheet: Sheet, read: Mapping[int, str]) -> None:
-        self._read = read
+    def __init__(self, sheet: Sheet, used_columns: Mapping[int, str]) -> None:
+        self._used_columns = used_columns
         quoted = sheet.title.replace("'", "''")
         self._sheet_names = {"", sheet.title.casefold(), f"'{quoted}'".casefold()}  # as a formula may write it
-        self._marked: dict[int, str] = {}  # the name of the table that marks a row as its total
+        self._total_rows: dict[int, str] = {}  # the name of the table that marks a row as its total
         self._table_columns: set[tuple[int, str]] = set()  # each column, with what a formula calls it
         for table in sheet.tables:
-            if not any(column in table.area.columns for column in read):  # It stands beside the rows that are read.
+            if not any(column in table.area.columns for column in used_columns):  # The table is unrelated to the data.
                 continue
             if table.total_row is not None:
-                self._marked[table.total_row] = table.name
+                self._total_rows[table.total_row] = table.name
             for column, heading in zip(table.area.columns, table.headings, strict=False):
-                if column in read:
+                if column in used_columns:
                     self._table_columns.add((column, f"[{heading}]".casefold()))
                     self._table_columns.add((column, f"{table.name}[{heading}]".casefold()))
 
     def table_of(self, row: Row) -> str | None:
         """Return the name of the table whose total row this is."""
-        return self._marked.get(row.number)
+        return self._total_rows.get(row.number)
 
     def fault_of(self, row: Row) -> Fault | None:
         """Return a fault if a table marks this row as its total, or if a cell adds up its own column."""
@@ -46,11 +47,12 @@ class Totals:
             advice = "delete this row, or switch off Total Row in the table's design"
             return Fault(row.number, f"this is the total row of the table {table!r} ({advice})")
         for column, cell in row.cells.items():
-            if cell.formula and column in self._read and self._sums_column(cell.formula, column):
-                return Fault(row.number, f"{self._read[column]}: cell {row.name_of(column)} {TOTAL_ADVICE}")
+            if cell.formula and column in self._used_columns and self._sums_column(cell.formula, column):
+                return Fault(row.number, f"{self._used_columns[column]}: cell {row.name_of(column)} {TOTAL_ADVICE}")
         return None
 
     def _sums_column(self, formula: str, column: int) -> bool:
+        """Return whether a formula sums this column, as SUM(C2:C9) or SUBTOTAL(109,Table1[amount]) may."""
         summed = _SUM.fullmatch(formula)
         if summed is None:
             return False

@@ -1,4 +1,9 @@
-"""`account create`, `account show`, `currency list`, `balance`."""
+"""The commands `account create`, `account show`, `currency list` and `balance`.
+
+The keyword arguments of each command are its flags, as command_table/accounts.py declares them. `account_list` shares
+the output columns, and the classes for a point in the past. A `rare` column is printed only if the result has a value
+for it, and an `aside` column moves below its row in a narrow terminal.
+"""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -123,7 +128,9 @@ def create(
     tx_id = tx_id or context.bank.make_tx_id()
     stopwatch = Stopwatch()
     retry_hint = "run the same command again: an account is opened at most once"
-    with context.writing(f"opening {account}", go_on=retry_hint, metadata={"account": account, "client_tx_id": tx_id}):
+    with context.writing(
+        f"opening {account}", resume_hint=retry_hint, metadata={"account": account, "client_tx_id": tx_id}
+    ):
         created = context.bank.create_account(
             account,
             initial_balance=initial,
@@ -147,13 +154,13 @@ def create(
     return Exit.OK
 
 
-def with_code(context: CommandContext, made: Account) -> Account:
+def with_code(context: CommandContext, created: Account) -> Account:
     """Add the default currency's code, which `create_account` omits. Errors are ignored: the account is open."""
-    if not made.currency:
+    if not created.currency:
         with suppress(BankError, CommandFailed):
-            for found in Lookups(context, limit_s=LOOK_S).settings([made.account], at_least=made.index):
-                return attrs.evolve(made, currency=found.currency)
-    return made
+            for found in Lookups(context, limit_s=LOOK_S).settings([created.account], at_least=created.index):
+                return attrs.evolve(created, currency=found.currency)
+    return created
 
 
 def show(context: CommandContext, *, account: str, read: ReadMode) -> Exit:
@@ -176,8 +183,8 @@ def record_of(account: Account, *words: str) -> Record:
 class PastMoment:
     """The point in history that --at-index or --at names: right after a log index, or right before a time in ns."""
 
-    after_index: int | None
-    before: int | None
+    after_index: int | None  # from --at-index
+    before: int | None  # from --at, in ns since 1970
 
     @classmethod
     def of_flags(cls, at: "datetime | None", at_index: int | None, timezone: "tzinfo") -> "PastMoment | None":
@@ -204,7 +211,10 @@ class PastMoment:
 
 @attrs.frozen
 class DatedMoment(PastMoment):
-    """The start of a day, by value date. What was recorded after `after_index` does not count."""
+    """The start of a day, for --by value-date.
+
+    Transfers count if their value date is before that day, unless they were recorded after the log index `after_index`.
+    """
 
     zone: "tzinfo"
 
@@ -243,8 +253,10 @@ def balance(
     """Print one line. Scripts find the balance at the same place in it, whether or not the account has holds."""
     if available and (at is not None or at_index is not None):
         raise usage("--available works only for the present balance", "leave out --at and --at-index")
-    is_dated = by == "value-date"
-    moment = DatedMoment.of_day(at, at_index, timezone) if is_dated else PastMoment.of_flags(at, at_index, timezone)
+    by_value_date = by == "value-date"
+    moment = (
+        DatedMoment.of_day(at, at_index, timezone) if by_value_date else PastMoment.of_flags(at, at_index, timezone)
+    )
     before_ns = None if moment is None else moment.before
     bank = context.bank
     stopwatch = Stopwatch()
@@ -256,7 +268,7 @@ def balance(
                 account, time=before_ns, index=at_index, by=by, timezone=timezone, read=read, timeout_s=context.left_s()
             )
         except AccountNotFound as error:
-            if is_dated or before_ns is None:
+            if by_value_date or before_ns is None:
                 raise
             # Distinguish "opened later" from "never opened": this raises if the account does not exist now either.
             bank.get_balance(account, read=read, timeout_s=context.left_s())
@@ -267,8 +279,8 @@ def balance(
     row = {**row, "after_index": at_index, "before": before_ns, **currency_values(found.currency, found.exponent)}
     if (holds := hold_values(found, always=available)) or found.expired:
         row = {**row, **holds, "available": found.available, "expired": found.expired or None}
-    columns = (*BALANCE, *BY_VALUE_DATE) if is_dated else BALANCE
-    if is_dated:
+    columns = (*BALANCE, *BY_VALUE_DATE) if by_value_date else BALANCE
+    if by_value_date:
         row = {**row, "by": by, "timezone": str(timezone)}
     freshness = read_mode if age_ms is None else f"{read_mode} ({how_old(age_ms)})"
     index = f"index {found.index}" if moment is None else f"{moment}, read at index {found.index}"
@@ -280,16 +292,18 @@ def balance(
     if found.late_openings:
         context.printer.warn(late_openings_warning(found.late_openings))
     if moment is not None and found.provisional:
-        consequence = "more payments may follow" if is_dated else "this is the balance now, and it may change"
+        consequence = "more payments may follow" if by_value_date else "this is the balance now, and it may change"
         context.printer.warn(moment.future_warning(consequence))
     return Exit.OK
 
 
 def hold_values(found: Account | Balance | BalanceSum, *, always: bool = False) -> Row:
+    """Return what open holds reserve from (`held`) and for (`incoming`) an account. Omit two zeros, unless `always`."""
     return {"held": found.held, "incoming": found.incoming} if always or found.held or found.incoming else {}
 
 
 def row_of(account: Account) -> Row:
+    """Return the output values of an account. A setting that has its default is None, and so is not printed."""
     is_plain = not (account.floor or account.held or account.incoming or account.expired)
     return {
         "account": account.account,

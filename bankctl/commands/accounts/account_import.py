@@ -29,7 +29,7 @@ from bankd.client import Account
 from bankd.errors import AccountExists, BankError, Code, Exit, NotAllowed, Refusal
 from bankd.types import LINEARIZABLE
 
-GO_ON: Final = "run the same command again: no account is opened twice"
+RESUME_HINT: Final = "run the same command again: no account is opened twice"
 EXISTS: Final = "ACCOUNT_EXISTS"
 OTHER_SETTINGS: Final = Refusal(Code.ALREADY_EXISTS, EXISTS, "the account has other settings now")
 DENIED: Final = Refusal(
@@ -53,9 +53,11 @@ COLUMNS: Final = (
 
 def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flags: Unpack[FileFlags]) -> Exit:
     readings = read_versions(context, file, ACCOUNTS, flags)
-    source, ledger = readings.present, Lookups(context)
+    source = readings.present
+    ledger = Lookups(context)
     read = partial(read_accounts, currencies=ledger.currencies)
     try:
+        # Release 0.3.0 parsed some workbook cells differently. Rows that it has imported must keep their old values.
         if readings.rows_in_0_3_0:
             source = choose_accounts_reading(readings, read, ledger, context.printer.warn)
         accounts = read(source)
@@ -65,11 +67,11 @@ def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flag
         raise refuse_file(context, file, error) from None
     for sentence in source.ignored_options(ACCOUNTS):
         context.printer.warn(sentence)
-    del readings, source
-    _warn_of_ended_credit(context, accounts)
+    del readings, source  # Free the file's content, which may be large.
+    _warn_of_expired_credit(context, accounts)
     if id_prefix := context.id_prefix:
         accounts = [attrs.evolve(row, id_prefix=id_prefix) for row in accounts]
-    tally = Tally(context, file, len(accounts), "this was a dry run" if dry_run else GO_ON)
+    tally = Tally(context, file, len(accounts), "this was a dry run" if dry_run else RESUME_HINT)
     as_of = choose_index(context, LINEARIZABLE) if dry_run else None
     run = Import(context, accounts, tally, as_of)
     head = None if as_of is None else head_of(as_of)
@@ -79,7 +81,7 @@ def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flag
     return tally.finish()
 
 
-def _warn_of_ended_credit(context: CommandContext, accounts: Sequence[NewAccount]) -> None:
+def _warn_of_expired_credit(context: CommandContext, accounts: Sequence[NewAccount]) -> None:
     """Warn that expired credit is spendable during the import.
 
     No single write can open an account with both a balance and a `spend_until` (see account_sender.py).
@@ -100,7 +102,8 @@ class Import:
         self, context: CommandContext, accounts: Sequence[NewAccount], tally: Tally, as_of: AsOf | None
     ) -> None:
         self.dry = None if as_of is None else DrySender(context, as_of.index)
-        # A column without any value is not compared with the existing accounts.
+        # `compared` lists the columns in which existing accounts are compared with their rows. A setting that no row
+        # states is not compared.
         stated = {name for one in {row.settings.stated for row in accounts} for name in one}
         self.compared = ["currency", *filter(stated.__contains__, SETTINGS)] if stated else []
         self._context = context
@@ -117,9 +120,9 @@ class Import:
         for start, chunk in self._tally.chunks(self._accounts):
             openings = [Opening(row, row.account not in self._updated) for row in chunk]
             self._open(openings)
-            judged = [self._judge(opening) for opening in openings]
-            self._tally.add([(str(row["status"]), error) for row, error in judged])
-            for number, (sent, (row, error)) in enumerate(zip(chunk, judged, strict=True), start + 1):
+            described = [self._describe(opening) for opening in openings]
+            self._tally.add([(str(row["status"]), error) for row, error in described])
+            for number, (sent, (row, error)) in enumerate(zip(chunk, described, strict=True), start + 1):
                 if row["account"] != sent.account:
                     self._context.printer.warn(f"an earlier bankctl has opened {sent.account!r} as {sent.in_0_2_0!r}")
                 reason = None if error is None or error.reason == NOT_SENT.reason else error.reason
@@ -130,7 +133,7 @@ class Import:
         """Read the last log index, and compare the existing accounts with their rows. Raises BankError."""
         self._last_index = self._context.last_index() if self.dry is None else self.dry.index
         if self.dry is None:
-            self._refuse_half_done()
+            self._check_settings_allowed()
         rows = {row.account: row for row in self._accounts} if self.compared else {}
         for account in Lookups(self._context).existing(rows, self._last_index) if rows else ():
             row = rows[account.account]
@@ -139,8 +142,12 @@ class Import:
             if account.updated_index and row.has_two_writes:
                 self._updated.add(row.account)
 
-    def _refuse_half_done(self) -> None:
-        """Raise BankError if a missing permission or cluster upgrade would leave accounts without their settings."""
+    def _check_settings_allowed(self) -> None:
+        """Try the writes that carry settings in a dry run, before any account is opened.
+
+        Raises BankError if a missing permission or cluster upgrade would leave accounts open, but without their
+        settings.
+        """
         rows = [row for row in self._accounts if row.has_two_writes]
         rows = rows or [row for row in self._accounts if row.is_leg][:1]
         for start in range(0, len(rows), CHUNK_ROWS):
@@ -160,9 +167,11 @@ class Import:
             except KeyboardInterrupt:
                 self._tally.is_interrupted = True
 
-    def _judge(self, opening: Opening) -> tuple[Row, BankError | None]:
-        """Return the values of a row that follow from its outcome, and its error."""
-        outcome, update, name = opening.outcome, opening.update, opening.row.account
+    def _describe(self, opening: Opening) -> tuple[Row, BankError | None]:
+        """Return the output values for the outcome of a row, and its error, or None if it succeeded."""
+        outcome = opening.outcome
+        update = opening.update
+        name = opening.row.account
         differs = ",".join(self._differences.get(name, ())) or None
         if isinstance(outcome, BankError):
             if outcome.reason != EXISTS:
@@ -192,6 +201,7 @@ class Import:
         return words if self.dry is None else f"would be {words}"
 
     def _is_repeated(self, outcome: Outcome) -> bool:
+        """Return whether an earlier run made this write."""
         # `repeated` may be unset for a repeat, on a 0.1.0 node or after a lost response. So check the index, too.
         return not isinstance(outcome, BankError) and (outcome.repeated or outcome.index <= self._last_index)
 

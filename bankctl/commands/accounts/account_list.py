@@ -1,4 +1,12 @@
-"""`account list`: list the accounts or their sums, either now or at a past moment (a trial balance)."""
+"""`account list`: list the accounts or their sums, either now or at a past moment (a trial balance).
+
+A "moment" is the point in history that --at or --at-index names, and None means now. A `DatedMoment` counts transfers
+by their value dates, and not by when they were recorded.
+
+The system account `@opening` pays all opening balances, so with it the balances of each currency add up to 0. A trial
+balance checks that, but only if it covers all accounts. It does not for a tenant, which is a caller that may read only
+the accounts with its prefix.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
@@ -76,8 +84,8 @@ class Selection:
 
     prefix: str
     labels: Mapping[str, str]
-    system: bool
-    expires_before: int | None
+    system: bool  # include system accounts, such as @opening
+    expires_before: int | None  # only accounts whose `spend_until` is at or before this time, in ns
 
 
 def list_all(
@@ -115,12 +123,14 @@ def list_all(
         all_pages = iter([dated_page(context, after, limit, selection, moment, read)])
     else:
         all_pages = pages(context, after, limit, selection, moment, read)
-    first = next(all_pages)
+    first_page = next(all_pages)
     columns = LISTED if moment is None else PAST_ACCOUNTS
-    is_wide = wide or needs_wide(context, columns, map(row_of, first.accounts), more=first.more)
+    is_wide = wide or needs_wide(context, columns, map(row_of, first_page.accounts), more=first_page.more)
     if moment is not None:
-        return trial_balance(context, moment, first, all_pages, read, is_all=not (prefix or after), is_wide=is_wide)
-    accounts = chain.from_iterable(page.accounts for page in chain([first], all_pages))
+        return trial_balance(
+            context, moment, first_page, all_pages, read, is_all=not (prefix or after), is_wide=is_wide
+        )
+    accounts = chain.from_iterable(page.accounts for page in chain([first_page], all_pages))
     context.printer.listing(Listing("accounts", columns, map(row_of, accounts), is_wide=is_wide))
     return Exit.OK
 
@@ -151,7 +161,7 @@ def pages(
     """Yield the pages of accounts, all as of the log index of the first page. Warn if the node cannot do that."""
     remaining = limit
     index = None if moment is None else moment.after_index
-    is_one_moment = True
+    can_pin_index = True
     warned_of_settings = warned_of_holds = False
     while remaining is None or remaining > 0:
         try:
@@ -166,11 +176,12 @@ def pages(
                 **attrs.asdict(selection),
             )
         except BankError as error:
+            # An old node cannot read a later page at the first page's index. A plain listing continues without that.
             needs_newer_node = moment is not None or selection.expires_before is not None
             if needs_newer_node or index is None or error.reason != "PROGRAM_TOO_OLD":
                 raise
             context.printer.warn(MIXED_MOMENTS)
-            index, is_one_moment = None, False
+            index, can_pin_index = None, False
             continue
         if index and not warned_of_settings and any((one.updated_index or 0) > index for one in page.accounts):
             warned_of_settings = True
@@ -184,7 +195,7 @@ def pages(
         if not page.next_after:
             return
         after = page.next_after
-        index = page.index if is_one_moment else None
+        index = page.index if can_pin_index else None
         remaining = None if remaining is None else remaining - len(page.accounts)
 
 
@@ -197,12 +208,19 @@ def add_up(context: CommandContext, selection: Selection, read: ReadMode) -> Exi
     return Exit.OK
 
 
-def row_of_sum(one: BalanceSum, index: int) -> Row:
-    parts = {} if one.positive is None else {"positive": one.positive, "negative": one.balance - one.positive}
-    if one.available is not None and one.available != one.balance:
-        parts["available"] = one.available
-    currency: Row = {"currency": one.currency.code, "exponent": one.currency.exponent}
-    return {**currency, "balance": one.balance, "accounts": one.accounts, "index": index, **hold_values(one), **parts}
+def row_of_sum(total: BalanceSum, index: int) -> Row:
+    parts = {} if total.positive is None else {"positive": total.positive, "negative": total.balance - total.positive}
+    if total.available is not None and total.available != total.balance:
+        parts["available"] = total.available
+    currency: Row = {"currency": total.currency.code, "exponent": total.currency.exponent}
+    return {
+        **currency,
+        "balance": total.balance,
+        "accounts": total.accounts,
+        "index": index,
+        **hold_values(total),
+        **parts,
+    }
 
 
 def sum_in_words(row: Row) -> str:
@@ -232,26 +250,26 @@ def trial_balance(
     running = RunningSums()
     sums = list[BalanceSum]()
     has_opening = False
-    is_whole = False  # whether every account of the bank was listed, so that the sums must be 0
+    covers_all_accounts = False  # whether every account of the bank was listed, so that the sums must be 0
 
     def accounts() -> Iterator[Row]:
-        nonlocal has_opening, is_whole
+        nonlocal has_opening, covers_all_accounts
         for page in chain([first], others):
             running.add(page.accounts)
             has_opening = has_opening or any(one.account == OPENING_ACCOUNT for one in page.accounts)
-            is_whole = is_all and has_opening and not page.more
+            covers_all_accounts = is_all and has_opening and not page.more
             yield from map(row_of, page.accounts)
 
     def totals() -> Listing:
         listed = context.bank.list_currencies(read=read, timeout_s=context.left_s()) if running.has_codes else None
         sums.extend(running.sums(listed or [DEFAULT_CURRENCY]))
-        label = "sum" if is_whole else "sum of the listed accounts"
+        label = "sum" if covers_all_accounts else "sum of the listed accounts"
         rows = [row_of_sum(one, first.index) for one in sums]
         return Listing("sums", PAST_SUMS, rows, lambda row: f"{label}  {sum_in_words(row)}")
 
     head = head_of(context, moment, first.index, provisional=first.provisional)
     context.printer.listing(Listing("accounts", PAST_ACCOUNTS, accounts(), head=head, is_wide=is_wide, foot=totals))
-    return conclude(context, moment, sums, is_whole=is_whole)
+    return check_sums(context, moment, sums, covers_all_accounts=covers_all_accounts)
 
 
 def by_value_date(context: CommandContext, selection: Selection, moment: DatedMoment, read: ReadMode) -> TrialBalance:
@@ -273,6 +291,7 @@ def by_value_date(context: CommandContext, selection: Selection, moment: DatedMo
 def dated_page(
     context: CommandContext, after: str, limit: int | None, selection: Selection, moment: DatedMoment, read: ReadMode
 ) -> AccountsPage:
+    """Return the balances by value date as one page. --after and --limit are applied here, not by the node."""
     found = by_value_date(context, selection, moment, read)
     accounts = [one for one in found.accounts if one.account > after]
     listed = tuple(accounts[:limit])
@@ -280,6 +299,8 @@ def dated_page(
 
 
 def add_up_past(context: CommandContext, selection: Selection, moment: PastMoment, read: ReadMode) -> Exit:
+    """Print only the sums of a trial balance, for --sum with --at or --at-index."""
+
     def ask(at_index: int | None, *, system: bool) -> Sums:
         conditions = attrs.asdict(attrs.evolve(selection, system=system))
         timeout_s = context.left_s() or HISTORY_S
@@ -299,7 +320,7 @@ def add_up_past(context: CommandContext, selection: Selection, moment: PastMomen
     rows = [row_of_sum(one, found.index) for one in found.sums]
     head = head_of(context, moment, found.index, provisional=found.provisional)
     context.printer.listing(Listing("sums", PAST_SUMS, rows, sum_in_words, head))
-    return conclude(context, moment, found.sums, is_whole=has_all_accounts)
+    return check_sums(context, moment, found.sums, covers_all_accounts=has_all_accounts)
 
 
 def head_of(context: CommandContext, moment: PastMoment, index: int, *, provisional: bool) -> Record | None:
@@ -322,17 +343,20 @@ def head_of(context: CommandContext, moment: PastMoment, index: int, *, provisio
     return head
 
 
-def conclude(context: CommandContext, moment: PastMoment, sums: Sequence[BalanceSum], *, is_whole: bool) -> Exit:
+def check_sums(
+    context: CommandContext, moment: PastMoment, sums: Sequence[BalanceSum], *, covers_all_accounts: bool
+) -> Exit:
     """Check the sums of a trial balance, and return the exit code.
 
-    Raises CommandFailed if these are the sums of all accounts, and one of them is not 0 (M1).
+    Raises CommandFailed if these are the sums of all accounts, and one sum is not 0. Money would then have been created
+    or lost (guarantee M1).
     """
     if not sums:
         context.printer.note(f"no account matches {moment}")
-    elif is_whole and [one.accounts for one in sums] == [1]:  # only `@opening`
+    elif covers_all_accounts and [one.accounts for one in sums] == [1]:  # only `@opening`
         context.printer.note(f"the bank had no account {moment}")
     wrong = [format_money(one.balance, one.currency.exponent, one.currency.code) for one in sums if one.balance]
-    if is_whole and wrong:
+    if covers_all_accounts and wrong:
         context.printer.flush()
         message = f"the balances {moment} add up to {' and '.join(wrong)}, not to 0"
         hint = "run bankctl audit, and bankd verify on the data directory of each node"

@@ -1,4 +1,9 @@
-"""`backup list`, `check` and `extract`: read an archive with bankd.backup. None of them needs a cluster."""
+"""`backup list`, `check` and `extract`: read an archive with bankd.backup. None of them needs a cluster.
+
+An "archive" is the folder or S3 prefix of a continuous backup. A "shipper" (`backup run`) fills it with snapshots,
+called "bases", and with the Raft log that follows them. A "timeline" is one history of the bank without a gap. An
+archive can have several, for example after a restore.
+"""
 
 from datetime import UTC, datetime, timedelta, tzinfo
 from pathlib import Path
@@ -80,6 +85,7 @@ def _lines(row: Row) -> str:
 
 
 def check(context: CommandContext, *, archive: str, max_age: float | None, replay: bool) -> Exit:
+    """Check that the archive is intact, and at most `max_age` seconds behind. Exit with UNHEALTHY otherwise."""
     with context.printer.progress() as progress:
         opened = Archive(archive, report=progress.report, warn=context.printer.warn)
         checked = opened.check(max_age=None if max_age is None else to_timedelta(max_age), replay=replay)
@@ -120,6 +126,7 @@ def extract(
     timeline: int | None,
     force: bool,
 ) -> Exit:
+    """Replay the archive up to --until or --index, or else to its end, and write that state as a snapshot file."""
     from bankd.backup.restoring import extract_file  # It loads numpy.
 
     if until is not None and index is not None:
@@ -130,16 +137,16 @@ def extract(
     refuse_target(Path(file), force)
     context.reached = Reached(f"{file} was not written", "no partial file is left")
     with context.printer.progress() as progress:
-        extracted, found = extract_file(archive, target, Path(file), progress.report, context.printer.warn)
+        extracted, verified = extract_file(archive, target, Path(file), progress.report, context.printer.warn)
     for warning in extracted.warnings:
         context.printer.warn(warning)
     row = {
-        **row_of(file, found),
+        **row_of(file, verified),
         "timeline": extracted.timeline,
         "reached_index": extracted.index,
         "warning": "; ".join(extracted.warnings) or None,
     }
-    written = f"{file}  {byte_size(found.size_bytes)}  verified: {holdings(found)}"
+    written = f"{file}  {byte_size(verified.size_bytes)}  verified: {holdings(verified)}"
     text = f"{written}\nreached  {extracted}\ndigest   {row['digest']}"
     context.conclude(Record(EXTRACTED, row, text))
     return Exit.OK

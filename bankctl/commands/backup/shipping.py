@@ -1,4 +1,8 @@
-"""`backup run`: run a shipper (bankd/backup/shipping.py) until it is stopped, or has caught up."""
+"""`backup run`: copy the bank's writes to an archive, until the command is stopped or, with --once, has caught up.
+
+The archive is a folder or an S3 prefix. It receives snapshots ("bases") and pieces of the Raft log ("log objects").
+`ShippingRun` in bankd/backup/shipping.py does the work. This module passes it the flags, and prints the result.
+"""
 
 from functools import partial
 from pathlib import Path
@@ -42,6 +46,7 @@ def run(
 
     def connect() -> SyncBankClient:
         bank = context.make_client(SyncBankClient)
+        # If the command is interrupted from here on, its error includes this text.
         context.reached = Reached("the archive may lack the newest writes", "run the command again")
         return bank
 
@@ -72,7 +77,9 @@ def run(
 
 
 def _result(context: CommandContext, shipped: Shipped) -> Record:
-    location, counters, end = shipped.location, shipped.counters, shipped.end
+    location = shipped.location
+    counters = shipped.counters
+    end = shipped.end  # the last log entry in the archive, or None if there was nothing to back up
     row: Row = {
         "archive": location,
         "index": None if end is None else end.index,

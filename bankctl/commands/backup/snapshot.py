@@ -1,9 +1,9 @@
-"""`snapshot trigger`, `save`, `show`.
+"""`snapshot trigger`, `save` and `show`: make a node take a snapshot, download one as a backup, and verify a backup.
 
 `save` writes to a temporary file, replays it into a ledger, and only then renames it. So the real name always holds a
 sound backup, or what was there before, also after Ctrl-C, a crash, or two commands that save to the same name.
-`--force` replaces regular files only, also behind a symbolic link. A backup that the new one does not continue is kept
-under another name (bankd/storage/replica/backup_replacing.py).
+`--force` replaces regular files only, and follows symbolic links. If the old backup is from another cluster, or is
+further ahead than the new one, it is kept under another name (bankd/storage/replica/backup_replacing.py).
 
 There is one exception. If the cluster version is too new for this release, the backup is kept without a replay,
 and a warning says so. A backup job with an old `bankctl` would otherwise save nothing after an upgrade.
@@ -13,7 +13,8 @@ cover, as for `audit`. If no quorum answers, `--stale` saves what one node has, 
 
 The client resumes after a lost connection. If a node stays away, or its file is damaged or gone, the command starts
 again with the next node, since two nodes may have different bytes for the same state. Each node gets ROUNDS tries.
-History files are the same on all nodes, so one that is damaged comes from another node, without starting again.
+History files (the immutable files with old transfers) are the same on all nodes, so one that is damaged comes from
+another node, without starting again.
 
 Limits: a connection that needs more than two seconds for a part of 1 MiB counts as lost
 (bankd/client/core/connection.py).
@@ -103,8 +104,8 @@ def trigger(context: CommandContext, *, node: str | None, stale: bool) -> Exit:
         "read": read,
         "taken_ms": taken.taken_ms or None,
     }
-    place = f"{source.name}  index {taken.index}  term {taken.term}"
-    text = f"{place}  {byte_size(taken.size_bytes)}  {read}   {stopwatch}"
+    origin = f"{source.name}  index {taken.index}  term {taken.term}"
+    text = f"{origin}  {byte_size(taken.size_bytes)}  {read}   {stopwatch}"
     context.conclude(Record(TAKEN, row, text))
     return Exit.OK
 
@@ -155,13 +156,13 @@ def save(
 
 
 def show(context: CommandContext, *, file: str) -> Exit:
-    found = verify(context, Path(file))
-    context.printer.record(Record(BACKUP, row_of(file, found), "\n".join(lines_of(file, found))))
-    return Exit.UNHEALTHY if found.damage else Exit.OK
+    report = verify(context, Path(file))
+    context.printer.record(Record(BACKUP, row_of(file, report), "\n".join(lines_of(file, report))))
+    return Exit.UNHEALTHY if report.damage else Exit.OK
 
 
 def verify(context: CommandContext, path: Path) -> "Found":
-    """Read and replay a backup, and show the progress."""
+    """Read and replay a backup, with a progress bar. The result has its header, its content and any damage."""
     from bankd.storage.replica import files
 
     with context.printer.progress(in_bytes=True) as progress:
@@ -169,7 +170,11 @@ def verify(context: CommandContext, path: Path) -> "Found":
 
 
 def sources(view: ClusterView, name: str | None) -> list[NodeView]:
-    """Return the named node, or else all reachable nodes, with the leader first and refilling nodes last."""
+    """Return the named node, or else all reachable nodes, with the leader first and refilling nodes last.
+
+    A "refilling" node has lost data and is still receiving it from the others. Within each group, the node that has
+    applied the most entries comes first.
+    """
     if name is None:
         reached = [node for node in view.nodes if node.status is not None]
         return sorted(reached, key=lambda node: (bool(node.refilling), node.status is not view.leader, -node.applied))
@@ -208,6 +213,7 @@ def ask_to_take(context: CommandContext, source: NodeView, at_least: int) -> Sna
 
 
 def refuse_target(path: Path, force: bool) -> None:
+    """Raise unless a backup may be written to `path`: it must not exist, or be a regular file with --force."""
     try:
         mode = path.stat().st_mode
     except FileNotFoundError:
@@ -263,11 +269,13 @@ class Saved(NamedTuple):
     path: Path
     taken: SnapshotTaken
     found: "Found | None"  # None: it is too new to be verified
-    kept: Path | None  # the new name of a different backup that had `path`
+    kept: Path | None  # where the backup that was at `path` has been moved, if it had to be kept
 
 
 @attrs.frozen
 class Saving:
+    """One run of `snapshot save`, which downloads and verifies a backup, and tries the next node after a failure."""
+
     context: CommandContext
     path: Path
     at_least: int  # the index that the backup must cover; 0: any
@@ -294,6 +302,7 @@ class Saving:
                 self.context.printer.note(f"{source.name}: {error}; starting again with {attempts[0].name}")
 
     def _save_from(self, source: NodeView, path: Path, taken: SnapshotTaken | None = None) -> Saved:
+        """Download a snapshot into one file with everything. Unless `taken` is given, the node takes a new one."""
         from bankd.storage.replica import files
         from bankd.storage.replica.backup_replacing import publish_backup
 
@@ -315,6 +324,7 @@ class Saving:
         return Saved(path, taken, found, kept)
 
     def _add_from(self, source: NodeView) -> Saved:
+        """Add a snapshot to the folder of --to-dir. Only the history files that the folder lacks are downloaded."""
         from bankd.storage.replica.backup_folder import BackupFolder, SnapshotDamaged
         from bankd.storage.replica.backup_replacing import publish_backup
         from bankd.storage.replica.files import SnapshotTooNew
@@ -380,79 +390,80 @@ class Saving:
 
     def _verify(self, taken: SnapshotTaken, path: Path) -> "Found":
         self.context.printer.note("verifying the backup")
-        found = verify(self.context, path)
-        damage = str(found.damage or "")
-        if found.content is not None and found.content.content_id != taken.content_id:
+        report = verify(self.context, path)
+        damage = str(report.damage or "")
+        if report.content is not None and report.content.content_id != taken.content_id:
             damage = f"{path}: another snapshot"
         if damage:
             raise damaged_backup(damage)
-        return found
+        return report
 
 
 def damaged_backup(damage: str) -> BankError:
     return BankError(Refusal(Code.DATA_LOSS, "SNAPSHOT_DAMAGED", f"what it sent is damaged: {damage}"))
 
 
-def row_of(file: str, found: "Found") -> Row:
+def row_of(file: str, report: "Found") -> Row:
     """Return the machine-readable fields of a backup, except those that damage has made unreadable."""
     row: dict[str, str | int | bool | None] = {
         "file": file,
-        "sound": found.damage is None,
-        "size_bytes": found.size_bytes,
-        "damage": str(found.damage or "") or None,
+        "sound": report.damage is None,
+        "size_bytes": report.size_bytes,
+        "damage": str(report.damage or "") or None,
     }
-    if found.header is not None:
+    if report.header is not None:
         row |= {
-            "cluster_id": f"{found.header.cluster_id:016x}",
-            "index": found.header.index,
-            "term": found.header.term,
-            "time": found.header.time_ns or None,
-            "digest": found.header.digest.hex(),
+            "cluster_id": f"{report.header.cluster_id:016x}",
+            "index": report.header.index,
+            "term": report.header.term,
+            "time": report.header.time_ns or None,
+            "digest": report.header.digest.hex(),
         }
-    if found.configuration is not None:
+    if report.configuration is not None:
         row |= {
-            "voters": ",".join(sorted(found.configuration.voters)),
-            "learners": ",".join(sorted(found.configuration.learners)) or None,
+            "voters": ",".join(sorted(report.configuration.voters)),
+            "learners": ",".join(sorted(report.configuration.learners)) or None,
         }
-    if found.content is not None:
+    if report.content is not None:
         row |= {
-            "content_id": found.content.content_id.hex(),
-            "content_bytes": found.content.content_bytes,
-            "accounts": found.content.accounts,
-            "transfers": found.content.transfers,
+            "content_id": report.content.content_id.hex(),
+            "content_bytes": report.content.content_bytes,
+            "accounts": report.content.accounts,
+            "transfers": report.content.transfers,
         }
-        if holds := found.content.totals.holds:
+        if holds := report.content.totals.holds:
             row["open_holds"] = holds.open
     return row
 
 
-def lines_of(file: str, found: "Found") -> list[str]:
+def lines_of(file: str, report: "Found") -> list[str]:
     """Describe a backup in lines of text. A damaged file is described as far as it can be read."""
-    lines = [f"backup   {file}, {byte_size(found.size_bytes)}"]
-    header = found.header
+    lines = [f"backup   {file}, {byte_size(report.size_bytes)}"]
+    header = report.header
     if header is not None:
         moment = f", {to_the_millisecond(header.time_ns)}" if header.time_ns else ""
-        voters = f"; voters {', '.join(sorted(found.configuration.voters))}" if found.configuration else ""
+        voters = f"; voters {', '.join(sorted(report.configuration.voters))}" if report.configuration else ""
         lines += [
             f"cluster  {header.cluster_id:016x}{voters}",
             f"state    after index {header.index}, term {header.term}{moment}",
             f"digest   {header.digest.hex()}",
         ]
-    if (content := found.content) is not None:
+    if (content := report.content) is not None:
         lines += [
             f"content  {content.content_id.hex()}, {byte_size(content.content_bytes)} before compression",
-            f"ledger   {holdings(found)}; {content.totals}",
+            f"ledger   {holdings(report)}; {content.totals}",
         ]
         if content.totals.holds:
             lines.append(f"holds    {content.totals.holds_text}")
-    if found.damage:
-        lines.append(f"DAMAGE   {found.damage}")
-    lines.append(f"verdict  {'DAMAGED' if found.damage else 'sound'}")
+    if report.damage:
+        lines.append(f"DAMAGE   {report.damage}")
+    lines.append(f"verdict  {'DAMAGED' if report.damage else 'sound'}")
     return [one_line(line) for line in lines]
 
 
-def holdings(found: "Found") -> str:
-    if (content := found.content) is None:
+def holdings(report: "Found") -> str:
+    """Summarize the content of a backup, as in "3 accounts, 12 transfers"."""
+    if (content := report.content) is None:
         return "not known"
     others = f", {content.other_rows.total()} other rows" if content.other_rows else ""
     accounts = "1 account" if content.accounts == 1 else f"{content.accounts} accounts"

@@ -7,6 +7,9 @@ row keeps its id. The exit code is that of the worst row.
 
 A "reading" is one way to parse a file. Another release or other flags may parse the same file into other payments, with
 other computed ids. To prevent a double payment, the command checks whether the file was sent in another reading.
+
+`run` is the name given with --run or --batch-id, which becomes a part of each computed id. `paid_before` is a message
+about the rows of a new batch that earlier runs have paid, or "" if there are none.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -87,6 +90,7 @@ def batch(
     read: ReadMode,
     **flags: Unpack[FileFlags],
 ) -> Exit:
+    """Run the command. The keyword arguments are its flags, as command_table/payments.py declares them."""
     run = choose_run(context, run, batch_id)
     if label and (fault := labels_fault(label)):
         raise usage(fault.replace("labels:", "--label:", 1), "nothing was sent")
@@ -97,6 +101,7 @@ def batch(
     export_flags = ExportFlags(force_expired, keep_forced, keep_dates, timezone)
 
     def plan_with(ledger: Lookups) -> Plan:
+        """Build the plan from `payments` and `source`, which are assigned below, before this is called."""
         plan = checked_plan(payments, source, run, ledger, context.id_prefix)
         check_expired(payments, ledger, may_force=force_expired)
         return plan
@@ -129,7 +134,7 @@ def batch(
     confirms = not dry_run and wants_confirmation(context, confirm=confirm, yes=yes)
     options = BatchOptions(expect_rows, expect_total, run, batch_id, refuse_lookalikes, allow_lookalikes, confirms)
     if dry_run:
-        return dry.rehearse(context, file, source, plan, start, check(context, plan, options, start.index))
+        return dry.print_dry_run(context, file, source, plan, start, check(context, plan, options, start.index))
     return admit_and_send(context, file, source, prepared, options)
 
 
@@ -229,24 +234,24 @@ def admit(context: CommandContext, file: str, source: Source, plan: Plan, option
     new_batch_id = verdict.free_batch_id
     if not (new_batch_id or options.confirms):
         return ""
-    decided = dry.decide(context, plan, index)
-    refunds = dry.find_refunds(context, plan, decided)
+    dry_result = dry.decide(context, plan, index)
+    refunds = dry.find_refunds(context, plan, dry_result)
     if new_batch_id:
-        dry.require_every_row(context, file, plan, decided, verdict, refunds)
-        if decided.denied:  # The caller might be allowed to record the list, and then not to pay it.
+        dry.require_every_row(context, file, plan, dry_result, verdict, refunds)
+        if dry_result.denied:  # The caller might be allowed to record the list, and then not to pay it.
             raise NotAllowed(
                 Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", f"this caller may not pay all rows of {file}")
             )
     if options.confirms:
-        dry.confirm_batch(context, source, plan, index, decided, refunds)
+        dry.confirm_batch(context, source, plan, index, dry_result, refunds)
     if new_batch_id:
-        record(context, plan, new_batch_id, decided, how_to_go_on(None, context.id_prefix, new_batch_id))
-    return dry.paid_before(plan, decided, refunds) if new_batch_id else ""
+        record(context, plan, new_batch_id, dry_result, how_to_resume(None, context.id_prefix, new_batch_id))
+    return dry.paid_before(plan, dry_result, refunds) if new_batch_id else ""
 
 
 def warn_of_reading(printer: Printer, source: Source, payments: Sequence[Payment], ignored: Collection[str]) -> None:
-    for sentence in source.ignored_options(PAYMENTS):
-        printer.warn(sentence)
+    for message in source.ignored_options(PAYMENTS):
+        printer.warn(message)
     if "transaction" not in ignored and (warning := split_warning(payments)):
         printer.warn(warning)
     if warning := capture_warning(payments):
@@ -284,7 +289,8 @@ def choose_reading(
     """Ask the ledger whether bankctl 0.3.0 has sent a workbook that it read in another way. Raises BatchInvalid."""
     if not readings.rows_in_0_3_0:
         return readings.present
-    ledger, old = lookups(), readings.in_0_3_0()
+    ledger = lookups()
+    old = readings.in_0_3_0()
     if readings_with_ignored := with_ignored(old):
         hashed = payments_in_0_2_0(readable_rows(read_batch, old))
         refuse_ignored_columns(hashed, readings_with_ignored, run, EitherPrefix(ledger, context.id_prefix))
@@ -292,9 +298,10 @@ def choose_reading(
 
 
 def send(context: CommandContext, file: str, prepared: Prepared, options: BatchOptions, paid_before: str) -> Exit:
+    """Send the rows, and print their results, the summary and any advice. Return the exit code of the worst row."""
     plan = prepared.plan
-    go_on = how_to_go_on(options.run, context.id_prefix, options.batch_id)
-    tally = Tally(context, file, plan.step_count, go_on, size=plan.size)
+    resume_hint = how_to_resume(options.run, context.id_prefix, options.batch_id)
+    tally = Tally(context, file, plan.step_count, resume_hint, size=plan.size)
     sending = Sending(context, prepared, tally)
     line = partial(line_of, context.printer)
     context.printer.listing(Listing("rows", COLUMNS, sending.results(), line, is_wide=plan.is_wide))
@@ -316,7 +323,11 @@ def send(context: CommandContext, file: str, prepared: Prepared, options: BatchO
 
 
 def with_ignored(source: Source) -> dict[tuple[str, ...], list[Payment]]:
-    """Read the file with the ignored columns that change its ids: with all of them, and with its transactions alone."""
+    """Parse the file as if --ignore had not dropped columns that go into the computed ids.
+
+    The file may have been sent that way before. Up to two variants are tried: with all such columns, and with only
+    `transaction`. The result maps the restored columns to the payments, in the form in which they are hashed.
+    """
     ignore = source.naming.ignored
     hashed = tuple(name for name in HASHED if name in ignore)
     readings = {}
@@ -347,7 +358,7 @@ def prepare(
         return Prepared(plan_with(Lookups(context)), context.last_index() if payments else 0)
     except (BankError, OutOfTime) as error:
         if any(row.names_other_currency for row in payments):
-            context.reached = Reached("nothing was sent", how_to_go_on(run, context.id_prefix, batch_id))
+            context.reached = Reached("nothing was sent", how_to_resume(run, context.id_prefix, batch_id))
             raise
         if not any(row.currency.code for row in payments):
             context.printer.warn(
@@ -357,7 +368,7 @@ def prepare(
         return Prepared(plan, 0, error if isinstance(error, BankError) else Unavailable(NOT_SENT))
 
 
-def how_to_go_on(run: str | None, id_prefix: str, batch_id: str | None = None) -> str:
+def how_to_resume(run: str | None, id_prefix: str, batch_id: str | None = None) -> str:
     """Say how to continue. The name and the id prefix must be repeated, or the file would be paid again."""
     name = f"--batch-id {shell_word(batch_id)}" if batch_id else run and f"--run {shell_word(run)}"
     flags = " and ".join(filter(None, [name, id_prefix and "the same id prefix"]))
@@ -372,7 +383,8 @@ def advise(
     A new batch id pays every row without a `tx_id` again. So a new batch id is advised for a whole file only if its
     payments are new, or if the file was sent without a batch id and all rows were refused.
     """
-    some_have_ids, some_lack_ids = any(row.tx_id for row in payments), not all(row.tx_id for row in payments)
+    some_have_ids = any(row.tx_id for row in payments)
+    some_lack_ids = not all(row.tx_id for row in payments)
     with_new_ids = ", with new ids" if some_have_ids else ""
     if sending.needs_upgrade:
         needs = "transactions, value dates and labels need cluster version 7"

@@ -2,6 +2,10 @@
 
 A node applies the ledger's rules row by row, so a payment may spend money that an earlier row has brought in. If the
 node's release has no dry run, bankctl fetches the balances and the recorded ids, and applies the same rules locally.
+
+A real batch uses this module, too: for the summary of --confirm, and to check every row before it records a new
+--batch-id. A `Step` is one transfer or transaction of the file. A result is `repeated` if its id is already recorded. A
+`Verdict` is the result of the checks of the whole file, such as for duplicate payments.
 """
 
 import math
@@ -78,16 +82,19 @@ def choose_index(context: CommandContext, read: ReadMode) -> AsOf:
     return AsOf(page.index, read, None if isinstance(read, Linearizable | AtLeast) else page.age_ms)
 
 
-def rehearse(context: CommandContext, file: str, source: Source, plan: Plan, as_of: AsOf, verdict: Verdict) -> Exit:
-    """Print a dry run, and return or raise what the batch would end with."""
-    decided = decide(context, plan, as_of.index)
-    results = cast("Sequence[Result]", decided.results)
+def print_dry_run(
+    context: CommandContext, file: str, source: Source, plan: Plan, as_of: AsOf, verdict: Verdict
+) -> Exit:
+    """Run and print a dry run. Return the exit code that the real batch would have, or raise its error."""
+    dry_result = decide(context, plan, as_of.index)
+    results = cast("Sequence[Result]", dry_result.results)
     ledger = Lookups(context, at_least=as_of.index)
-    refunds = find_refunds(context, plan, decided)
+    refunds = find_refunds(context, plan, dry_result)
     summary = summary_of(source, plan, results, refunds, ledger) if context.printer.takes_notes else []
 
     def rows() -> Iterator[Row]:
         for step, result in zip(plan.steps(), results, strict=True):
+            # Only a recorded row has a real index and time.
             cleared = {} if result.repeated else {"index": None, "time": None}
             shown = rows_of(step, result, {}, refunds, is_repeated=result.repeated)
             if result.ok and not result.repeated:  # most rows, and they have no cause to name
@@ -98,43 +105,43 @@ def rehearse(context: CommandContext, file: str, source: Source, plan: Plan, as_
 
     context.printer.listing(Listing("rows", ROWS, rows(), line_of, head_of(as_of), is_wide=plan.is_wide))
     context.printer.flush()
-    warn_of(context, as_of, decided.last_index, is_denied=decided.denied)
+    warn_of(context, as_of, dry_result.last_index, is_denied=dry_result.denied)
     verdict.warn(context)
     for line in summary:
         context.printer.note(line)
     verdict.enforce()
     if verdict.free_batch_id:
-        require_every_row(context, file, plan, decided, verdict, refunds)
-    if verdict.free_batch_id and (unpaid := paid_before(plan, decided, refunds)):
+        require_every_row(context, file, plan, dry_result, verdict, refunds)
+    if verdict.free_batch_id and (unpaid := paid_before(plan, dry_result, refunds)):
         context.printer.warn(f"this run would not pay {unpaid}")
     else:
         refunds.warn()
     return max((exit_code(one.error) if one.error else Exit.OK for one in results), key=SEVERITY.index, default=Exit.OK)
 
 
-def find_refunds(context: CommandContext, plan: Plan, decided: DryRunResult) -> Refunds:
-    refunds = Refunds(context, decided.last_index)
-    steps = zip(plan.steps(), cast("Sequence[Result]", decided.results), strict=True)
+def find_refunds(context: CommandContext, plan: Plan, dry_result: DryRunResult) -> Refunds:
+    refunds = Refunds(context, dry_result.last_index)
+    steps = zip(plan.steps(), cast("Sequence[Result]", dry_result.results), strict=True)
     refunds.add_steps(step for step, result in steps if may_be_paid_before(result, is_repeated=result.repeated))
     return refunds
 
 
 def confirm_batch(
-    context: CommandContext, source: Source, plan: Plan, index: int, decided: DryRunResult, refunds: Refunds
+    context: CommandContext, source: Source, plan: Plan, index: int, dry_result: DryRunResult, refunds: Refunds
 ) -> None:
     """Show the summary of a dry run, and return if the user agrees. Raises CommandFailed and BankError."""
-    results = cast("Sequence[Result]", decided.results)
+    results = cast("Sequence[Result]", dry_result.results)
     if not all(result.repeated for result in results):  # Otherwise nothing can move.
-        warn_of(context, AsOf(index, LINEARIZABLE), decided.last_index, is_denied=decided.denied)
+        warn_of(context, AsOf(index, LINEARIZABLE), dry_result.last_index, is_denied=dry_result.denied)
         summary = summary_of(source, plan, results, refunds, Lookups(context))
         ask_user(context, *summary, *filter(None, [refunds.summary()]))
 
 
 def require_every_row(
-    context: CommandContext, file: str, plan: Plan, decided: DryRunResult, verdict: Verdict, refunds: Refunds
+    context: CommandContext, file: str, plan: Plan, dry_result: DryRunResult, verdict: Verdict, refunds: Refunds
 ) -> None:
     """Refuse a new batch unless each row would be paid, or is paid already. Raises CommandFailed and BankError."""
-    results = cast("Sequence[Result]", decided.results)
+    results = cast("Sequence[Result]", dry_result.results)
     faults = []
     for step, result in zip(plan.steps(), results, strict=True):
         if not step.payments[0].tx_id and (result.repeated or isinstance(result.error, IdConflict)):
@@ -144,12 +151,12 @@ def require_every_row(
     if faults:
         error = BatchInvalid(faults)
         error.warning = MAY_BE_PAID if verdict.warnings else CORRECT_IN_PLACE
-        raise refuse_moved_ids(context, plan, decided.index) or refuse_file(context, file, error)
+        raise refuse_moved_ids(context, plan, dry_result.index) or refuse_file(context, file, error)
 
 
-def paid_before(plan: Plan, decided: DryRunResult, refunds: Refunds) -> str:
+def paid_before(plan: Plan, dry_result: DryRunResult, refunds: Refunds) -> str:
     """Say how much of a new batch is paid already under the ids of its rows, or return "" if nothing is."""
-    steps = zip(plan.steps(), cast("Sequence[Result]", decided.results), strict=True)
+    steps = zip(plan.steps(), cast("Sequence[Result]", dry_result.results), strict=True)
     if not (rows := [row for step, result in steps if result.ok and result.repeated for row in step.payments]):
         return ""
     totals = totals_of(plan.payments)
@@ -163,6 +170,7 @@ def fault_of(step: Step, result: Result, refunds: Refunds) -> Fault:
     """Say why a step would not be paid, in the line that has the cause."""
     shown = rows_of(step, result, {}, refunds, is_repeated=False)
     rows = zip(step.payments, transfers_of(step, result), shown, strict=True)
+    # False sorts first, so this picks the leg that caused the refusal.
     payment, transfer, row = min(rows, key=lambda one: one[1].reason is Reason.OTHER_LEG_REFUSED)
     message = words_of(result, transfer, row)
     leave_out = "leave the row out" + (" with the rest of its transaction" if len(step.payments) > 1 else "")
@@ -198,18 +206,18 @@ def decide(context: CommandContext, plan: Plan, index: int) -> DryRunResult:
     """Return the result of each step, as of this log index. Raises BankError and CommandFailed."""
     if not plan.requests:
         return DryRunResult((), index, index)
-    refuse_later_fields(context, plan.requests)
+    refuse_unsupported_fields(context, plan.requests)
     requests = (step.transaction() for step in plan.steps()) if plan.needs_transactions else plan.requests
     try:
         return context.bank.dry_run(requests, read=AtLeast(LogIndex(index)), at_index=index, timeout_s=context.left_s())
     except BankError as error:
         if error.reason != "PROGRAM_TOO_OLD" or plan.needs_transactions:
             raise
-    names_ids = any(payment.tx_id for payment in plan.payments)
-    return DryRunResult(tuple(decide_here(context, plan.requests, index, names_ids=names_ids)), index, index)
+    has_own_ids = any(payment.tx_id for payment in plan.payments)
+    return DryRunResult(tuple(decide_here(context, plan.requests, index, has_own_ids=has_own_ids)), index, index)
 
 
-def refuse_later_fields(context: CommandContext, requests: Sequence[TransferRequest]) -> None:
+def refuse_unsupported_fields(context: CommandContext, requests: Sequence[TransferRequest]) -> None:
     """Raise CommandFailed if the cluster must be upgraded before it can record these transfers."""
     used = [column for column in OPTIONAL if any(getattr(row, column.name) for row in requests)]
     if not used:
@@ -222,9 +230,13 @@ def refuse_later_fields(context: CommandContext, requests: Sequence[TransferRequ
 
 
 def decide_here(
-    context: CommandContext, requests: Sequence[TransferRequest], index: int, *, names_ids: bool
+    context: CommandContext, requests: Sequence[TransferRequest], index: int, *, has_own_ids: bool
 ) -> list[Transfer]:
-    """Ask for all that the outcomes depend on, as of this log index, and decide in this process. Raises BankError."""
+    """Ask for all that the outcomes depend on, as of this log index, and decide in this process. Raises BankError.
+
+    This is the fallback for nodes without dry runs. `has_own_ids` says that the file has values in `tx_id`. Then all
+    ids are looked up, and otherwise a sample comes first.
+    """
     from bankd.client.toolkit.local_dry_run import decide_locally  # it loads the whole ledger
 
     ledger = Lookups(context, limit_s=HISTORY_S)
@@ -232,7 +244,7 @@ def decide_here(
     recorded: dict[str, Transfer] = {}
     wanted = {row.reverses for row in requests if row.reverses}
     ids = [row.tx_id for row in requests if row.tx_id]
-    if names_ids or ledger.transfers(sample(ids), at_least=index):
+    if has_own_ids or ledger.transfers(sample(ids), at_least=index):
         wanted.update(ids)
     while wanted:  # Follow the links between transfers and their reversals, in both directions.
         found = [one for one in ledger.transfers(wanted, at_least=index).values() if one.index <= index]

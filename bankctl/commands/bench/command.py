@@ -35,6 +35,7 @@ VERDICT: Final = (
 HEADING: Final = "_elapsed__errors__ops/s(inst)__ops/s(cum)__p50(ms)__p95(ms)__p99(ms)__pMax(ms)"
 
 CALL_S: Final = 10.0  # the timeout of one call; long enough for several failovers
+# The client allows at least this many concurrent requests, or --concurrency if that is more.
 IN_FLIGHT_MIN: Final = 256
 
 
@@ -51,6 +52,7 @@ def run(context: CommandContext, *, concurrency: int, batch: int, duration: floa
 
 
 async def measure(context: CommandContext, plan: "Plan", verify: bool) -> Exit:
+    """Open the accounts, run the load and print the report. With `verify`, check for lost or doubled transfers."""
     from bankctl.commands.bench.load_generator import Load
     from bankd.client import BankClient
 
@@ -64,8 +66,10 @@ async def measure(context: CommandContext, plan: "Plan", verify: bool) -> Exit:
     async with client:
         load = Load(client, plan)
         printer.note(f"opening {plan.accounts} accounts, {plan.prefix}...")
-        left = f"the run was cut short, and its accounts {plan.prefix}... stay in the ledger"
-        context.reached = Reached(left, "calls in progress may have taken effect; a new run opens other accounts")
+        interrupted_text = f"the run was cut short, and its accounts {plan.prefix}... stay in the ledger"
+        context.reached = Reached(
+            interrupted_text, "calls in progress may have taken effect; a new run opens other accounts"
+        )
         await load.open_accounts()
         report.begin()
         total = await load.run(report.second)
@@ -95,6 +99,7 @@ class Report:
             self._printer.raw(f"{HEADING}\n")
 
     def second(self, interval: "Interval") -> None:
+        """Report the interval of one second that has just ended."""
         row = row_of(interval, "second")
         if self._live:
             self._printer.record(Record(INTERVALS, row, line_of(interval, interval.ops / interval.length_s)))

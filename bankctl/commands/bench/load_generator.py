@@ -68,7 +68,7 @@ class Plan:
     name: str
     accounts: int
     concurrency: int
-    batch: int
+    batch: int  # transfers per call
     duration_s: float
     id_prefix: str = ""
 
@@ -100,8 +100,8 @@ class Verdict:
     """
 
     changed: int
-    lost: int
-    doubled: int
+    lost: int  # sampled transfers that were acknowledged, but are not recorded as committed
+    doubled: int  # sampled transfers whose retry did not return the log index of the original
     wrong: int
 
     @property
@@ -121,7 +121,7 @@ class Load:
         self._random = Random(plan.name)
         self._id_start = plan.id_prefix + plan.prefix
         self._ids = count()
-        self._unsettled: list[TransferRequest] = []
+        self._unsettled: list[TransferRequest] = []  # the transfers whose outcome is unknown
         self._sample: dict[int, TransferRequest] = {}  # a uniform sample of the acknowledged transfers
         self._ops = 0
         self._errors = 0
@@ -176,39 +176,42 @@ class Load:
     async def _call(self, until: float) -> None:
         """Act as one caller: send one request after another until the deadline."""
         while (asked_at := perf_counter()) < until:
-            rows = [self._draw() for _ in range(self._plan.batch)]
-            if len(rows) == 1:
-                done = [await self._transfer(rows[0])]
+            requests = [self._random_transfer() for _ in range(self._plan.batch)]
+            if len(requests) == 1:
+                done = [await self._transfer(requests[0])]
             else:
-                done = await self._client.transfer_many(rows, batch_size=len(rows))
+                done = await self._client.transfer_many(requests, batch_size=len(requests))
             self._latencies.add(int((perf_counter() - asked_at) * 1_000_000))
-            for row, transfer in zip(rows, done, strict=True):
-                self._record(row, transfer)
+            for request, transfer in zip(requests, done, strict=True):
+                self._record(request, transfer)
 
-    def _draw(self) -> TransferRequest:
+    def _random_transfer(self) -> TransferRequest:
         source, target = self._random.sample(self._accounts, 2)
         tx_id = f"{self._id_start}{next(self._ids)}"
         return TransferRequest(source, target, self._random.randint(1, AMOUNT_MAX), tx_id)
 
-    def _record(self, row: TransferRequest, transfer: Transfer) -> None:
+    def _record(self, request: TransferRequest, transfer: Transfer) -> None:
         if transfer.error is None:
-            self._move(row)
+            self._move(request)
             # Reservoir sampling: each acknowledged transfer is equally likely to stay in the sample.
             slot = self._ops if self._ops < CHECKED_MAX else self._random.randrange(self._ops + 1)
             if slot < CHECKED_MAX:
-                self._sample[slot] = row
+                self._sample[slot] = request
             self._ops += 1
             return
         self._errors += 1
         if transfer.status is TransferStatus.UNKNOWN:
-            self._unsettled.append(row)
+            self._unsettled.append(request)
 
-    def _move(self, row: TransferRequest) -> None:
-        self._expected[row.source] -= row.amount
-        self._expected[row.target] += row.amount
+    def _move(self, request: TransferRequest) -> None:
+        """Apply a committed transfer to the expected balances."""
+        self._expected[request.source] -= request.amount
+        self._expected[request.target] += request.amount
 
-    async def _transfer(self, row: TransferRequest, timeout_s: float | None = None) -> Transfer:
-        return await self._client.try_transfer(row.source, row.target, row.amount, tx_id=row.tx_id, timeout_s=timeout_s)
+    async def _transfer(self, request: TransferRequest, timeout_s: float | None = None) -> Transfer:
+        return await self._client.try_transfer(
+            request.source, request.target, request.amount, tx_id=request.tx_id, timeout_s=timeout_s
+        )
 
     async def verify(self) -> Verdict:
         """Check that no transfer was lost or paid twice.
@@ -219,25 +222,25 @@ class Load:
         lost: list[TransferRequest] = []
         doubled: list[TransferRequest] = []
 
-        async def check(row: TransferRequest) -> None:
-            recorded = await self._client.get_transfer_status(row.tx_id or "")
+        async def check(request: TransferRequest) -> None:
+            recorded = await self._client.get_transfer_status(request.tx_id or "")
             if recorded is None or recorded.status is not TransferStatus.COMMITTED_OK:
-                lost.append(row)
-            elif (await self._transfer(row)).index != recorded.index:
-                doubled.append(row)
+                lost.append(request)
+            elif (await self._transfer(request)).index != recorded.index:
+                doubled.append(request)
 
         await for_each(self._sample.values(), check)
         balances = await self._balances()
         wrong = sum(balances.get(account) != balance for account, balance in self._expected.items())
         return Verdict(sum(balances.values()) - sum(self._expected.values()), len(lost), len(doubled), wrong)
 
-    async def _settle(self, row: TransferRequest) -> None:
+    async def _settle(self, request: TransferRequest) -> None:
         """Resolve an unknown outcome by sending the transfer again under the same id."""
-        transfer = await self._transfer(row, SETTLE_S)
+        transfer = await self._transfer(request, SETTLE_S)
         if transfer.status is TransferStatus.UNKNOWN and transfer.error is not None:
             raise transfer.error
         if transfer.error is None:
-            self._move(row)
+            self._move(request)
 
     async def _balances(self) -> dict[str, int]:
         """Return the balances of this run's accounts."""

@@ -1,4 +1,8 @@
-"""`report balance-sheet`, `report income` and `report journal`: reports by a chart of accounts (see bankd/books)."""
+"""`report balance-sheet`, `report income` and `report journal`: reports by a chart of accounts (see bankd/books).
+
+A chart is a TOML file that assigns accounts to classes such as Assets or Income. bankd/books computes the reports from
+the "turnover": the balances, debits and credits in a period. This module checks the flags, and prints the result.
+"""
 
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from datetime import datetime, tzinfo
@@ -78,7 +82,7 @@ def balance_sheet(context: CommandContext, *, currency: str | None, compare: boo
         if flags.until is None or compare:
             what = "--compare needs a period" if compare else "a balance sheet needs its day"
             raise usage(what, "add --month 2026-11, or --since and --until" if compare else "add --month or --until")
-        flags = attrs.evolve(flags, since=flags.until)
+        flags = attrs.evolve(flags, since=flags.until)  # --until alone names a point in time, which is an empty period.
     return _report(context, read_balance_sheet, flags, flags.period("a balance sheet"), currency, compare)
 
 
@@ -88,6 +92,7 @@ def income(context: CommandContext, *, currency: str | None, compare: bool, **gi
 
 
 def journal(context: CommandContext, **given: Any) -> Exit:
+    """Print the period as a beancount journal, with one entry for each day and currency."""
     flags = Flags(**given)
     span = flags.period("a journal")
     chart = flags.load_chart()
@@ -96,10 +101,10 @@ def journal(context: CommandContext, **given: Any) -> Exit:
         raise usage(JOURNAL_NEEDS_END, "give --month, or an --until such as the first day of next year")
     if span.until_ns == span.since_ns:
         raise usage("a journal needs a period of at least one day", "add a later --until, or give --month")
-    parts = run_blocking(read_days(context.bank, chart, None, **flags.options(context, span)))
+    days = run_blocking(read_days(context.bank, chart, None, **flags.options(context, span)))
     context.printer.use_utf8()  # Beancount reads no other encoding.
-    context.printer.raw(journal_text(chart, parts))
-    _warn(context, parts[-1], [late_openings_warning(parts[-1].late_openings)])
+    context.printer.raw(journal_text(chart, days))
+    _warn(context, days[-1], [late_openings_warning(days[-1].late_openings)])
     return Exit.OK
 
 
@@ -109,16 +114,16 @@ def _report(
     """Print the report in `currency`, or else one for each currency with a nonzero amount, all at one log index."""
     chart = flags.load_chart()
 
-    def ask(code: str, at_index: int | None) -> Report:
+    def fetch_report(code: str, at_index: int | None) -> Report:
         options = attrs.evolve(flags, at_index=at_index).options(context, span)
         try:
             return run_blocking(read(context.bank, chart, None, currency=code, compare=compare, **options))
         except ValueError as error:
             raise usage(str(error)) from None
 
-    first = ask(currency or "", flags.at_index)
+    first = fetch_report(currency or "", flags.at_index)
     others = [] if currency else [line.currency for line in first.turnover.totals]
-    reports = [first, *(ask(code, first.turnover.index) for code in others if code != first.currency.code)]
+    reports = [first, *(fetch_report(code, first.turnover.index) for code in others if code != first.currency.code)]
     reports = [report for report in reports if any(line.amount or line.previous for line in report.lines)] or [first]
     if context.printer.format in (Format.TEXT, Format.TABLE):
         context.printer.page(visible_lines("\n".join(_as_text(report) for report in reports)))
@@ -130,9 +135,9 @@ def _report(
     return Exit.OK
 
 
-def _warn(context: CommandContext, turnover: Turnover, of_openings: Sequence[str]) -> None:
-    for sentence in filter(None, [unmapped_warning(turnover), *of_openings]):
-        context.printer.warn(sentence)
+def _warn(context: CommandContext, turnover: Turnover, other_warnings: Sequence[str]) -> None:
+    for warning in filter(None, [unmapped_warning(turnover), *other_warnings]):
+        context.printer.warn(warning)
     if turnover.provisional:
         context.printer.warn("this period is not over, and more transfers may follow")
 
@@ -143,14 +148,18 @@ def _row(report: Report, line: ReportLine) -> Row:
 
 def _as_text(report: Report) -> str:
     """Lay a report out as accountants print it: indented classes, a rule above each total, two below the result."""
-    headings, turnover = report.headings, report.turnover
+    headings = report.headings
+    turnover = report.turnover
+    # There is a second heading, for the previous period, only with --compare.
     cells = [[_amount(one, report) for one in (line.amount, line.previous)[: len(headings)]] for line in report.lines]
     titles = ["  " * line.depth + line.title for line in report.lines]
-    left = max(map(width, titles)) + 2
-    right = max(len(cell) for row in (headings, *cells) for cell in row) + 1
+    title_width = max(map(width, titles)) + 2
+    amount_width = max(len(cell) for row in (headings, *cells) for cell in row) + 1
 
     def row(title: str, figures: Sequence[str]) -> str:
-        return (title + " " * (left - width(title)) + "".join(f"  {one:>{right}}" for one in figures)).rstrip() + "\n"
+        return (
+            title + " " * (title_width - width(title)) + "".join(f"  {one:>{amount_width}}" for one in figures)
+        ).rstrip() + "\n"
 
     def rows() -> Iterator[str]:
         result = next(line for line in reversed(report.lines) if line.kind == "total")
@@ -159,10 +168,10 @@ def _as_text(report: Report) -> str:
             if number and line.depth == above.depth == 0 and line.name != above.name:  # a section has ended
                 yield "\n"
             elif line.kind == "total":
-                yield row("", ["-" * right] * len(figures))
+                yield row("", ["-" * amount_width] * len(figures))
             yield row(title, figures)
             if line is result:
-                yield row("", ["=" * right] * len(figures))
+                yield row("", ["=" * amount_width] * len(figures))
 
     state = ", closed" if turnover.closed else ""
     basis = f"by {'value date' if turnover.by == 'value-date' else 'record time'} in {turnover.timezone}"
@@ -177,4 +186,4 @@ def _amount(minor_units: int | None, report: Report) -> str:
         return ""
     whole, point, fraction = format_money(abs(minor_units), report.currency.exponent).partition(".")
     number = f"{int(whole):,}{point}{fraction}"
-    return f"({number})" if minor_units < 0 else f"{number} "
+    return f"({number})" if minor_units < 0 else f"{number} "  # The space aligns the digits with those in parentheses.

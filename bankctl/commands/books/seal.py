@@ -1,4 +1,9 @@
-"""`seal create` and `seal check`: prove later that the recorded history has not changed (bankd/books/seal)."""
+"""`seal create` and `seal check`: prove later that the recorded history has not changed (bankd/books/seal).
+
+A "seal" is a file with SHA-256 hashes of all accounts and history rows that were recorded when it was made. `check`
+computes the hashes again, from the nodes or from a backup. The seal has hashes at checkpoints and not for every row, so
+a difference is narrowed down to a `Stretch`: the rows between two checkpoints.
+"""
 
 import os
 from collections.abc import Iterator
@@ -83,6 +88,7 @@ def _check_nodes(context: CommandContext, seal: Seal, name: str | None) -> list[
 
 
 def _check_source(context: CommandContext, seal: Seal, name: str, source: BankSource) -> list[Row]:
+    """Compare one node or backup with the seal. Return one finding for a match, or one for each difference."""
     with closing(source), _progress(context) as report_progress:
         verdict = check_seal(seal, source, report_progress)
     if verdict.matches:
@@ -93,6 +99,10 @@ def _check_source(context: CommandContext, seal: Seal, name: str, source: BankSo
 
 
 def _differences(noun: str, comparison: Comparison) -> Iterator[str]:
+    """Yield a message for each difference. `noun` is "account" or "row".
+
+    `comparison.sealed` is how many of them the seal covers, and `comparison.present` how many the source has now.
+    """
     for stretch in comparison.differing:
         yield _describe_stretch(noun, stretch)
     if comparison.present < comparison.sealed:
@@ -156,6 +166,7 @@ def _check_new_file(file: str) -> None:
     if os.path.lexists(file):
         raise FileUnusable(f"{file} exists and was not changed (choose another name)")
     try:
+        # Creating a temporary file tests whether the folder is writable.
         with temporary_path(Path(file)):
             pass
     except OSError as error:

@@ -1,10 +1,14 @@
-"""`period close` and `currency add`. Neither can be undone, so both can preview their effect with a dry run."""
+"""`period close` and `currency add`. Neither can be undone, so both can preview their effect with a dry run.
+
+Each command defines a `preview` function, which describes the effect. `should_proceed` calls it only for --dry-run or
+--confirm. The change itself is a transaction with one leg.
+"""
 
 from datetime import date, timedelta
 
 import attrs
 
-from bankctl.commands.forecast import Forecast, may_go_on
+from bankctl.commands.forecast import Forecast, should_proceed
 from bankctl.commands.payments.legs import TypedLeg, make_legs
 from bankctl.commands.payments.sending import before_sending, id_conflict
 from bankctl.commands.payments.transactions import send_transaction, try_legs
@@ -20,7 +24,9 @@ from bankd.types import DEFAULT_CURRENCY, LegKind
 def close_period(
     context: CommandContext, *, day: date, tx_id: str | None, dry_run: bool, confirm: bool | None, yes: bool
 ) -> Exit:
-    def foresee() -> Forecast:
+    """Close the books up to and including `day`, so that the ledger refuses value dates on those days."""
+
+    def preview() -> Forecast:
         require_acceptance(context, legs.close_period(day), tx_id)
         if closed_until and day <= closed_until:
             return Forecast(f"All days up to {closed_until} are closed already.", changes=False)
@@ -35,7 +41,7 @@ def close_period(
 
     closed = context.bank.list_closed_periods(timeout_s=context.left_s())
     closed_until = closed[-1].last_day if closed else None
-    if not may_go_on(context, foresee, dry_run=dry_run, confirm=confirm, yes=yes):
+    if not should_proceed(context, preview, dry_run=dry_run, confirm=confirm, yes=yes):
         return Exit.OK
     if closed_until and day <= closed_until:
         context.printer.warn(f"all days up to {closed_until} are closed already, so this changes nothing")
@@ -52,8 +58,10 @@ def add_currency(
     confirm: bool | None,
     yes: bool,
 ) -> Exit:
-    def foresee() -> Forecast:
-        [(leg, _)] = made
+    """Add a currency with `exponent` decimals, or with `default`, give `code` to the bank's default currency."""
+
+    def preview() -> Forecast:
+        [(leg, _)] = built_legs
         require_acceptance(context, leg, None)
         if any(currency.code == code for currency in Currencies(context).existing()):
             return Forecast(f"The bank has {code} already.", changes=False)
@@ -67,21 +75,23 @@ def add_currency(
         )
 
     typed = TypedLeg(LegKind.CURRENCY, {"code": code, "exponent": exponent, "default": default})
-    made = make_legs(context, "currency add", [typed], None)
-    if not may_go_on(context, foresee, dry_run=dry_run, confirm=confirm, yes=yes):
+    built_legs = make_legs(context, "currency add", [typed], None)
+    if not should_proceed(context, preview, dry_run=dry_run, confirm=confirm, yes=yes):
         return Exit.OK
-    go_on = "run the same command again: a currency is added at most once"
-    return send_transaction(context, None, lambda sent_id: try_legs(context, made, sent_id), go_on=go_on)
+    resume_hint = "run the same command again: a currency is added at most once"
+    return send_transaction(
+        context, None, lambda sent_id: try_legs(context, built_legs, sent_id), resume_hint=resume_hint
+    )
 
 
 def require_acceptance(context: CommandContext, leg: Leg, tx_id: str | None) -> None:
     """Have a node decide the leg in a dry run. Raises CommandFailed or BankError if it would not take effect."""
     with before_sending("transaction", tx_id):
-        decided = context.bank.dry_run([TransactionRequest([leg], tx_id)], timeout_s=context.left_s())
-    if decided.denied:
+        dry_result = context.bank.dry_run([TransactionRequest([leg], tx_id)], timeout_s=context.left_s())
+    if dry_result.denied:
         reason, message = "PERMISSION_DENIED", "this caller may not do this"
         raise CommandFailed(Failure(Exit.NOT_ALLOWED, Code.PERMISSION_DENIED, reason, message, HINTS_BY_REASON[reason]))
-    [result] = decided.results
+    [result] = dry_result.results
     assert isinstance(result, Transaction), "the result of a TransactionRequest"
     if isinstance(result.error, IdConflict):
         raise id_conflict(result.error, "transaction")

@@ -1,4 +1,9 @@
-"""`statement`: what changed the balance of an account in a period, by the time of recording or by value date."""
+"""`statement`: what changed the balance of an account in a period, by the time of recording or by value date.
+
+The client's `StatementReader` computes the lines, and this module turns them into output rows between an opening and a
+closing balance. A statement by time is streamed in parts. One by value date is read as a whole, because its order
+differs from that of the log.
+"""
 
 from collections.abc import Iterator
 from datetime import datetime, tzinfo
@@ -68,12 +73,16 @@ def statement(
     span = period_of_flags("a statement", month, since, until, timezone, by)
     if by == "time" and at_index is not None:
         raise usage("--at-index works only with --by value-date", "a period that is over never changes without it")
-    found = context.bank.get_account(account, read=read, timeout_s=context.left_s())
-    reader = StatementReader(context.bank, found, span, read, lambda: context.left_s() or HISTORY_S)
-    if at_index is not None and at_index > found.index:
-        raise refusal("NOT_APPLIED", f"the log has not reached index {at_index}", f"it ends at {found.index}")
+    account_info = context.bank.get_account(account, read=read, timeout_s=context.left_s())
+    reader = StatementReader(context.bank, account_info, span, read, lambda: context.left_s() or HISTORY_S)
+    if at_index is not None and at_index > account_info.index:
+        raise refusal("NOT_APPLIED", f"the log has not reached index {at_index}", f"it ends at {account_info.index}")
     dated = None if by == "time" else run_blocking(reader.by_value_date(at_index))
-    listing = by_time(context, reader, found, span, wide=wide) if dated is None else by_value_date(dated, found, span)
+    listing = (
+        by_time(context, reader, account_info, span, wide=wide)
+        if dated is None
+        else by_value_date(dated, account_info, span)
+    )
     context.printer.listing(in_zone(listing, timezone, is_json=context.printer.for_programs))
     if dated is not None and dated.late_openings:
         context.printer.warn(late_openings_warning(dated.late_openings))
@@ -83,16 +92,17 @@ def statement(
 
 
 def by_time(context: CommandContext, reader: StatementReader, account: Account, span: Period, *, wide: bool) -> Listing:
+    """Return the statement in the order of recording. Later parts are fetched while the rows are printed."""
     name = account.account
-    common = own_values(account)
+    common = account_values(account)
     since_ns, until_ns = span.since_ns, span.until_ns
     try:
-        first = run_blocking(reader.first_part())
+        first_part = run_blocking(reader.first_part())
     except AccountNotFound as error:  # The account exists, so it was opened after the period.
         raise opened_later(error) from None
 
     def all_lines() -> Iterator[StatementLine]:
-        yield from first.lines
+        yield from first_part.lines
         while (part := run_blocking(reader.next_part())) is not None:
             yield from part.lines
 
@@ -102,12 +112,12 @@ def by_time(context: CommandContext, reader: StatementReader, account: Account, 
     first_lines = list(islice(lines, PAGE_ROWS))
 
     def rows() -> Iterator[Row]:
-        balance = first.opening_balance
+        balance = first_part.opening_balance
         yield {**common, "time": since_ns, "entry": "opening balance", "balance": balance}
         for line in chain(first_lines, lines):
             balance = line.balance
             yield row_of_line(account, line)
-        yield {**common, "time": until_ns, "entry": "closing balance", "index": first.index, "balance": balance}
+        yield {**common, "time": until_ns, "entry": "closing balance", "index": first_part.index, "balance": balance}
 
     period_row: Row = {"account": name, "since": since_ns, "until": until_ns}
     end = "now" if until_ns is None else for_people(until_ns, span.zone)
@@ -118,15 +128,16 @@ def by_time(context: CommandContext, reader: StatementReader, account: Account, 
     return Listing("lines", STATEMENT, rows(), head=head, is_wide=is_wide)
 
 
-def by_value_date(made: Statement, account: Account, span: Period) -> Listing:
-    index = made.index
-    common = own_values(account)
+def by_value_date(dated: Statement, account: Account, span: Period) -> Listing:
+    """Return the output for a statement by value date. Its heading names the log index that reproduces it."""
+    index = dated.index
+    common = account_values(account)
     first_day = str(span.first_day)
     last_day = None if span.until_ns is None else str(span.last_day)
     rows: list[Row] = [
-        {**common, "day": first_day, "entry": "opening balance", "balance": made.opening_balance},
-        *({**row_of_line(account, line), "day": str(line.day)} for line in made.lines),
-        {**common, "day": last_day, "entry": "closing balance", "index": index, "balance": made.closing_balance},
+        {**common, "day": first_day, "entry": "opening balance", "balance": dated.opening_balance},
+        *({**row_of_line(account, line), "day": str(line.day)} for line in dated.lines),
+        {**common, "day": last_day, "entry": "closing balance", "index": index, "balance": dated.closing_balance},
     ]
     period_row: Row = {
         **common,
@@ -159,12 +170,13 @@ def in_zone(listing: Listing, zone: tzinfo, *, is_json: bool) -> Listing:
     )
 
 
-def own_values(account: Account) -> Row:
+def account_values(account: Account) -> Row:
+    """Return the values that all lines share: the account's id and its currency."""
     return {"account": account.account, **currency_values(account.currency, account.exponent)}
 
 
 def row_of_line(account: Account, line: StatementLine) -> Row:
     line_values: Row = {"account": account.account, "entry": line.entry, "amount": line.amount, "balance": line.balance}
-    if line.transfer is None:
-        return {"time": line.time_ns, "index": account.created_index, **own_values(account), **line_values}
+    if line.transfer is None:  # The line is the opening of the account.
+        return {"time": line.time_ns, "index": account.created_index, **account_values(account), **line_values}
     return {**row_of(line.transfer), **line_values, "other_account": line.other_account}

@@ -46,9 +46,13 @@ def turnover(
     sum: bool,
     read: ReadMode,
 ) -> Exit:
+    """Print a line for each account and the totals of each currency, or with --sum only the totals.
+
+    The first page already has the totals of all accounts. Later pages are read at its log index, so that they agree.
+    """
     span = period_of_flags("a report", month, since, until, timezone, by)
 
-    def ask(after: str, index: int | None) -> Turnover:
+    def fetch_page(after: str, index: int | None) -> Turnover:
         return context.bank.turnover(
             since=span.since_ns,
             until=span.until_ns,
@@ -65,22 +69,22 @@ def turnover(
     def accounts(page: Turnover) -> Iterator[Row]:
         yield from map(row_of, page.accounts)
         while page.next_after:
-            page = ask(page.next_after, page.index)
+            page = fetch_page(page.next_after, page.index)
             yield from map(row_of, page.accounts)
 
-    first = ask("", at_index)
-    head = head_of(context, span, first)
-    totals = list(map(row_of, first.totals))
+    first_page = fetch_page("", at_index)
+    head = head_of(context, span, first_page)
+    totals = list(map(row_of, first_page.totals))
     if sum:
         context.printer.listing(Listing("totals", TOTALS, totals, head=head))
     else:
         foot = Listing("totals", TOTALS, totals, total_in_words)
-        context.printer.listing(Listing("accounts", ACCOUNTS, accounts(first), head=head, foot=lambda: foot))
+        context.printer.listing(Listing("accounts", ACCOUNTS, accounts(first_page), head=head, foot=lambda: foot))
     if not totals:
         context.printer.note("no account matches in this period")
-    if first.late_openings:
-        context.printer.warn(late_openings_warning(first.late_openings))
-    if first.provisional:
+    if first_page.late_openings:
+        context.printer.warn(late_openings_warning(first_page.late_openings))
+    if first_page.provisional:
         context.printer.warn("this period is not over, and more transfers may follow")
     return Exit.OK
 
@@ -93,13 +97,13 @@ def total_in_words(row: Row) -> str:
     return GAP.join(["total", *named_values((*FIGURES, Column("accounts", INT)), row)])
 
 
-def head_of(context: CommandContext, span: Period, found: Turnover, title: str = "turnover") -> Record | None:
+def head_of(context: CommandContext, span: Period, report: Turnover, title: str = "turnover") -> Record | None:
     """Return the heading with the period and the log index. In a format without headings, print it as a note."""
-    state = "closed" if found.closed else f"repeat with --at-index {found.index}"
-    text = f"{title} {period_in_words(span, found.by)}{GAP}as of index {found.index} ({state})"
+    state = "closed" if report.closed else f"repeat with --at-index {report.index}"
+    text = f"{title} {period_in_words(span, report.by)}{GAP}as of index {report.index} ({state})"
     if context.printer.has_fixed_columns or context.printer.format is Format.TABLE:
         context.printer.note(text)
         return None
-    row: Row = {"since": span.since_ns, "until": span.until_ns, "timezone": str(span.zone), "by": found.by}
-    flags: Row = {"provisional": found.provisional or None, "closed": found.closed or None}
-    return Record(HEAD, {**row, "index": found.index, **flags}, text)
+    row: Row = {"since": span.since_ns, "until": span.until_ns, "timezone": str(span.zone), "by": report.by}
+    flags: Row = {"provisional": report.provisional or None, "closed": report.closed or None}
+    return Record(HEAD, {**row, "index": report.index, **flags}, text)

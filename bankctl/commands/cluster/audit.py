@@ -50,17 +50,19 @@ NODES: Final = (
 
 @attrs.frozen
 class Answer:
+    """A node's response to the request for the digest (hash) of its state."""
+
     node: NodeView
-    report: DigestReport | None = None
-    error: str = ""
-    cause: BankError | None = None
+    report: DigestReport | None = None  # None if the node gave no digest
+    error: str = ""  # why there is no report, for the output
+    cause: BankError | None = None  # the exception behind `error`, if there was one
 
 
 def audit(context: CommandContext, *, ended_holds: bool) -> Exit:
     view = ask_nodes(context)
     index, sums = sum_each_currency(context, view)
     nodes = [node for node in view.nodes if not waits_to_be_added(node)]
-    answers = in_threads(partial(ask, context, index, context.at_most_s(LOOK_UP_S)), nodes)
+    answers = in_threads(partial(fetch_digest, context, index, context.at_most_s(LOOK_UP_S)), nodes)
     majority_digest = common_digest(answers)
     rows = [row_of(answer, majority_digest) for answer in answers]
     unbalanced = [one for one in sums if one.balance]
@@ -92,26 +94,26 @@ def check_holds(context: CommandContext, view: ClusterView, *, ended_holds: bool
     """Audit the holds. Return None if the bank does not use holds, and there is nothing to report."""
     if (view.cluster_version or 0) < HOLDS_SINCE:
         return Findings(ended_holds=0) if ended_holds else None
-    found = audit_holds(context, reads_history=ended_holds)
-    uses_holds = view.latest_status.holds or found.open_holds
-    return found if uses_holds or found.fault_count or ended_holds else None
+    findings = audit_holds(context, reads_history=ended_holds)
+    uses_holds = view.latest_status.holds or findings.open_holds
+    return findings if uses_holds or findings.fault_count or ended_holds else None
 
 
-def with_holds(head: Record, found: Findings) -> Record:
-    """Add what was checked of the holds."""
-    ended = "" if found.ended_holds is None else f" and {found.ended_holds} ended"
-    checked = f"{found.open_holds} open{ended} holds, and held and incoming of {found.accounts} accounts"
-    shown = f", of which {len(found.faults)} are shown" if len(found.faults) < found.fault_count else ""
+def with_holds(head: Record, findings: Findings) -> Record:
+    """Return the audit's heading with the results of the check of holds added."""
+    ended = "" if findings.ended_holds is None else f" and {findings.ended_holds} ended"
+    checked = f"{findings.open_holds} open{ended} holds, and held and incoming of {findings.accounts} accounts"
+    shown = f", of which {len(findings.faults)} are shown" if len(findings.faults) < findings.fault_count else ""
     result = (
-        f"{found.fault_count} {'fault' if found.fault_count == 1 else 'faults'}{shown}"
-        if found.faults
+        f"{findings.fault_count} {'fault' if findings.fault_count == 1 else 'faults'}{shown}"
+        if findings.faults
         else "all add up"
     )
     lines = [head.text, f"{checked}: {result}"]
-    if found.ended_holds is None:
+    if findings.ended_holds is None:
         lines.append("holds that have ended were not checked (--ended-holds reads the whole history for that)")
-    counts = {name: getattr(found, name) for name in ("open_holds", "ended_holds", "accounts")}
-    return Record(AUDIT, {**head.row, **counts, "hold_faults": found.fault_count}, "\n".join(lines))
+    counts = {name: getattr(findings, name) for name in ("open_holds", "ended_holds", "accounts")}
+    return Record(AUDIT, {**head.row, **counts, "hold_faults": findings.fault_count}, "\n".join(lines))
 
 
 def sum_each_currency(context: CommandContext, view: ClusterView) -> tuple[int, Sequence[BalanceSum]]:
@@ -122,14 +124,14 @@ def sum_each_currency(context: CommandContext, view: ClusterView) -> tuple[int, 
     return found.index, found.sums
 
 
-def sum_in_words(one: BalanceSum) -> str:
-    total = format_money(one.balance, one.currency.exponent)
-    return f"the {one.accounts} accounts in {one.currency.code or 'the default currency'} add up to {total}"
+def sum_in_words(summed: BalanceSum) -> str:
+    total = format_money(summed.balance, summed.currency.exponent)
+    return f"the {summed.accounts} accounts in {summed.currency.code or 'the default currency'} add up to {total}"
 
 
-def ask(context: CommandContext, index: int, left_s: float | None, node: NodeView) -> Answer:
+def fetch_digest(context: CommandContext, index: int, left_s: float | None, node: NodeView) -> Answer:
     """Return a node's digest right after `index`."""
-    if node.status is None or node.outside:  # it cannot reach that index
+    if node.status is None or node.outside:  # It is unreachable, or its peers reject it, so it cannot reach `index`.
         why = why_unreachable(node) if node.status is None else why_not_counted(node)
         return Answer(node, error=why, cause=node.error)
     try:
@@ -144,13 +146,14 @@ def common_digest(answers: Sequence[Answer]) -> bytes | None:
     return max(digests, key=digests.count, default=None)
 
 
-def row_of(answer: Answer, right: bytes | None) -> Row:
+def row_of(answer: Answer, majority_digest: bytes | None) -> Row:
+    """Return the output row of a node. Its `result` is "ok", or says what is wrong."""
     row: dict[str, str | int | None] = {"node": answer.node.name, "address": answer.node.address}
     if answer.report is None:
         return row | {"result": answer.error}
     # Check each currency, because the errors of two currencies can cancel out in the total.
     own_sums = (answer.node.status and answer.node.status.sums) or ()
-    if answer.report.digest != right:
+    if answer.report.digest != majority_digest:
         result = "its state differs"
     elif answer.report.imbalance:
         result = "its balances do not add up to 0"
@@ -164,6 +167,7 @@ def row_of(answer: Answer, right: bytes | None) -> Row:
 def verdict(
     context: CommandContext, cluster: str, index: int, rows: Sequence[Row], sums: Sequence[BalanceSum], passed: bool
 ) -> Record:
+    """Return the audit's heading: how many nodes agree, PASS or FAIL, and the sum of each currency."""
     good = sum(row["result"] == "ok" for row in rows)
     counted = f"{good} of {len(rows)} nodes add up to 0 and agree"
     text = f"audit of {cluster} at index {index}: {counted}: {context.printer.verdict(passed)}"

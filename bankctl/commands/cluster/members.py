@@ -2,6 +2,8 @@
 
 Each command waits until the change is complete. An interrupted command does no harm: the same command continues. A
 command that removes a node asks for confirmation, and refuses to remove the only node that still has all data.
+
+A node is `outside` if it is a member by name, but the other nodes reject it, for example after it has lost its disk.
 """
 
 from collections.abc import Callable, Sequence
@@ -30,7 +32,7 @@ MEMBERSHIP: Final = (
     Column("index", INT),
     Column("done", YES_NO),
 )
-GO_ON: Final = "run the same command again to continue"
+RESUME_HINT: Final = "run the same command again to continue"
 NEW_NODE_WAIT_S: Final = 30.0  # for a node to start and gossip to reach the members: a second or two on an idle machine
 NO_END_S: Final = 7 * 86_400.0  # in effect no timeout, because copying a large state can take very long
 
@@ -83,6 +85,7 @@ def remove_node(context: CommandContext, *, node: str, dry_run: bool, yes: bool)
 
 
 def replace_node(context: CommandContext, *, old: str, new: str | None, address: str, dry_run: bool, yes: bool) -> Exit:
+    """Replace `old` by `new`. Without `new`, the same node joins again with an empty disk."""
     view = ask_nodes(context)
     new = new or old
     add_hint = f"if it was removed already, run: {shell_command('bankctl cluster add-node', old)}" if old == new else ""
@@ -110,7 +113,12 @@ def replace_node(context: CommandContext, *, old: str, new: str | None, address:
             wait_until_seen(context, new)
     change = partial(context.bank.cluster.replace_node, old, new, address=address, dry_run=dry_run)
     return run_change(
-        context, f"replacing {old}", new, change, dry_run=dry_run, go_on="; ".join(filter(None, (GO_ON, add_hint)))
+        context,
+        f"replacing {old}",
+        new,
+        change,
+        dry_run=dry_run,
+        resume_hint="; ".join(filter(None, (RESUME_HINT, add_hint))),
     )
 
 
@@ -139,12 +147,21 @@ def is_seen(context: CommandContext, node: str) -> bool:
 
 
 def run_change(
-    context: CommandContext, what: str, node: str, change: SendChange, *, dry_run: bool = False, go_on: str = GO_ON
+    context: CommandContext,
+    what: str,
+    node: str,
+    change: SendChange,
+    *,
+    dry_run: bool = False,
+    resume_hint: str = RESUME_HINT,
 ) -> Exit:
-    """Carry a change out, show its progress, and print the new members. `go_on`: the hint if it is interrupted."""
+    """Make a membership change, show its progress, and print the new members.
+
+    `what` names the change in errors, as in "adding n4". `resume_hint` is the advice if the command is interrupted.
+    """
     stopwatch = Stopwatch()
     progress = MembershipProgress(context.printer.progress, context.printer.note)
-    hint = f"ask: bankctl cluster status; {go_on}"
+    hint = f"ask: bankctl cluster status; {resume_hint}"
     metadata = {"node": node}
 
     def watch(report: MembershipReport) -> None:
@@ -153,7 +170,7 @@ def run_change(
             context.reached = Reached(done, hint, metadata)
         progress.show(report)
 
-    with nullcontext() if dry_run else context.writing(what, go_on=hint, metadata=metadata):
+    with nullcontext() if dry_run else context.writing(what, resume_hint=hint, metadata=metadata):
         try:
             report = change(watch=watch, timeout_s=context.left_s() or NO_END_S)
         finally:
@@ -167,7 +184,7 @@ def run_change(
         "done": report.is_done,
     }
     show = context.printer.record if dry_run else context.conclude
-    show(Record(MEMBERSHIP, row, sentence(node, report, str(stopwatch))))
+    show(Record(MEMBERSHIP, row, result_text(node, report, str(stopwatch))))
     return Exit.OK
 
 
@@ -175,7 +192,7 @@ def members_of(report: MembershipReport) -> str:
     return f"voters {names(report.voters)}" + (f"; learners {names(report.learners)}" if report.learners else "")
 
 
-def sentence(node: str, report: MembershipReport, took: str) -> str:
+def result_text(node: str, report: MembershipReport, took: str) -> str:
     size = len(report.voters)
     advice = " (an odd size is better)" if size % 2 == 0 else ""
     membership = f"{members_of(report)}; majority {quorum(report.voters)} of {size}{advice}"

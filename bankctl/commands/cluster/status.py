@@ -1,4 +1,10 @@
-"""`cluster status`, `members`, `health`, `transfer-leader`."""
+"""The commands `cluster status`, `cluster members`, `cluster health` and `cluster transfer-leader`.
+
+`ask_nodes` fetches the status of every node into a `ClusterView`, and other commands use it, too. In the view, a node's
+`status` is its own report, or None if it did not respond. Its `member` is its entry in the cluster's membership. A node
+is "refilling" while it receives data that it has lost, and "outside" if the other nodes reject it. The "imbalance" is
+the sum of all balances, which must be 0.
+"""
 
 from time import sleep
 from typing import Final
@@ -50,7 +56,7 @@ NODES: Final = (
     Column("voter", YES_NO, in_table=False),
     Column("gossip", TEXT),
     Column("applied_index", INT, "APPLIED"),
-    Column("behind", INT),
+    Column("behind", INT),  # how many fewer log entries it has applied than the leader
     Column("rtt_us", MICROS, "RTT"),
     Column("fsync_p99_us", MICROS, "FSYNC P99"),
     Column("version", TEXT, in_table=False),
@@ -76,8 +82,8 @@ NODES: Final = (
     Column("plaintext_clients", INT, in_table=False),
     Column("shortages", TEXT, in_table=False),  # the resources that the node is running out of, if any
 )  # Add new columns at the end, because scripts read CSV columns by position.
-WHERE_ROOM: Final = frozenset({"version", "snapshot_index", "disk_bytes"})  # shown only in a wide terminal
-WIDE: Final = 110  # the terminal width from which the WHERE_ROOM columns are shown
+WIDE_ONLY: Final = frozenset({"version", "snapshot_index", "disk_bytes"})  # shown only in a wide terminal
+WIDE: Final = 110  # the terminal width from which the WIDE_ONLY columns are shown
 MEMBERS: Final = (
     Column("node", TEXT),
     Column("address", TEXT),
@@ -136,7 +142,7 @@ def status(context: CommandContext) -> Exit:
 
 
 def node_columns(*, wide: bool) -> list[Column]:
-    return [attrs.evolve(column, in_table=column.in_table or (wide and column.key in WHERE_ROOM)) for column in NODES]
+    return [attrs.evolve(column, in_table=column.in_table or (wide and column.key in WIDE_ONLY)) for column in NODES]
 
 
 def ask_nodes(context: CommandContext) -> ClusterView:
@@ -158,6 +164,7 @@ def node_named(view: ClusterView, name: str, *, or_else: str = "") -> NodeView:
 
 
 def summary(view: ClusterView) -> Record:
+    """Return the heading of `cluster status`: the leader, the term, the commit index and the voters that are up."""
     latest_status = view.latest_status
     row: Row = {
         "cluster": latest_status.cluster,
@@ -339,6 +346,7 @@ def diagnose_until_healthy(context: CommandContext) -> Diagnosis:
                     raise
                 return diagnosis
         else:
+            # Fewer nodes responded than last time. Keep the previous diagnosis, unless the new one is healthy.
             if is_near_deadline and previous is not None and len(diagnosis[0].reached) < len(previous[0].reached):
                 diagnosis = diagnosis if all(check.good for check in diagnosis[1]) else previous
             failed = [check.name for check in diagnosis[1] if not check.good]
@@ -369,7 +377,7 @@ def transfer_leader(context: CommandContext, *, node: str | None) -> Exit:
     admin = context.bank.cluster
     stopwatch = Stopwatch()
     with context.writing(
-        "transferring leadership", go_on="ask: bankctl cluster status", metadata={"target": node or ""}
+        "transferring leadership", resume_hint="ask: bankctl cluster status", metadata={"target": node or ""}
     ):
         moved = admin.transfer_leader(node, timeout_s=context.left_s())
     text = f"{moved.leader_id} leads in term {moved.term}   {stopwatch}"

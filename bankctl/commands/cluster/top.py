@@ -24,9 +24,9 @@ from bankd.errors import BankError, Exit, NotAllowed
 
 READ_S_MAX: Final = 1.0  # the timeout of the timed read; a healthy leader responds much faster
 LINES_MAX: Final = 1000  # the most lines per sample, if the display is not redrawn in a window
-AT: Final = Column("time", TIME)
+TIME_COLUMN: Final = Column("time", TIME)
 SAMPLE: Final = (
-    AT,
+    TIME_COLUMN,
     *CLUSTER,
     Column("accounts", INT),
     Column("transfers", INT),
@@ -61,7 +61,7 @@ def top(context: CommandContext, *, interval: float, count: int | None) -> Exit:
             return redraw(context, history, interval, count)
         samples = watch(context, history, count, pause)
         if printer.format is Format.CSV:
-            printer.listing(Listing("nodes", (AT, *NODES), csv_rows(history, samples)))
+            printer.listing(Listing("nodes", (TIME_COLUMN, *NODES), csv_rows(history, samples)))
         else:
             print_each(printer, history, samples)
     except KeyboardInterrupt:  # the usual way to end it, so no error
@@ -70,19 +70,24 @@ def top(context: CommandContext, *, interval: float, count: int | None) -> Exit:
 
 
 def watch(context: CommandContext, history: History, count: int | None, pause: Pause) -> Iterator[Changes]:
-    """Yield for each sample in `history`, the first one included, what has changed since the one before."""
+    """Poll the cluster, add each sample to `history`, and yield the changes since the previous sample.
+
+    The first yield is empty, and stands for the sample that `history` already has. Polling ends after `count` samples,
+    if `count` is not None, or when `pause` returns False.
+    """
     yield ()
     sample_count = 1
     while sample_count != count and pause():
-        yield ask_again(context, history)
+        yield poll(context, history)
         sample_count += 1
 
 
-def ask_again(context: CommandContext, history: History) -> Changes:
+def poll(context: CommandContext, history: History) -> Changes:
+    """Add a new sample, or the failure to get one, to `history`. Return the changes."""
     try:
         return history.add(take_sample(context))
     except NotAllowed:
-        raise  # The caller was revoked. The picture would say that no node answers.
+        raise  # The caller's access was revoked. The display would wrongly say that no node answers.
     except BankError as error:
         return history.add_failure(time.time_ns(), str(error))
 
@@ -120,12 +125,14 @@ def redraw(context: CommandContext, history: History, interval_s: float, count: 
     exit_code = Exit.OK
     with end_signals_interrupt(), Screen(context.printer.host) as screen:
         try:
+            # The drawing happens in the pause between two samples, so the loop has no body.
             for _ in watch(context, history, count, lambda: screen.show(draw, time.monotonic() + interval_s)):
                 pass
         except KeyboardInterrupt:
             exit_code = Exit.INTERRUPTED
         finally:
             ignore_end_signals()  # until the terminal is restored
+    # Leaving the alternate screen erased the display. Print it again, with one line left for the shell's prompt.
     columns, rows = size_of(stdout)
     context.printer.raw("".join(f"{line}\n" for line in draw(columns, rows - 1)))
     return exit_code

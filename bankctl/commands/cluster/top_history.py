@@ -38,6 +38,8 @@ class Sample:
 
 @attrs.frozen
 class ClusterChange:
+    """An event that two samples reveal, such as "n2 leads term 7"."""
+
     time_ns: int
     text: str
 
@@ -46,6 +48,8 @@ class History:
     """The recent samples that `cluster top` draws.
 
     `latest` is the newest sample. `error` says why no node has responded since, or is empty.
+
+    The four series of rates and latencies have one value per poll, the newest last. None means that it is unknown.
     """
 
     def __init__(self, first: Sample) -> None:
@@ -61,7 +65,7 @@ class History:
     def add(self, sample: Sample) -> list[ClusterChange]:
         """Add a sample. Returns what has changed."""
         before, now = self.latest.view, sample.view
-        texts = [*leader_change(before, now), *answer_changes(before, now)]
+        texts = [*leader_change(before, now), *reachability_changes(before, now)]
         if now.leader is not None:
             texts += member_changes(self._last_with_leader.view, now)
             self._last_with_leader = sample
@@ -71,15 +75,16 @@ class History:
         transfers = sample.transfers - self.latest.transfers
         # The count can fall if the node with the most transfers has stopped, so clamp the rate at 0.
         self._extend(max(0.0, transfers / passed_s) if passed_s > 0 else None, sample)
-        self.latest, self.error = sample, ""
-        return self._note(sample.time_ns, texts)
+        self.latest = sample
+        self.error = ""
+        return self._record_changes(sample.time_ns, texts)
 
     def add_failure(self, time_ns: int, error: str) -> list[ClusterChange]:
         """Record a poll to which no node responded, and return the changes."""
         texts = [] if self.error else ["no node answers"]
         self._extend(None, None)
         self.error = error
-        return self._note(time_ns, texts)
+        return self._record_changes(time_ns, texts)
 
     def _extend(self, transfers_per_s: float | None, sample: Sample | None) -> None:
         self.transfers_per_s.append(transfers_per_s)
@@ -87,7 +92,7 @@ class History:
         self.commit_p99_us.append(None if sample is None else sample.commit_p99_us)
         self.read_us.append(None if sample is None else sample.read_us)
 
-    def _note(self, time_ns: int, texts: list[str]) -> list[ClusterChange]:
+    def _record_changes(self, time_ns: int, texts: list[str]) -> list[ClusterChange]:
         changes = [ClusterChange(time_ns, text) for text in texts]
         self.changes.extend(changes)
         return changes
@@ -102,7 +107,7 @@ def leader_change(before: ClusterView, now: ClusterView) -> Iterator[str]:
         yield f"{now.leader_id} leads term {term}"
 
 
-def answer_changes(before: ClusterView, now: ClusterView) -> Iterator[str]:
+def reachability_changes(before: ClusterView, now: ClusterView) -> Iterator[str]:
     answered = {node.name: node.status is not None for node in before.nodes}
     for node in now.nodes:
         answers = node.status is not None
@@ -111,13 +116,14 @@ def answer_changes(before: ClusterView, now: ClusterView) -> Iterator[str]:
 
 
 def member_changes(before: ClusterView, now: ClusterView) -> Iterator[str]:
-    voted, votes = ({one.node_id: one.voter for one in view.latest_status.members} for view in (before, now))
-    for node_id, is_voter in votes.items():
-        if node_id not in voted:
+    """Yield a message for each member that was added or removed, or changed between voter and learner."""
+    was_voter, is_voter_now = ({one.node_id: one.voter for one in view.latest_status.members} for view in (before, now))
+    for node_id, is_voter in is_voter_now.items():
+        if node_id not in was_voter:
             yield f"{node_id} was added as a {'voter' if is_voter else 'learner'}"
-        elif is_voter != voted[node_id]:
+        elif is_voter != was_voter[node_id]:
             yield f"{node_id} is a {'voter' if is_voter else 'learner'} now"
-    yield from (f"{node_id} was removed" for node_id in voted if node_id not in votes)
+    yield from (f"{node_id} was removed" for node_id in was_voter if node_id not in is_voter_now)
 
 
 def suspicions(view: ClusterView) -> Iterator[str]:

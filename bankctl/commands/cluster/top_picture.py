@@ -1,4 +1,4 @@
-"""The lines that `cluster top` shows: the cluster, its nodes, what is wrong, and what has changed. Pure.
+"""Render one frame of `cluster top`: the cluster, its nodes, warnings and recent changes. This module does no I/O.
 
 The most important lines come first, and the least important columns of the table last, so a small window loses what
 matters least.
@@ -42,26 +42,29 @@ WRAPPED_MIN: Final = 10  # columns: narrower text cannot be read
 @attrs.frozen
 class Line:
     text: str
-    style: str = ""  # "": none
+    style: str = ""  # ANSI SGR codes, such as BOLD; "" for plain text
 
 
 def picture(history: History, columns: int, rows: int, *, colored: bool, bars: str) -> list[str]:
-    """Return at most `rows` lines. No line fills the last column, because terminals differ in how they wrap there."""
-    room = max(columns - 1, 1)
+    """Return at most `rows` lines. No line fills the last column, because terminals differ in how they wrap there.
+
+    `columns` and `rows` are the size of the window. `bars` has the characters of the sparklines, from low to high.
+    """
+    width_max = max(columns - 1, 1)
     sample = history.latest
     lines = [
-        *wrapped(troubles(history), room, f"{BOLD};{RED}"),
-        *head(sample, room),
-        *charts(history, room, bars),
+        *wrapped(troubles(history), width_max, f"{BOLD};{RED}"),
+        *head(sample, width_max),
+        *charts(history, width_max, bars),
         Line(""),
-        *table(sample.view, room),
-        *wrapped(notes(sample.view), room, RED),
+        *table(sample.view, width_max),
+        *wrapped(notes(sample.view), width_max, RED),
     ]
     if history.changes:
-        lines += [Line(""), *wrapped(map(change_line, reversed(history.changes)), room)]
+        lines += [Line(""), *wrapped(map(change_line, reversed(history.changes)), width_max)]
     if len(lines) > rows:
         lines[max(rows - 1, 0) :] = [Line(f"{len(lines) - rows + 1} more lines")]
-    return [styled(clipped(line.text, room), line.style, colored and bool(line.style)) for line in lines]
+    return [styled(clipped(line.text, width_max), line.style, colored and bool(line.style)) for line in lines]
 
 
 def troubles(history: History) -> Iterator[str]:
@@ -69,7 +72,7 @@ def troubles(history: History) -> Iterator[str]:
         yield f"no node answers since {clock(history.latest.time_ns)}: {history.error}"
 
 
-def head(sample: Sample, room: int) -> Iterator[Line]:
+def head(sample: Sample, width_max: int) -> Iterator[Line]:
     view, latest_status = sample.view, sample.view.latest_status
     yield from joined(
         [
@@ -78,48 +81,48 @@ def head(sample: Sample, room: int) -> Iterator[Line]:
             f"term {latest_status.term}",
             f"voters up {view.voters_up}/{view.voters}",
         ],
-        room,
+        width_max,
     )
     yield from joined(
         [
-            f"{rfc3339(sample.time_ns)[:19]}Z",
+            f"{rfc3339(sample.time_ns)[:19]}Z",  # to the second
             f"accounts {latest_status.accounts}",
             *([] if latest_status.holds is None else [f"holds {latest_status.holds.open}"]),
             f"sum {view.sum_in_words}",
             f"commit {latest_status.commit_index}",
         ],
-        room,
+        width_max,
     )
 
 
-def charts(history: History, room: int, bars: str) -> Iterator[Line]:
+def charts(history: History, width_max: int, bars: str) -> Iterator[Line]:
     rate = history.transfers_per_s[-1]
-    yield chart("transfers/s", "-" if rate is None else f"{rate:.0f}", history.transfers_per_s, room, bars)
+    yield chart("transfers/s", "-" if rate is None else f"{rate:.0f}", history.transfers_per_s, width_max, bars)
     durations = {"commit": history.commit_us, "commit p99": history.commit_p99_us, "read": history.read_us}
     for name, times_us in durations.items():
         newest = "-" if times_us[-1] is None else milliseconds(times_us[-1])
-        yield chart(name, newest, times_us, room, bars)
+        yield chart(name, newest, times_us, width_max, bars)
 
 
-def chart(name: str, newest: str, values: Iterable[float | None], room: int, bars: str) -> Line:
+def chart(name: str, newest: str, values: Iterable[float | None], width_max: int, bars: str) -> Line:
     """Return a line with the newest value, followed by a sparkline of as many values as fit.
 
     The greatest value has the highest bar, and an unknown value has no bar.
     """
     label = f"{name:<11}{newest:>10}{GAP}"
-    shown = [*values][-max(room - len(label), 1) :]
+    shown = [*values][-max(width_max - len(label), 1) :]
     greatest = max(filter(None, shown), default=1.0)
     drawn = "".join(" " if one is None else bars[round(one / greatest * (len(bars) - 1))] for one in shown)
     return Line(f"{label}{drawn}".rstrip())
 
 
-def table(view: ClusterView, room: int) -> Iterator[Line]:
+def table(view: ClusterView, width_max: int) -> Iterator[Line]:
     """The nodes, with as many columns as fit."""
     headings = [column.heading for column in TABLE]
     rows = [[*map(visible, to_cells(TABLE, node_row(view, node)))] for node in view.nodes]
     widths = [max(map(width, cells)) for cells in zip(headings, *rows, strict=True)]
     shown = len(TABLE)
-    while shown > 1 and sum(widths[:shown]) + len(GAP) * (shown - 1) > room:
+    while shown > 1 and sum(widths[:shown]) + len(GAP) * (shown - 1) > width_max:
         shown -= 1
     yield Line(aligned(TABLE[:shown], headings[:shown], widths[:shown]), BOLD)
     yield from (Line(aligned(TABLE[:shown], cells[:shown], widths[:shown])) for cells in rows)
@@ -145,18 +148,18 @@ def clock(time_ns: int) -> str:
     return f"{rfc3339(time_ns)[11:19]}Z"
 
 
-def joined(parts: Sequence[str], room: int) -> Iterator[Line]:
+def joined(parts: Sequence[str], width_max: int) -> Iterator[Line]:
     """The parts side by side, as many in a line as fit."""
-    return map(Line, filled(map(visible, parts), room))
+    return map(Line, filled(map(visible, parts), width_max))
 
 
-def wrapped(texts: Iterable[str], room: int, style: str = "") -> Iterator[Line]:
+def wrapped(texts: Iterable[str], width_max: int, style: str = "") -> Iterator[Line]:
     for text in texts:
-        for line in textwrap.wrap(visible(text), max(room, WRAPPED_MIN), subsequent_indent=GAP):
+        for line in textwrap.wrap(visible(text), max(width_max, WRAPPED_MIN), subsequent_indent=GAP):
             yield Line(line, style)
 
 
-def clipped(text: str, room: int) -> str:
-    while width(text) > room:
+def clipped(text: str, width_max: int) -> str:
+    while width(text) > width_max:
         text = text[:-1]
     return text

@@ -1,8 +1,12 @@
-"""`cluster upgrade`: raise the cluster version, which enables new features and prevents a downgrade."""
+"""`cluster upgrade`: raise the cluster version, which enables new features and prevents a downgrade.
+
+The cluster version is the feature level that all nodes have agreed on. An operator raises it as the last step of a
+rolling upgrade, when every node runs the new release. --dry-run and --confirm show the effect first.
+"""
 
 from typing import Final
 
-from bankctl.commands.forecast import Forecast, may_go_on
+from bankctl.commands.forecast import Forecast, should_proceed
 from bankctl.printing.columns import INT, Column
 from bankctl.printing.output import Record
 from bankctl.session.command_context import CommandContext, Stopwatch
@@ -15,7 +19,7 @@ UPGRADE: Final = (Column("cluster_version", INT), Column("index", INT))
 def upgrade(context: CommandContext, *, dry_run: bool, confirm: bool | None, yes: bool) -> Exit:
     """Raise the cluster version. This is idempotent: a second run prints the current version."""
 
-    def foresee() -> Forecast:
+    def preview() -> Forecast:
         version = admin.upgrade(dry_run=True, timeout_s=context.left_s()).version
         present = admin.node_status(timeout_s=context.left_s()).cluster_version
         if dry_run:
@@ -28,11 +32,11 @@ def upgrade(context: CommandContext, *, dry_run: bool, confirm: bool | None, yes
         )
 
     admin = context.bank.cluster
-    if not may_go_on(context, foresee, dry_run=dry_run, confirm=confirm, yes=yes):
+    if not should_proceed(context, preview, dry_run=dry_run, confirm=confirm, yes=yes):
         return Exit.OK
     stopwatch = Stopwatch()
     with context.writing(
-        "the upgrade", go_on="ask: bankctl cluster upgrade, which may be repeated", metadata={"change": "upgrade"}
+        "the upgrade", resume_hint="ask: bankctl cluster upgrade, which may be repeated", metadata={"change": "upgrade"}
     ):
         raised = admin.upgrade(timeout_s=context.left_s())
     warn_if_not_newest(context, raised.version)

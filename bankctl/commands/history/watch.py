@@ -1,4 +1,8 @@
-"""`watch`: every change of the bank as it comes."""
+"""`watch`: print the bank's changes as they are committed, like `tail -f`.
+
+A `Change` is either the opening of an account or a row of the history, such as a transfer. Its `position` is a cursor,
+from which --after resumes. `export` writes the same columns, and shares CHANGES and `row_of_change`.
+"""
 
 from collections.abc import Iterator
 from itertools import chain, islice
@@ -11,10 +15,10 @@ from bankctl.ledger.outcomes import STATUS, action, named_values, optional_colum
 from bankctl.ledger.rows import (
     AMOUNT,
     BALANCE,
-    OF_CARDS,
-    OF_SPENDING,
-    OF_WATERFALLS,
+    CARD_COLUMNS,
     OTHER_KINDS,
+    SPENDING_COLUMNS,
+    WATERFALL_COLUMNS,
     balance_values,
     leg_columns,
     money_of,
@@ -56,10 +60,11 @@ CHANGES: Final = (
     *optional_columns(EXACT_TEXT, later=True),
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
-    *OF_SPENDING,
-    *OF_WATERFALLS,
-    *OF_CARDS,
+    *SPENDING_COLUMNS,
+    *WATERFALL_COLUMNS,
+    *CARD_COLUMNS,
 )
+# The columns that a line of text shows as "name value", if the row has them.
 NAMED: Final = [column for column in CHANGES if column.key in ("leg", "value_date", "labels", "caller")]
 
 
@@ -78,30 +83,34 @@ def watch(
     printer = attrs.evolve(
         context.printer, format=streaming_formats.get(context.printer.format, context.printer.format)
     )
-    seen = after or ""
+    resume_position = after or ""
     currencies = Currencies(context, read=read)
 
-    def shown(found: Iterator[ChangesPage]) -> Iterator[Row]:
-        nonlocal seen
-        for page in found:
+    def rows_of_pages(all_pages: Iterator[ChangesPage]) -> Iterator[Row]:
+        nonlocal resume_position
+        for page in all_pages:
             for change in page.changes:
                 row = row_of_change(change, account, currencies)
                 yield {**row, "line": line_of(change, row)} if printer.format is Format.TEXT else row
-                seen = change.position
-            seen = page.position
+                resume_position = change.position  # This runs after the row is printed, so resuming skips no change.
+            resume_position = page.position
             printer.flush()
 
     try:
-        found = pages(context, account, after, kind, read)
-        first = next(found)
+        all_pages = pages(context, account, after, kind, read)
+        first = next(all_pages)
         first_rows = (row_of_change(change, account, currencies) for change in first.changes)
         if printer.format is Format.CSV:
             wide = wide or bool(kind) or needs_wide(context, CHANGES, first_rows, more=True)
-        rows = islice(shown(chain([first], found)), limit)
+        rows = islice(rows_of_pages(chain([first], all_pages)), limit)
         printer.listing(Listing("changes", CHANGES, rows, lambda row: str(row["line"]), is_wide=wide))
     except KeyboardInterrupt:  # the usual way to end it, so no error
         printer.flush()
-        printer.note(f"to continue from here, add --after {shell_word(seen)}" if seen else "nothing was shown")
+        printer.note(
+            f"to continue from here, add --after {shell_word(resume_position)}"
+            if resume_position
+            else "nothing was shown"
+        )
         return Exit.INTERRUPTED
     return Exit.OK
 
@@ -125,18 +134,18 @@ def pages(
         account, after=after, kinds=kinds, read=read, timeout_s=timeout_s, duration_s=left_s, on_error=warn_once
     ):
         last_warning = ""
-        if page.rollback is not None:
+        if page.rollback is not None:  # A restore from a backup has undone changes.
             context.printer.warn_now(str(page.rollback), {"rollback": page.rollback.to_dict()})
         yield page
     raise context.out_of_time()
 
 
-def row_of_change(change: Change, asked: str | None, currencies: Currencies) -> Row:
-    """Return the output row of a change. If only the account `asked` is watched, the row has its balance."""
+def row_of_change(change: Change, watched_account: str | None, currencies: Currencies) -> Row:
+    """Return the output row of a change. With a `watched_account`, the row has the balance of that account."""
     if change.transfer is not None:
         kind = "reversal" if change.transfer.reverses else change.transfer.kind.value
-        of_balance = balance_values(change.transfer, asked, currencies)
-        return {**row_of(change.transfer), **of_balance, "change": kind, "position": change.position}
+        balance_currency = balance_values(change.transfer, watched_account, currencies)
+        return {**row_of(change.transfer), **balance_currency, "change": kind, "position": change.position}
     account = change.account
     assert account is not None, "a change is one of the two"
     return {
@@ -146,7 +155,7 @@ def row_of_change(change: Change, asked: str | None, currencies: Currencies) -> 
         "from": OPENING_ACCOUNT,
         "to": account.account,
         "amount": account.initial_balance,
-        "balance": None if asked is None else account.initial_balance,
+        "balance": None if watched_account is None else account.initial_balance,
         "index": account.created_index,
         **currency_values(account.currency, account.exponent),
     }

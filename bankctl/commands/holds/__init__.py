@@ -1,5 +1,9 @@
 """`hold create`, `hold extend`, `hold capture`, `hold release`, `hold release-all`, `hold list` and `hold show`.
 
+A hold reserves money of one account for another, like a card authorization. It is "open" until it is captured, released
+or expires, and "due" between its expiry time and the log entry that ends it. A "caller" is the authenticated client
+that placed it.
+
 Each of the first four is a transaction of one leg, and is printed as a transfer is.
 """
 
@@ -16,7 +20,7 @@ from bankctl.commands.payments.transfers import send_once
 from bankctl.errors import Reached
 from bankctl.ledger.causes import hold_fate
 from bankctl.ledger.outcomes import effect_on_hold, named_values, outcome, row_of
-from bankctl.ledger.rows import CONTINUES, OF_CARDS, OF_WATERFALLS
+from bankctl.ledger.rows import CARD_COLUMNS, CONTINUES, WATERFALL_COLUMNS
 from bankctl.parsing.values import NO_EXPIRY
 from bankctl.printing.columns import (
     CURRENCY,
@@ -60,8 +64,8 @@ ROWS: Final = (
     *transactions.LEG_COLUMNS,
     Column("hold_state", WORD, in_table=False),
     CONTINUES,
-    *OF_WATERFALLS,
-    *OF_CARDS,
+    *WATERFALL_COLUMNS,
+    *CARD_COLUMNS,
 )
 RELEASED: Final = (Column("caller", EXACT_TEXT), Column("released_holds", INT))
 FIGURES: Final = ("captured", "released", "expired", "held")
@@ -90,17 +94,19 @@ def release(context: CommandContext, *, tx_id: str | None, label: Mapping[str, s
 def send_leg(
     context: CommandContext, command: str, typed: TypedLeg, tx_id: str | None, labels: Mapping[str, str]
 ) -> Exit:
+    """Build one leg from the command line, send it as a transaction, and print the outcome."""
     with before_sending(typed.kind, tx_id):
-        made = make_legs(context, command, [typed], tx_id)
+        built_legs = make_legs(context, command, [typed], tx_id)
 
     def send(sent_id: str) -> Transfer:
-        done = transactions.try_legs(context, made, sent_id, labels=labels)
-        return attrs.evolve(done.legs[0], error=done.error)
+        transaction = transactions.try_legs(context, built_legs, sent_id, labels=labels)
+        return attrs.evolve(transaction.legs[0], error=transaction.error)
 
     return send_once(context, tx_id, send, typed.kind)
 
 
 def release_all(context: CommandContext, *, caller: str, memo: str, dry_run: bool, yes: bool) -> Exit:
+    """Release all open holds that `caller` has placed, for example after its token has leaked."""
     if dry_run:
         print_holds(context, placed_by(context, caller))
         return Exit.OK
@@ -113,11 +119,11 @@ def release_all(context: CommandContext, *, caller: str, memo: str, dry_run: boo
         # Each hold gets a transaction of its own, so that one that has just ended does not stop the others.
         requests = [TransactionRequest([legs.release(hold)], memo=memo) for hold in chunk]
         results = context.bank.submit_many(requests, timeout_s=context.at_most_s(LOOK_UP_S))
-        released += sum(done.ok for done in results)
+        released += sum(result.ok for result in results)
         context.reached = released_so_far(caller, released)
-        for done in results:
-            if done.error is not None and done.reason is not Reason.HOLD_NOT_OPEN:
-                raise done.error
+        for result in results:
+            if result.error is not None and result.reason is not Reason.HOLD_NOT_OPEN:
+                raise result.error
     if not released:
         name_other_callers(context, caller)
     text = f"released {holds_text(released)} of {caller}" if released else f"{caller} has no open holds"
@@ -149,13 +155,14 @@ def holds_text(count: int) -> str:
 
 
 def list_open(context: CommandContext, *, account: str | None, after: str, limit: int | None, read: ReadMode) -> Exit:
-    found = pages(context, account, after, limit, read)
-    first = next(found)
-    print_holds(context, chain.from_iterable(page.holds for page in chain([first], found)))
+    all_pages = pages(context, account, after, limit, read)
+    first = next(all_pages)  # Fetch a page now, so that an error comes before any output.
+    print_holds(context, chain.from_iterable(page.holds for page in chain([first], all_pages)))
     return Exit.OK
 
 
 def print_holds(context: CommandContext, holds: Iterable[Hold]) -> None:
+    # EXPIRY shows the time 0 as "never". JSON and CSV leave the value out instead.
     never: Row = {"expires_at": 0} if context.printer.format in (Format.TEXT, Format.TABLE) else {}
     rows = ({**row_of_hold(hold), **({} if hold.expires_ns else never)} for hold in holds)
     context.printer.listing(Listing("holds", HOLDS, rows, is_wide=True))
@@ -164,6 +171,7 @@ def print_holds(context: CommandContext, holds: Iterable[Hold]) -> None:
 def pages(
     context: CommandContext, account: str | None, after: str, limit: int | None, read: ReadMode
 ) -> Iterator[HoldsPage]:
+    """Yield the pages of open holds. Warn once if they were read at different log indexes."""
     remaining = limit
     indexes = set[int]()
     while remaining is None or remaining > 0:
@@ -201,13 +209,13 @@ def show(context: CommandContext, *, hold: str, read: ReadMode) -> Exit:
     return Exit.REFUSED if found.state is HoldState.REFUSED else Exit.OK
 
 
-def line_of(context: CommandContext, done: Transfer) -> str:
+def line_of(context: CommandContext, row: Transfer) -> str:
     """Return the line of one row of a hold."""
-    parts = [f"{done.kind:7}  {effect_on_hold(done)}", *([] if done.ok else [outcome(done)])]
-    parts += context.printer.details(f"index {done.index}")
-    parts += [f"id {done.tx_id}"] if done.tx_id else []
-    parts += named_values(transactions.SHARED, row_of(done))
-    return f"  {to_the_millisecond(done.time_ns)}  {'   '.join(parts)}"
+    parts = [f"{row.kind:7}  {effect_on_hold(row)}", *([] if row.ok else [outcome(row)])]
+    parts += context.printer.details(f"index {row.index}")
+    parts += [f"id {row.tx_id}"] if row.tx_id else []
+    parts += named_values(transactions.SHARED, row_of(row))
+    return f"  {to_the_millisecond(row.time_ns)}  {'   '.join(parts)}"
 
 
 def row_of_hold(hold: Hold) -> Row:

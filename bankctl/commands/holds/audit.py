@@ -1,7 +1,8 @@
 """The part of `audit` that checks holds, while the bank keeps running.
 
-It checks that `held` and `incoming` of each account equal the sums of its open holds (M8), and that the captured,
-released, expired and held parts of each hold add up to its amount (M9).
+A hold reserves money, which counts as `held` at its source and as `incoming` at its target. The audit checks that both
+figures of each account equal the sums of its open holds (guarantee M8), and that the captured, released, expired and
+held parts of each hold add up to its amount (M9).
 
 The audit lists the open holds and sums them by account. Then it lists the accounts and compares. Each page is read at a
 different log index, so before using a page, the audit applies the changes to holds up to that index to its sums. A hold
@@ -38,10 +39,10 @@ class Findings:
     fault_count: int = 0
     faults: list[str] = attrs.field(factory=list)
 
-    def add_fault(self, sentence: str) -> None:
+    def add_fault(self, message: str) -> None:
         self.fault_count += 1
         if len(self.faults) < FAULTS_KEPT:
-            self.faults.append(sentence)
+            self.faults.append(message)
 
 
 def audit_holds(context: CommandContext, *, reads_history: bool) -> Findings:
@@ -59,12 +60,15 @@ def audit_holds(context: CommandContext, *, reads_history: bool) -> Findings:
 
 
 class HoldAudit:
-    """Invariant: `_held` and `_incoming` are the sums of the holds that the pages have covered, as of `_index`."""
+    """Sums the open holds by account (`add_up_holds`), and compares the accounts with the sums (`compare_accounts`).
+
+    Invariant: `_held` and `_incoming` are the sums of the holds that the pages have covered, as of `_index`.
+    """
 
     def __init__(self, context: CommandContext, *, reads_history: bool) -> None:
         self.findings = Findings(ended_holds=0 if reads_history else None)
         self._context = context
-        self._index = 0  # of the last page
+        self._index = 0  # the log index of the last page; 0 before the first
         self._replay = Replay(self.findings) if reads_history else None
         self._held: Counter[str] = Counter()  # by account, until it is compared
         self._incoming: Counter[str] = Counter()
@@ -123,10 +127,12 @@ class HoldAudit:
         after, self._index = self._index, index
         if after < index and (after or self._replay):
             for change in Lookups(self._context, limit_s=HISTORY_S).changes(after, index, HOLD_KINDS):
+                # `named_hold` marks a capture that took nothing from its hold, and so did not change it.
                 if change.transfer is not None and change.transfer.ok and not change.transfer.named_hold:
                     yield change.transfer
 
     def _add(self, hold: Hold | Transfer, amount: int, compared_until: str = "") -> None:
+        """Add `amount` to the sums of a hold's accounts, except for account ids up to `compared_until`."""
         if hold.source > compared_until:
             self._held[hold.source] += amount
         if hold.target > compared_until:
@@ -178,7 +184,7 @@ class Replay:
         self._open: dict[str, Replayed] = {}
 
     def add(self, row: Transfer, *, is_covered: bool) -> None:
-        """Follow a row that took effect."""
+        """Apply a successful row to the state of its hold, and report a fault if the row should have been refused."""
         if row.kind is LegKind.HOLD:
             if row.held:
                 self._open[row.tx_id] = Replayed(row.source, row.target, row.expires_ns, row.held, is_covered)
@@ -190,6 +196,7 @@ class Replay:
         if hold is None:
             return
         hold.held = row.held or 0
+        # `beyond` is the part of a capture that exceeded the hold, such as a tip.
         hold.captured = hold.captured + row.amount - row.beyond
         hold.released = hold.released + (row.released or 0)
         if row.settings.get("never_expires"):
@@ -237,10 +244,12 @@ def fault_of(row: Transfer, hold: Replayed | None) -> str:
 
 
 def hold_id(row: Transfer) -> str:
+    """Return the id of the hold that a row changes or places."""
     return row.hold or row.tx_id
 
 
 def change_of_held(row: Transfer) -> int:
+    """Return by how much a row changes the held amount. The part of a capture `beyond` the hold was never held."""
     if row.kind is LegKind.HOLD:
         return row.held or 0
     if row.kind is LegKind.EXTEND:

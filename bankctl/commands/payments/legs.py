@@ -3,6 +3,9 @@
 This needs three kinds of lookups. An amount is parsed with the decimals of its account's currency. A leg that changes a
 hold must name the hold's accounts. And the ledger replaces all velocity limits of an account at once, so a leg that
 changes one limit must repeat the other limits.
+
+`parse_legs` checks the syntax of each --leg, and gives a `TypedLeg`. `make_legs` does the lookups, and gives the
+client's `Leg`. Commands such as `hold create` and `account update` make a single `TypedLeg` from their own flags.
 """
 
 import shlex
@@ -39,7 +42,7 @@ from bankd.types import (
     ReadMode,
 )
 
-SEE: Final = "see bankctl submit --help"
+SEE_HELP: Final = "see bankctl submit --help"
 SUGGESTED_MAX: Final = 3  # ids of holds in one hint
 NO_BOUNDS: Final = {"floor": NO_FLOOR, "ceiling": NO_CEILING}
 BALANCES: Final = (*NO_BOUNDS, "balance_min", "balance_max", "available_min", "available_max")
@@ -58,12 +61,12 @@ class TypedLeg(NamedTuple):
 def parse_legs(texts: Sequence[str]) -> list[TypedLeg]:
     """Parse the values of --leg. Raises CommandFailed (usage), which names the leg."""
     if not texts:
-        raise usage('submit needs a leg, such as --leg "transfer ann bob 12.50"', SEE)
+        raise usage('submit needs a leg, such as --leg "transfer ann bob 12.50"', SEE_HELP)
     if len(texts) > LEGS_MAX:
-        raise usage(f"a transaction has at most {LEGS_MAX:,} legs, and this one has {len(texts):,}", SEE)
+        raise usage(f"a transaction has at most {LEGS_MAX:,} legs, and this one has {len(texts):,}", SEE_HELP)
     typed = []
     for number, text in enumerate(texts, 1):
-        with _naming(number):
+        with _naming_leg(number):
             try:
                 command, values = parse_within(LEGS, shlex.split(text))
             except ValueError:
@@ -78,20 +81,20 @@ def make_legs(context: CommandContext, command: str, typed: Sequence[TypedLeg], 
     `tx_id` is the id that the user gave the transaction. Raises CommandFailed or BankError.
     """
     currencies = Currencies(context)
-    currencies.prepare({one.values.get("source") or one.values.get("account") or "" for one in typed} - {""})
+    currencies.prepare({leg.values.get("source") or leg.values.get("account") or "" for leg in typed} - {""})
     maker = LegMaker(context, currencies, command, tx_id)
     if command != "submit":
-        warn_of_value_dates(context.printer, (one.values.get("value_date") for one in typed))
-        return [maker.make(one) for one in typed]
+        warn_of_value_dates(context.printer, (leg.values.get("value_date") for leg in typed))
+        return [maker.make(leg) for leg in typed]
     made = []
-    for number, one in enumerate(typed, 1):
-        with _naming(number):
-            made.append(maker.make(one))
+    for number, leg in enumerate(typed, 1):
+        with _naming_leg(number):
+            made.append(maker.make(leg))
     return made
 
 
 @contextmanager
-def _naming(number: int) -> Iterator[None]:
+def _naming_leg(number: int) -> Iterator[None]:
     """Add the leg's number to usage errors, refusals and not-found errors that are raised in the block."""
     try:
         yield
@@ -99,7 +102,7 @@ def _naming(number: int) -> Iterator[None]:
         failure = error.failure
         if failure.exit not in (Exit.USAGE, Exit.REFUSED, Exit.NOT_FOUND):
             raise
-        hint = SEE if failure.exit is Exit.USAGE else failure.hint
+        hint = SEE_HELP if failure.exit is Exit.USAGE else failure.hint
         metadata = {**failure.metadata, "leg": str(number)}
         named = attrs.evolve(failure, message=f"leg {number}: {failure.message}", hint=hint, metadata=metadata)
         raise CommandFailed(named) from None
@@ -113,12 +116,12 @@ class LegMaker:
         self._currencies = currencies
         self._command = command
         self._tx_id = tx_id
-        self._number = 0  # of the leg that is being made
+        self._leg_number = 0  # of the leg that is being made
         self._holds: dict[str, Parties] = {}  # by id
         self._limits: dict[str, Sequence[Limit]] = {}  # by account, as the earlier legs leave them
 
     def make(self, typed: TypedLeg) -> MadeLeg:
-        self._number += 1
+        self._leg_number += 1
         values = dict(typed.values)
         if "label" in values:
             values["labels"] = values.pop("label")
@@ -134,61 +137,65 @@ class LegMaker:
             case LegKind.EXTEND:
                 return self._extend(**values)
             case LegKind.RELEASE:
-                return self._of_hold(legs.release, **values)
+                return self._leg_on_hold(legs.release, **values)
             case LegKind.CURRENCY:
                 return self._currency(**values), None
             case LegKind.CLOSE_PERIOD:
                 return legs.close_period(**values), None
             case LegKind.OPEN:
                 self._currencies.expect_account(values["account"], values["currency"])
-                return self._of_account(legs.open, values)
+                return self._leg_on_account(legs.open, values)
             case LegKind.UPDATE:
                 self._need_one(
                     values,
                     (*NO_BOUNDS, "state", "velocity", "spend_until", "labels"),
                     "--floor, --ceiling, --state, --velocity, --spend-until or --label",
                 )
-                return self._of_account(legs.update, values)
-            case _:
+                return self._leg_on_account(legs.update, values)
+            case _:  # LegKind.CHECK
                 self._need_one(values, BALANCES, "--balance-min, --balance-max, --available-min or --available-max")
-                return self._of_account(legs.check, values)
+                return self._leg_on_account(legs.check, values)
 
     def _payment(
         self, make: Callable[..., Leg], *, source: str, target: str, amount: str, currency: str, **rest: Any
     ) -> tuple[Leg, Currency]:
-        found = self._currencies.named(currency) if currency else self._currencies.of(source, target)
-        minor_units = read_amount("AMOUNT", amount, parse_amount, found, command=self._command)
+        resolved = self._currencies.named(currency) if currency else self._currencies.of(source, target)
+        minor_units = read_amount("AMOUNT", amount, parse_amount, resolved, command=self._command)
         if rest.get("at_most") is not None:
-            rest["at_most"] = read_amount("--at-most", rest["at_most"], parse_money, found, command=self._command)
-        return make(source, target, minor_units, currency=found.code, **rest), found
+            rest["at_most"] = read_amount("--at-most", rest["at_most"], parse_money, resolved, command=self._command)
+        return make(source, target, minor_units, currency=resolved.code, **rest), resolved
 
     def _hold(self, *, expires_in: timedelta | str, **rest: Any) -> MadeLeg:
         lifetime = expires_in if isinstance(expires_in, timedelta) else NEVER
         leg, currency = self._payment(legs.hold, expires_in=lifetime, **rest)
+        # A later leg may name this hold as TX_ID#LEG, before the ledger knows it.
         if self._tx_id:
-            self._holds[f"{self._tx_id}#{self._number}"] = leg.source, leg.target, currency
+            self._holds[f"{self._tx_id}#{self._leg_number}"] = leg.source, leg.target, currency
         return leg, currency
 
     def _extend(self, *, expires_in: timedelta | str | None, **rest: Any) -> MadeLeg:
         if rest["amount"] is None and expires_in is None:
-            raise usage("nothing is named: give an AMOUNT to add, --expires-in, or both", self._see)
-        return self._of_hold(legs.extend, expires_in=NEVER if isinstance(expires_in, str) else expires_in, **rest)
+            raise usage("nothing is named: give an AMOUNT to add, --expires-in, or both", self._help_hint)
+        return self._leg_on_hold(legs.extend, expires_in=NEVER if isinstance(expires_in, str) else expires_in, **rest)
 
     def _capture(self, *, source: str | None, target: str | None, keep_open: bool, **rest: Any) -> MadeLeg:
         if keep_open and rest["amount"] is None:
-            raise usage("--keep-open needs an AMOUNT, or nothing is left to hold", self._see)
+            raise usage("--keep-open needs an AMOUNT, or nothing is left to hold", self._help_hint)
         if rest["beyond_hold"] and rest["amount"] is None:
-            raise usage("--beyond-hold needs an AMOUNT: without one, a capture takes only what is held", self._see)
+            raise usage(
+                "--beyond-hold needs an AMOUNT: without one, a capture takes only what is held", self._help_hint
+            )
         if source is None and target is None:
-            return self._of_hold(legs.capture, final=not keep_open, **rest)
+            return self._leg_on_hold(legs.capture, final=not keep_open, **rest)
         if not (source and target and rest["beyond_hold"]):
-            raise usage("--from and --to need each other, and --beyond-hold", self._see)
+            raise usage("--from and --to need each other, and --beyond-hold", self._help_hint)
         parties = source, target, self._currencies.of(source, target)
-        return self._of_hold(legs.capture, parties, final=not keep_open, **rest)
+        return self._leg_on_hold(legs.capture, parties, final=not keep_open, **rest)
 
-    def _of_hold(
+    def _leg_on_hold(
         self, make: Callable[..., Leg], parties: Parties | None = None, *, hold: str, amount: str | None, **rest: Any
     ) -> MadeLeg:
+        """Build a leg that extends, captures or releases a hold. Without `parties`, the hold is looked up."""
         source, target, currency = parties or self._find_hold(hold)
         if amount is not None:
             rest["amount"] = read_amount("AMOUNT", amount, parse_amount, currency, command=self._command)
@@ -211,14 +218,15 @@ class LegMaker:
                 f"the default currency has {DEFAULT_CURRENCY.exponent} decimals", "leave out --exponent or --default"
             )
         if exponent is None and not default:
-            raise usage("a currency needs --exponent, its number of decimals", self._see)
+            raise usage("a currency needs --exponent, its number of decimals", self._help_hint)
         exponent = DEFAULT_CURRENCY.exponent if exponent is None else exponent
         new = Currency(code, exponent, default)
         warn_of_currency(self._context.printer, new, self._currencies.existing())
         self._currencies.expect_currency(new)
         return legs.currency(code, exponent=exponent, default=default, **rest)
 
-    def _of_account(self, make: Callable[..., Leg], values: dict[str, Any]) -> MadeLeg:
+    def _leg_on_account(self, make: Callable[..., Leg], values: dict[str, Any]) -> MadeLeg:
+        """Build a leg that opens, updates or checks an account. `make` is the client's constructor for that leg."""
         account = values.pop("account")
         zone = values.pop("timezone", UTC)
         if "spend_until" in values:
@@ -226,6 +234,7 @@ class LegMaker:
         amounts, currency = read_balances(values, lambda: self._currencies.of(account), command=self._command)
         if changes := values.get("velocity"):
             values["velocity"] = limits = self._change_limits(account, changes, is_new=make is legs.open)
+            # With --exist-ok, an existing account keeps its limits, so later legs must not start from these.
             if not values.get("exist_ok") or not self._find_account(account):
                 self._limits[account] = limits
             if any(limit.amount is not None for limit in limits):
@@ -242,8 +251,8 @@ class LegMaker:
         If the id is already recorded, use the recorded limits. A retry must send the same leg, even if the account's
         other limits have changed since.
         """
-        if self._number <= len(self._recorded):
-            sent = self._recorded[self._number - 1]
+        if self._leg_number <= len(self._recorded):
+            sent = self._recorded[self._leg_number - 1]
             if sent.source == account and "velocity" in sent.settings:
                 return tuple(sent.settings["velocity"])
         if account in self._limits:
@@ -261,12 +270,13 @@ class LegMaker:
         return found.legs if found else ()
 
     @property
-    def _see(self) -> str:
+    def _help_hint(self) -> str:
         return f"see bankctl {self._command} --help"
 
     def _need_one(self, values: Mapping[str, Any], names: Sequence[str], flags: str) -> None:
+        """Raise a usage error unless at least one of `names` has a value. `flags` lists them for the message."""
         if not any(values.get(name) for name in names):
-            raise usage(f"nothing is named: give {flags}", self._see)
+            raise usage(f"nothing is named: give {flags}", self._help_hint)
 
 
 def hold_not_found(context: CommandContext, hold: str, read: ReadMode, *first_hints: str) -> CommandFailed:

@@ -1,4 +1,8 @@
-"""Format the plan of a refund, and reword the client's advice for a refused refund with flags and major units."""
+"""Format the plan of a refund, and reword the client's advice for a refused refund with flags and major units.
+
+`bankctl reverse` uses this module. If a refund is ambiguous or impossible, the client's `Adviser` suggests one that
+would work, as a Python call. `FlagAdviser` overrides the wording, so that the same advice reads "add --pro-rata".
+"""
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -24,15 +28,21 @@ CHANGES: Final = (Column("account", EXACT_TEXT), Column("amount", MONEY), *CURRE
 
 
 class FlagAdviser(Adviser):
-    """Words advice as edits to the command line, so that the user keeps the other flags, especially --tx-id."""
+    """Words advice as edits to the command line, so that the user keeps the other flags, especially --tx-id.
+
+    From the base class, `original` is the transaction to refund, and `given` is the refund that the user asked for.
+    """
 
     def call(self, refund: Refund) -> str:
+        """Say which flags to add to the command in order to request `refund`."""
         before = self._flags(self.given)
         added = " ".join(flag for flag in self._flags(refund) if flag not in before)
         needs_payer = refund.amount is not None and refund.payer is None
         return f"add {added}{', and --payer with the account that gets the amount' if needs_payer else ''}"
 
     def call_for_leg(self, leg: Transfer, amount: int, labels: Mapping[str, str]) -> str:
+        """Say how to change the command so that it refunds `amount` of one leg."""
+        # The names of the given flags other than --amount, without their values.
         unwanted = [flag.replace("=", " ").split()[0] for flag in self._flags(attrs.evolve(self.given, amount=None))]
         steps = [f"name {shell_word(leg.tx_id)} in place of {shell_word(self.original.tx_id)}"]
         if self.given.amount is None:
@@ -52,6 +62,7 @@ class FlagAdviser(Adviser):
         return "--dry-run"
 
     def _flags(self, refund: Refund) -> list[str]:
+        """Return the flags that request `refund`, each with its value, as in ["--amount 12.50", "--pro-rata"]."""
         amount = refund.amount and format_money(refund.amount, self._unit(refund).exponent)
         values = [("amount", amount), ("account", refund.account), ("prefix", refund.prefix)]
         if refund.currency is not None:
@@ -64,6 +75,7 @@ class FlagAdviser(Adviser):
         return [*flags, "--pro-rata"] if refund.pro_rata else flags
 
     def missing_amount(self) -> CommandFailed:
+        """Return the usage error for --payer, --payer-prefix or --pro-rata without --amount."""
         payer = "--payer-prefix" if isinstance(self.given.payer, Prefix) else "--payer"
         advice = self.on_missing_amount(self.given)
         return usage(f"{payer if self.given.payer else '--pro-rata'} needs --amount", advice)
@@ -104,6 +116,7 @@ class FlagAdviser(Adviser):
 
 
 def plan_listing(plan: RefundPlan) -> Listing:
+    """Return the output of `reverse --dry-run`: what each account would get or pay."""
     width = max((len(change.account) for change in plan.changes), default=0)
     rows: list[Row] = [
         {

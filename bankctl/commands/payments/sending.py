@@ -1,4 +1,9 @@
-"""Code that is shared by the commands that send one transfer or one transaction under an id."""
+"""Code that is shared by the commands that send one transfer or one transaction under an id.
+
+The id is an idempotency key: the ledger records one outcome for it, even a refusal, and returns that outcome for every
+retry. These helpers choose the id, and word the errors so that the user knows whether a retry is safe. `noun` names the
+write in messages, such as "transfer".
+"""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,7 +17,8 @@ from bankctl.session.command_context import CommandContext
 from bankd.base.text.shell import shell_word
 from bankd.errors import BankError, IdConflict, TransferRefused
 
-# What the user typed for a field that an id conflict names. The other fields have the same name in both places.
+# An id conflict lists the fields that differ by the ledger's names. This maps them to the names on the command line.
+# Fields that are not listed have the same name in both.
 TYPED_AS: Final = {
     "rest": "amount",
     "expires_in_ms": "--expires-in",
@@ -38,6 +44,7 @@ def begin(context: CommandContext, noun: str, tx_id: str | None) -> tuple[str, i
     sent_id = context.bank.make_tx_id() if tx_id is None else tx_id
     context.printer.detail(f"{noun} id {sent_id}")
     with before_sending(noun, tx_id):
+        # A new id cannot be recorded yet, so no read is needed.
         return sent_id, 0 if tx_id is None else context.last_index()
 
 
@@ -77,12 +84,12 @@ def id_conflict(error: IdConflict, noun: str) -> CommandFailed:
 
 def refused_before(failure: Failure, what: str, time_ns: int, why: str = "") -> CommandFailed:
     """Return the failure for an id whose refusal was recorded before this command."""
-    moment = to_the_millisecond(time_ns)
+    refused_at = to_the_millisecond(time_ns)
     return CommandFailed(
         attrs.evolve(
             failure,
-            message=f"{what} on {moment}{why}",
+            message=f"{what} on {refused_at}{why}",
             hint="nothing was checked or moved now; use a new id to try again",
-            metadata={**failure.metadata, "time": moment, "repeated": "true"},
+            metadata={**failure.metadata, "time": refused_at, "repeated": "true"},
         )
     )

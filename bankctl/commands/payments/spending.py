@@ -22,6 +22,7 @@ from bankd.types import Currency
 
 
 def spend(context: CommandContext, *, tx_id: str | None, **values: Any) -> Exit:
+    """Pay one account from several sources. Each gives what it has available, until the amount is reached."""
     arguments = read_payment(context, "spend", tx_id, **values)
 
     def send(sent_id: str) -> Transaction:
@@ -42,6 +43,7 @@ def waterfall(
     label: Mapping[str, str],
     **rest: Any,
 ) -> Exit:
+    """Pay several accounts from one source. Each takes what fits below its ceiling, and the rest goes to the next."""
     if not to:
         raise usage("waterfall needs the accounts that are paid", "give --to for each account, in the order of payment")
     warn_of_value_dates(context.printer, [rest["value_date"]])
@@ -63,7 +65,10 @@ def waterfall(
 def with_caps(
     accounts: Sequence[str], flag: str, typed_caps: Sequence[str], currency: Currency, command: str
 ) -> list[str | AtMost]:
-    """Return the accounts of `flag`, with the caps of --at-most. Raises CommandFailed (usage)."""
+    """Return `accounts`, with each one that --at-most caps wrapped in `AtMost`. Raises CommandFailed (usage).
+
+    `typed_caps` has texts such as "ann:promo=6.00". `flag` is "--from" or "--to", for error messages.
+    """
     capped: dict[str, AtMost] = {}
     see = f"see bankctl {command} --help"
     for typed in typed_caps:
@@ -79,14 +84,15 @@ def with_caps(
 
 
 def reserve(context: CommandContext, *, tx_id: str | None, expires_in: timedelta | str, **values: Any) -> Exit:
+    """Choose the money as `spend` does, but place a hold on each source instead of paying."""
     arguments = read_payment(context, "hold reserve", tx_id, **values)
     lifetime = expires_in if isinstance(expires_in, timedelta) else NEVER
 
     def send(sent_id: str) -> Transaction:
-        done = context.bank.reserve(**arguments, expires_in=lifetime, tx_id=sent_id, timeout_s=context.left_s())
-        if done.repeated:
-            warn_if_ended(context, next(leg for leg in done.legs if leg.held))
-        return done
+        transaction = context.bank.reserve(**arguments, expires_in=lifetime, tx_id=sent_id, timeout_s=context.left_s())
+        if transaction.repeated:  # The id was recorded before, so its holds may have ended since.
+            warn_if_ended(context, next(leg for leg in transaction.legs if leg.held))
+        return transaction
 
     return send_transaction(context, tx_id, send)
 
@@ -103,7 +109,7 @@ def read_payment(
     amount: str,
     currency: str | None,
     label: Mapping[str, str],
-    **notes: Any,
+    **metadata: Any,
 ) -> dict[str, Any]:
     """Return the arguments that the client's `spend` and `reserve` share. Raises CommandFailed or BankError."""
     if bool(from_) == bool(prefix):
@@ -111,7 +117,7 @@ def read_payment(
         raise usage(f"{command} {wrong}", "give --from for each account, or --prefix for all whose id begins with it")
     if prefix and prefix[-1].isalnum():
         context.printer.warn(f"--prefix {prefix} does not end with a separator, so it also selects {prefix}x:paid")
-    warn_of_value_dates(context.printer, [notes["value_date"]])
+    warn_of_value_dates(context.printer, [metadata["value_date"]])
     currencies = Currencies(context)
     with before_sending("transaction", tx_id):
         if currency:
@@ -125,13 +131,14 @@ def read_payment(
         "amount": read_amount("AMOUNT", amount, parse_amount, unit, command=command),
         "currency": unit.code,
         "labels": label,
-        **notes,
+        **metadata,
     }
 
 
 def settle(
     context: CommandContext, *, reservation: str, amount: str, tx_id: str | None, label: Mapping[str, str], **rest: Any
 ) -> Exit:
+    """Capture `amount` from the holds of a `hold reserve`, in their order, and release the rest."""
     warn_of_value_dates(context.printer, [rest["value_date"]])
     with before_sending("transaction", tx_id):
         found = context.bank.get_transaction(reservation, timeout_s=context.left_s())
@@ -140,24 +147,24 @@ def settle(
         raise CommandFailed(
             Failure(Exit.NOT_FOUND, Code.NOT_FOUND, "HOLD_NOT_FOUND", message, hint, metadata={"hold": reservation})
         )
-    first = next((leg for leg in found.legs if leg.held), found.legs[0])
-    currency = Currency(first.currency, first.exponent)
+    first_hold = next((leg for leg in found.legs if leg.held), found.legs[0])
+    currency = Currency(first_hold.currency, first_hold.exponent)
     minor_units = read_amount("AMOUNT", amount, parse_money, currency, command="hold settle")
 
     def send(sent_id: str) -> Transaction:
         try:
-            done = context.bank.settle(
+            transaction = context.bank.settle(
                 reservation, minor_units, tx_id=sent_id, labels=label, timeout_s=context.left_s(), **rest
             )
         except InvalidArgument as error:
             if error.reason != "MORE_THAN_RESERVED":
                 raise
-            reserved = money_of(first, int(error.metadata["reserved"]))
-            message = f"{reservation} reserved {reserved}, which is less than {money_of(first, minor_units)}"
+            reserved = money_of(first_hold, int(error.metadata["reserved"]))
+            message = f"{reservation} reserved {reserved}, which is less than {money_of(first_hold, minor_units)}"
             hint = "nothing was sent; to take the rest from the same accounts, add --beyond-hold"
             raise CommandFailed(
                 Failure(Exit.USAGE, error.code, error.reason, message, hint, metadata=error.metadata)
             ) from None
-        return as_recorded(context, done) or done
+        return as_recorded(context, transaction) or transaction
 
     return send_transaction(context, tx_id, send)

@@ -1,4 +1,9 @@
-"""`submit`, `account update`, `account close` and `period list`; how one transaction is sent and printed."""
+"""Send and print one transaction. Also the commands `submit`, `account update`, `account close` and `period list`.
+
+A transaction is a list of "legs", such as transfers or changes of settings, that take effect atomically. Other commands
+share `send_transaction`. A result is "repeated" if its id was recorded before this command, so that nothing changed
+now.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -10,9 +15,17 @@ import attrs
 from bankctl.commands.payments.legs import MadeLeg, TypedLeg, make_legs, parse_legs
 from bankctl.commands.payments.sending import before_sending, begin, id_conflict, refused_before, send_again, was_sent
 from bankctl.errors import CommandFailed, failure_of, how_to_extend, usage
-from bankctl.ledger.causes import LOOK_S, cause, ended_sources, find_background, held_back
+from bankctl.ledger.causes import LOOK_S, cause, expired_source_notes, find_background, unusable_funds_notes
 from bankctl.ledger.outcomes import STATUS, WORDS, action, named_values, optional_columns, outcome, row_of
-from bankctl.ledger.rows import AMOUNT, OF_CARDS, OF_SPENDING, OF_WATERFALLS, OTHER_KINDS, batch_of, leg_columns
+from bankctl.ledger.rows import (
+    AMOUNT,
+    CARD_COLUMNS,
+    OTHER_KINDS,
+    SPENDING_COLUMNS,
+    WATERFALL_COLUMNS,
+    batch_of,
+    leg_columns,
+)
 from bankctl.parsing.slips import warn_of_value_dates
 from bankctl.printing.columns import (
     EXACT_TEXT,
@@ -52,7 +65,7 @@ HEAD: Final = (
     REPEATED,
     *SHARED,
 )
-OF_ONE_LEG: Final = (Column("reverses", EXACT_TEXT, aside=True), Column("reversed", MONEY, aside=True))
+REFUND_COLUMNS: Final = (Column("reverses", EXACT_TEXT, aside=True), Column("reversed", MONEY, aside=True))
 LEG_COLUMNS: Final = (
     Column("tx_id", EXACT_TEXT, "TX ID"),
     Column("status", STATUS),
@@ -70,7 +83,7 @@ LEG_COLUMNS: Final = (
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
 )
-LEGS: Final = (*LEG_COLUMNS, *OF_SPENDING, *OF_WATERFALLS, *OF_CARDS)
+LEGS: Final = (*LEG_COLUMNS, *SPENDING_COLUMNS, *WATERFALL_COLUMNS, *CARD_COLUMNS)
 PERIODS: Final = (Column("last_day", WORD), Column("time", TIME, "CLOSED"), Column("index", INT))
 
 
@@ -89,7 +102,7 @@ def submit(
     typed = parse_legs(leg)
     warn_of_value_dates(context.printer, [value_date, *(one.values["value_date"] for one in typed)])
     with before_sending("transaction", tx_id):
-        made = make_legs(context, "submit", typed, tx_id)
+        built_legs = make_legs(context, "submit", typed, tx_id)
     irreversible = [
         f"Leg {number} cannot be undone: {text}"
         for number, (text, one) in enumerate(zip(leg, typed, strict=True), 1)
@@ -98,7 +111,7 @@ def submit(
     if irreversible and wants_confirmation(context, confirm=confirm, yes=yes):
         ask_user(context, *irreversible)
     shared = {"memo": memo, "reference": reference, "value_date": value_date, "labels": label}
-    return send_transaction(context, tx_id, lambda sent_id: try_legs(context, made, sent_id, **shared))
+    return send_transaction(context, tx_id, lambda sent_id: try_legs(context, built_legs, sent_id, **shared))
 
 
 def update_account(context: CommandContext, *, tx_id: str | None, memo: str, **values: object) -> Exit:
@@ -132,85 +145,102 @@ def send_legs(
     context: CommandContext, command: str, typed: Sequence[TypedLeg], tx_id: str | None, **shared: Any
 ) -> Exit:
     with before_sending("transaction", tx_id):
-        made = make_legs(context, command, typed, tx_id)
-    return send_transaction(context, tx_id, lambda sent_id: try_legs(context, made, sent_id, **shared))
+        built_legs = make_legs(context, command, typed, tx_id)
+    return send_transaction(context, tx_id, lambda sent_id: try_legs(context, built_legs, sent_id, **shared))
 
 
-def try_legs(context: CommandContext, made: Sequence[MadeLeg], tx_id: str, **shared: Any) -> Transaction:
+def try_legs(context: CommandContext, built_legs: Sequence[MadeLeg], tx_id: str, **shared: Any) -> Transaction:
     """Submit the legs, and complete the response with the currencies and hold amounts that it omits."""
-    done = context.bank.try_submit([leg for leg, _ in made], tx_id=tx_id, timeout_s=context.left_s(), **shared)
-    if done.ok and any(leg.hold for leg in done.legs) and (recorded := as_recorded(context, done)):
+    transaction = context.bank.try_submit(
+        [leg for leg, _ in built_legs], tx_id=tx_id, timeout_s=context.left_s(), **shared
+    )
+    if transaction.ok and any(leg.hold for leg in transaction.legs) and (recorded := as_recorded(context, transaction)):
         return recorded
     # The answer has only currencies that the legs name and the bank knows. An update or a check names none.
     legs = [
         leg if currency is None else attrs.evolve(leg, currency=currency.code, exponent=currency.exponent)
-        for leg, (_, currency) in zip(done.legs, made, strict=True)
+        for leg, (_, currency) in zip(transaction.legs, built_legs, strict=True)
     ]
-    return attrs.evolve(done, legs=tuple(legs))
+    return attrs.evolve(transaction, legs=tuple(legs))
 
 
-def as_recorded(context: CommandContext, done: Transaction) -> Transaction | None:
+def as_recorded(context: CommandContext, transaction: Transaction) -> Transaction | None:
     """Read a transaction again, since only the record says what is released and still held. Return None on failure."""
     with suppress(BankError, CommandFailed):
-        return context.bank.get_transaction(done.tx_id, at_least=done.index, timeout_s=context.at_most_s(LOOK_S))
+        return context.bank.get_transaction(
+            transaction.tx_id, at_least=transaction.index, timeout_s=context.at_most_s(LOOK_S)
+        )
     return None
 
 
 def send_transaction(
-    context: CommandContext, tx_id: str | None, send: Callable[[str], Transaction], *, go_on: str = ""
+    context: CommandContext, tx_id: str | None, send: Callable[[str], Transaction], *, resume_hint: str = ""
 ) -> Exit:
     """Send one transaction, and print its outcome.
 
-    `tx_id` is the id that the user gave it. A command without --tx-id says in `go_on` what to do if no answer comes.
+    `tx_id` is the user's id, or None to generate one. `send` makes the call with the chosen id. A command without
+    --tx-id says in `resume_hint` what to do if no answer comes.
     """
     sent_id, last_index = begin(context, "transaction", tx_id)
     stopwatch = Stopwatch()
     with context.writing(
-        f"transaction {sent_id}", go_on=go_on or send_again(sent_id), metadata={"client_tx_id": sent_id}
+        f"transaction {sent_id}", resume_hint=resume_hint or send_again(sent_id), metadata={"client_tx_id": sent_id}
     ):
         try:
-            done = send(sent_id)
-            if done.error is not None and done.reason is None:
-                raise done.error
+            transaction = send(sent_id)
+            if (
+                transaction.error is not None and transaction.reason is None
+            ):  # a failure of the call, and not a refusal by the ledger
+                raise transaction.error
         except IdConflict as error:
             raise id_conflict(error, "transaction") from None
         except TransferRefused as error:
+            # Some client calls raise a refusal instead of returning it. Read the record, whose legs explain the cause.
             recorded = was_sent(error) and context.bank.get_transaction(sent_id, timeout_s=context.left_s())
             if not recorded:
                 raise
-            done = attrs.evolve(recorded, error=error)
-    is_repeated = done.index <= last_index
-    if not done.ok:
-        raise refusal(context, done, is_repeated=is_repeated)
+            transaction = attrs.evolve(recorded, error=error)
+    is_repeated = transaction.index <= last_index
+    if not transaction.ok:
+        raise refusal(context, transaction, is_repeated=is_repeated)
     when = context.printer.details(str(stopwatch))
     if is_repeated:
-        when = (f"made on {to_the_millisecond(done.time_ns)}, nothing changed now",)
-    context.conclude(listing_of(context, done, *when, is_repeated=is_repeated))
+        when = (f"made on {to_the_millisecond(transaction.time_ns)}, nothing changed now",)
+    context.conclude(listing_of(context, transaction, *when, is_repeated=is_repeated))
     return Exit.OK
 
 
-def refusal(context: CommandContext, done: Transaction, *, is_repeated: bool) -> CommandFailed:
+def refusal(context: CommandContext, transaction: Transaction, *, is_repeated: bool) -> CommandFailed:
     """Return the failure for a transaction that the ledger refused, now or when it first saw the id."""
-    assert done.error is not None, "only a transaction that took effect has no error"
-    leg = done.legs[max(done.leg, 1) - 1]
-    known = find_background(context, leg)
-    which = f"leg {done.leg} of {len(done.legs)} ({' '.join(action(leg).split())}): " if len(done.legs) > 1 else ""
-    why = cause(leg, known=known) or "a balance would not fit in 64 bits"
+    assert transaction.error is not None, "only a transaction that took effect has no error"
+    # `leg` is the number of the refused leg, from 1 on. If it is 0, take the first leg.
+    leg = transaction.legs[max(transaction.leg, 1) - 1]
+    background = find_background(context, leg)
+    which = (
+        f"leg {transaction.leg} of {len(transaction.legs)} ({' '.join(action(leg).split())}): "
+        if len(transaction.legs) > 1
+        else ""
+    )
+    why = cause(leg, known=background) or "a balance would not fit in 64 bits"
     failure = attrs.evolve(
-        failure_of(done.error),
+        failure_of(transaction.error),
         exit=Exit.REFUSED,
-        message="; ".join([f"{which}{why}", *ended_sources(context, done), *held_back(done)]),
-        hint=f"nothing was changed; transaction {done.tx_id} is recorded as refused{advice(leg, known)}",
+        message="; ".join(
+            [f"{which}{why}", *expired_source_notes(context, transaction), *unusable_funds_notes(transaction)]
+        ),
+        hint=f"nothing was changed; transaction {transaction.tx_id} is recorded as refused{advice(leg, background)}",
     )
     if is_repeated:
-        return refused_before(failure, f"transaction {done.tx_id} was refused", done.time_ns, f": {failure.message}")
+        return refused_before(
+            failure, f"transaction {transaction.tx_id} was refused", transaction.time_ns, f": {failure.message}"
+        )
     return CommandFailed(failure)
 
 
-def advice(leg: Transfer, known: Background) -> str:
+def advice(leg: Transfer, background: Background) -> str:
     """Return the end of the hint for a transaction that was refused because of this leg."""
     again = ", so use a new id to try again"
-    account = known.account(leg.source)
+    account = background.account(leg.source)
     match leg.reason:
         case Reason.HOLD_NOT_OPEN:  # a new id would not help
             return f"; see: {shell_command('bankctl hold show', leg.hold)}"
@@ -234,24 +264,27 @@ def show(context: CommandContext, found: Transaction) -> Exit:
     return Exit.OK if found.ok else Exit.REFUSED
 
 
-def listing_of(context: CommandContext, done: Transaction, *when: str, is_repeated: bool = False) -> Listing:
-    """Return a transaction with its legs. As text it has a line for each, unless it has only one."""
+def listing_of(context: CommandContext, transaction: Transaction, *when: str, is_repeated: bool = False) -> Listing:
+    """Return a transaction with its legs. As text it has a line for each, unless it has only one.
+
+    `when` has texts for the end of the first line, such as the latency or the time of recording.
+    """
     head: Row = {
-        "tx_id": done.tx_id,
-        "status": done.status.name,
-        "reason": done.reason.name if done.reason and not done.ok else None,
-        "leg": done.leg or None,
-        "index": done.index,
-        "time": done.time_ns,
+        "tx_id": transaction.tx_id,
+        "status": transaction.status.name,
+        "reason": transaction.reason.name if transaction.reason and not transaction.ok else None,
+        "leg": transaction.leg or None,
+        "index": transaction.index,
+        "time": transaction.time_ns,
         "repeated": is_repeated or None,
-        "memo": done.memo or None,
-        "reference": done.reference or None,
-        "value_date": done.value_date.isoformat() if done.value_date else None,
-        "labels": tuple(done.labels.items()) or None,
-        "caller": done.caller or None,
+        "memo": transaction.memo or None,
+        "reference": transaction.reference or None,
+        "value_date": transaction.value_date.isoformat() if transaction.value_date else None,
+        "labels": tuple(transaction.labels.items()) or None,
+        "caller": transaction.caller or None,
     }
-    if not done.legs[0].legs:  # `legs` is 0 in the row of a transaction with a single leg.
-        [leg] = done.legs
+    if not transaction.legs[0].legs:  # `legs` is 0 in the row of a transaction with a single leg.
+        [leg] = transaction.legs
         what = action(leg)
         words = outcome(leg, known=find_background(context, leg))
         lines = [""]
@@ -262,15 +295,22 @@ def listing_of(context: CommandContext, done: Transaction, *when: str, is_repeat
                 "To see which rows are paid, send the file with the same flags and --dry-run."
             ]
     else:
-        hidden = done.legs[0].legs - len(done.legs)
-        what = f"transaction of {len(done.legs) + hidden} legs" + (f", {hidden} between others" if hidden else "")
-        words = refused_words(done.reason) if done.reason and not done.ok else WORDS[done.status]
-        lines = [line_of(context, leg, head) for leg in done.legs]
-    index = context.printer.details(f"index {done.index}")
-    text = "   ".join([what, words, *index, f"id {done.tx_id}", *named_values(SHARED, head), *when])
+        # A caller that may read only some accounts does not get the legs between other accounts.
+        hidden = transaction.legs[0].legs - len(transaction.legs)
+        what = f"transaction of {len(transaction.legs) + hidden} legs" + (
+            f", {hidden} between others" if hidden else ""
+        )
+        words = (
+            refused_words(transaction.reason)
+            if transaction.reason and not transaction.ok
+            else WORDS[transaction.status]
+        )
+        lines = [line_of(context, leg, head) for leg in transaction.legs]
+    index = context.printer.details(f"index {transaction.index}")
+    text = "   ".join([what, words, *index, f"id {transaction.tx_id}", *named_values(SHARED, head), *when])
     rows = [
         {**row_of(leg), "repeated": is_repeated or None, "line": line}
-        for leg, line in zip(done.legs, lines, strict=True)
+        for leg, line in zip(transaction.legs, lines, strict=True)
     ]
     return Listing("legs", LEGS, rows, lambda row: str(row["line"]), Record(HEAD, head, text), is_wide=True)
 
@@ -281,4 +321,4 @@ def line_of(context: CommandContext, leg: Transfer, head: Row) -> str:
     has_cause = leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)
     refused = [outcome(leg, known=find_background(context, leg))] if has_cause else []
     number = f"{leg.leg:>{len(str(leg.legs)) + 2}}"
-    return "   ".join([f"{number}  {action(leg)}", *refused, *named_values((*SHARED, *OF_ONE_LEG), own)])
+    return "   ".join([f"{number}  {action(leg)}", *refused, *named_values((*SHARED, *REFUND_COLUMNS), own)])

@@ -1,6 +1,9 @@
 """`transfer` and `status`: send one transfer, or look up its outcome.
 
 `status` also takes the id of a transaction, and then leaves the rest to `transactions`.
+
+The hold commands and `reverse` share `send_once`. A result is "repeated" if its id was recorded before this command, so
+that nothing moved now. A `Background` has what was looked up to explain a refusal, such as account settings.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,11 +23,11 @@ from bankctl.ledger.outcomes import STATUS, action, named_values, optional_colum
 from bankctl.ledger.rows import (
     AMOUNT,
     BATCH_ID,
+    CARD_COLUMNS,
     CONTINUES,
     EXCEEDED,
-    OF_CARDS,
-    OF_HOLDS,
-    OF_WATERFALLS,
+    HOLD_COLUMNS,
+    WATERFALL_COLUMNS,
     leg_columns,
     money_of,
 )
@@ -66,13 +69,14 @@ COLUMNS: Final = (
     *optional_columns(TEXT, later=True),
     *leg_columns(TEXT),
     Column("kind", WORD, rare=True),  # "empty" if it found nothing to move, or one of the kinds of holds
-    *OF_HOLDS,
+    *HOLD_COLUMNS,
     EXCEEDED,
     CONTINUES,
-    *OF_WATERFALLS,
-    *OF_CARDS,
+    *WATERFALL_COLUMNS,
+    *CARD_COLUMNS,
 )
-DONE: Final = {
+# The verb for a repeated result, as in "paid on 2026-11-30..., nothing moved now".
+PAST_TENSE: Final = {
     LegKind.TRANSFER: "paid",
     LegKind.HOLD: "made",
     LegKind.EXTEND: "extended",
@@ -156,22 +160,22 @@ def send_once(
     """Send one transfer, or one leg of another kind, and print its outcome. `tx_id`: the id that the user gave it."""
     sent_id, last_index = begin(context, kind, tx_id)
     stopwatch = Stopwatch()
-    with context.writing(f"{kind} {sent_id}", go_on=send_again(sent_id), metadata={"client_tx_id": sent_id}):
-        done = send(sent_id)
-        if isinstance(done.error, IdConflict):
-            raise id_conflict(done.error, kind)
-        if done.error is not None and not isinstance(done.error, TransferRefused):
-            raise done.error
-    is_repeated = done.index <= last_index
-    if done.error is not None:
-        raise refusal(context, done, done.error, is_repeated=is_repeated)
+    with context.writing(f"{kind} {sent_id}", resume_hint=send_again(sent_id), metadata={"client_tx_id": sent_id}):
+        result = send(sent_id)
+        if isinstance(result.error, IdConflict):
+            raise id_conflict(result.error, kind)
+        if result.error is not None and not isinstance(result.error, TransferRefused):
+            raise result.error
+    is_repeated = result.index <= last_index
+    if result.error is not None:
+        raise refusal(context, result, result.error, is_repeated=is_repeated)
     when = context.printer.details(str(stopwatch))
     if is_repeated:
-        when = (f"{DONE[kind]} on {to_the_millisecond(done.time_ns)}, nothing moved now",)
+        when = (f"{PAST_TENSE[kind]} on {to_the_millisecond(result.time_ns)}, nothing moved now",)
         if kind is LegKind.HOLD:
-            warn_if_ended(context, done)
-    text = "   ".join([text_of(context, done), *when])
-    context.conclude(Record(COLUMNS, {**row_of(done), "repeated": is_repeated or None}, text))
+            warn_if_ended(context, result)
+    text = "   ".join([text_of(context, result), *when])
+    context.conclude(Record(COLUMNS, {**row_of(result), "repeated": is_repeated or None}, text))
     return Exit.OK
 
 
@@ -183,35 +187,44 @@ def warn_if_ended(context: CommandContext, placed: Transfer) -> None:
             context.printer.warn(f"hold {placed.tx_id} {hold_fate(hold)}; to reserve money now, use a new id")
 
 
-def refusal(context: CommandContext, done: Transfer, error: BankError, *, is_repeated: bool) -> CommandFailed:
+def refusal(context: CommandContext, result: Transfer, error: BankError, *, is_repeated: bool) -> CommandFailed:
     """Return the failure for a transfer that the ledger refused, now or when it first saw the id."""
-    missing = find_missing(context, [done]).get(done.tx_id, ())
-    known = find_background(context, done)
-    failure = failure_of(error, done.exponent, done.kind)
+    missing = find_missing(context, [result]).get(result.tx_id, ())
+    background = find_background(context, result)
+    failure = failure_of(error, result.exponent, result.kind)
     if missing:
         metadata = {**failure.metadata, "missing": ",".join(missing)}
         failure = attrs.evolve(failure, message=f"no such account: {', '.join(missing)}", metadata=metadata)
-    elif done.reason is Reason.INSUFFICIENT_FUNDS:
-        failure = attrs.evolve(failure, message=cause(done) if done.available is None else lack_of_funds(done, known))
-    elif done.reason and done.reason > Reason.INVALID_REVERSAL:
-        failure = attrs.evolve(failure, message=cause(done, known=known))
+    elif result.reason is Reason.INSUFFICIENT_FUNDS:
+        failure = attrs.evolve(
+            failure, message=cause(result) if result.available is None else lack_of_funds(result, background)
+        )
+    # Reasons are numbered. Those after INVALID_REVERSAL are newer ones, such as a frozen account.
+    elif result.reason and result.reason > Reason.INVALID_REVERSAL:
+        failure = attrs.evolve(failure, message=cause(result, known=background))
     if is_repeated:
-        return refused_before(failure, f"{done.kind} {done.tx_id} was {outcome(done, missing, known)}", done.time_ns)
+        return refused_before(
+            failure, f"{result.kind} {result.tx_id} was {outcome(result, missing, background)}", result.time_ns
+        )
     return CommandFailed(failure)
 
 
-def lack_of_funds(done: Transfer, known: Background) -> str:
-    assert isinstance(done.error, InsufficientFunds), f"{done.error!r} is no lack of funds"
-    has, needed = money_of(done, done.error.available), money_of(done, done.error.needed)
-    up_to = "up to " if "needed_is_max" in done.error.metadata else ""
-    source = known.account(done.source)
+def lack_of_funds(result: Transfer, background: Background) -> str:
+    """Return the message for insufficient funds, as in "ann has 5.00, 12.50 needed; 20.00 is held"."""
+    assert isinstance(result.error, InsufficientFunds), f"{result.error!r} is no lack of funds"
+    has, needed = money_of(result, result.error.available), money_of(result, result.error.needed)
+    up_to = "up to " if "needed_is_max" in result.error.metadata else ""
+    source = background.account(result.source)
     held = f"; {money_of(source, source.held)} is held" if source and source.held else ""
-    beyond = " beyond the hold" if done.beyond else ""
-    return f"{done.source} has {has}{beside_balance(source)}, {up_to}{needed} needed{beyond}{held}{overdraft(done)}"
+    beyond = " beyond the hold" if result.beyond else ""
+    return f"{result.source} has {has}{beside_balance(source)}, {up_to}{needed} needed{beyond}{held}{overdraft(result)}"
 
 
 def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
+    """Print the recorded outcome of an id. The exit code says whether it was committed, refused or not found."""
     found = find(context, tx_id, read)
+    # `status batch-id:NAME` asks for the marker of a batch. Try again with the name normalized and prefixed, as `batch
+    # --batch-id` records it.
     if found is None and BATCH_ID in tx_id:
         id_prefix, _, name = tx_id.rpartition(BATCH_ID)
         with suppress(ValueError):
@@ -240,9 +253,11 @@ def not_recorded(tx_id: str, hint: str, read: ReadMode = LINEARIZABLE) -> Comman
 
 
 def text_of(
-    context: CommandContext, done: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN
+    context: CommandContext, result: Transfer, missing: tuple[str, ...] = (), background: Background = NOTHING_KNOWN
 ) -> str:
-    returned = [f"reversed {money_of(done, done.reversed)} by {', '.join(done.reversals)}"] if done.reversed else []
-    index = context.printer.details(f"index {done.index}")
-    recorded = [action(done), outcome(done, missing, known), *index, f"id {done.tx_id}"]
-    return "   ".join([*recorded, *named_values(NAMED, row_of(done)), *returned])
+    returned = (
+        [f"reversed {money_of(result, result.reversed)} by {', '.join(result.reversals)}"] if result.reversed else []
+    )
+    index = context.printer.details(f"index {result.index}")
+    recorded = [action(result), outcome(result, missing, background), *index, f"id {result.tx_id}"]
+    return "   ".join([*recorded, *named_values(NAMED, row_of(result)), *returned])

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from bankctl.batch.guard import checks, recent
-from bankctl.batch.guard.lookalikes import forms
+from bankctl.batch.guard.lookalikes import id_spellings
 from bankd.base.text.times import rfc3339
 from bankd.client import NO_FLOOR, SyncBankClient, legs
 from bankd.errors import Exit
@@ -183,7 +183,7 @@ def test_old_and_refused_payments_and_those_of_the_file_itself_do_not_count():
     ],
 )
 def test_spellings_of_an_id(then, now, is_same):
-    assert (forms(now)[0] in forms(then)) is is_same
+    assert (id_spellings(now)[0] in id_spellings(then)) is is_same
 
 
 def test_file_whose_ids_lost_their_zeros_is_refused(send, bank):

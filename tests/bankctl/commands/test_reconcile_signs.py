@@ -5,7 +5,7 @@ from itertools import combinations_with_replacement
 import pytest
 
 from bankctl.commands.books.reconcile.column_signs import Evidence
-from bankctl.commands.books.reconcile.signs import Entry, Fees, settle_signs, signed_fees
+from bankctl.commands.books.reconcile.signs import Entry, Fees, resolve_signs, signed_fees
 
 
 def months(events):
@@ -19,7 +19,7 @@ def test_a_column_whose_payments_outweigh_its_corrections_is_read_rightly_or_wit
 ):
     for month in months([3, 50, -3, -50]):  # Corrections are below 0.
         entries, warnings = [Entry(1, "r", **{column: figure * written_sign}) for figure in month], []
-        settle_signs(entries, Evidence(), warnings.append)
+        resolve_signs(entries, Evidence(), warnings.append)
         is_right = [entry.amount for entry in entries] == [figure * effect for figure in month]
         has_few_corrections = sum(figure < 0 for figure in month) * 2 < len(month)
         if sum(month) > 0:
@@ -46,5 +46,5 @@ def test_the_fees_of_a_month_that_cost_money_are_read_rightly_or_with_a_warning(
 def test_minus_flag_warns_if_its_column_has_figures_but_no_minus(column, meaning, effect):
     for figures, expected in ([56, 10], [True]), ([-56, 10], []), ([0], []):
         entries, warnings = [Entry(1, "r", **{column: figure}) for figure in figures], []
-        settle_signs(entries, Evidence(minus={column: meaning}), warnings.append)
+        resolve_signs(entries, Evidence(minus={column: meaning}), warnings.append)
         assert [f"--minus {column}={meaning}" in one and effect in one for one in warnings] == expected

@@ -1,5 +1,8 @@
 """Infer the sign convention of a column of debits, credits or fees. This module does no I/O.
 
+`bankctl reconcile` needs this to compare another bank's statement with the ledger. signs.py calls `payment_signs` and
+`fee_signs`. A sign is 1 or -1, a "figure" is a number as the file has it, and a "booking" is a payment in the ledger.
+
 One bank writes an ordinary debit as 30.00, and a correction of it as -30.00. Another bank does the opposite. The sign
 of the ordinary figures is the column's "ordinary sign", and a `Reading` is one choice of that sign for every column.
 The first guess comes from the figures themselves:
@@ -43,17 +46,21 @@ Advise = Callable[[Sequence[Booking]], str | None]  # names the flags with which
 
 
 class Guess(NamedTuple):
+    """The sign convention that a column's own figures suggest, and the warning to print if it is used."""
+
     sign: int  # of the ordinary figures
     warning: str = ""
     is_doubtful: bool = False
 
 
 class Column(NamedTuple):
+    """A column of debits, credits or fees whose sign convention is to be found."""
+
     name: str
     amounts: Sequence[int]  # what each row's figure brings in, if the ordinary figures have no minus
     guess: Guess
     reference: str = ""  # the ledger's reference for the column's sum; "" if each row's own reference applies
-    has_minus: bool = False
+    has_minus: bool = False  # some figure in the column is negative
 
 
 class Payment(NamedTuple):
@@ -61,7 +68,7 @@ class Payment(NamedTuple):
 
     reference: str
     amount: int
-    unread: Sequence[object]  # its other cells
+    unread: Sequence[object]  # the cells of unused columns, one of which may be a running balance
     fee: int = 0  # Its sign is not known yet. The running balance may include the fee.
 
 
@@ -93,7 +100,8 @@ def guess_of_fees(name: str, fees: Sequence[int], amounts: Sequence[int]) -> Gue
 
     Fees on incoming payments show the convention: they are charges, unless a payout has come back with its fee.
     """
-    of_incoming, total = sum(fee for fee, amount in zip(fees, amounts, strict=True) if amount > 0), sum(fees)
+    of_incoming = sum(fee for fee, amount in zip(fees, amounts, strict=True) if amount > 0)
+    total = sum(fees)
     sign = 1 if (of_incoming or total) > 0 else -1
     charged, returned = sum(fee * sign > 0 for fee in fees), sum(fee * sign < 0 for fee in fees)
     if total and not of_incoming:
@@ -108,23 +116,28 @@ def guess_of_fees(name: str, fees: Sequence[int], amounts: Sequence[int]) -> Gue
 def payment_signs(
     columns: Sequence[Column], payments: Sequence[Payment], evidence: Evidence, warn: Warn
 ) -> tuple[Reading, Advise]:
-    """Return the sign of the ordinary debits and credits. `payments` has the same rows as each column."""
+    """Return the sign of the ordinary debits and credits. `payments` has the same rows as each column.
+
+    The second result is a function to call after the comparison. It suggests --minus flags that would match more.
+    """
     stated = {meaning: Guess(sign) for sign, meaning in MEANINGS.items()}
     guesses = [stated[evidence.minus[one.name]] if one.name in evidence.minus else one.guess for one in columns]
     scores = _Scores(columns, payments, evidence)
     possible = _possible_readings(guesses, scores)
     reading = possible[0]
     guessed = []  # the positions of the columns whose sign remains a guess
-    for place, (column, guess) in enumerate(zip(columns, guesses, strict=True)):
-        chosen = f"{column.name}s {_how_read(reading[place])}"
-        if guess.is_doubtful and _agree(possible, place):
+    for position, (column, guess) in enumerate(zip(columns, guesses, strict=True)):
+        chosen = f"{column.name}s {_how_read(reading[position])}"
+        if guess.is_doubtful and _agree(possible, position):
             warn(f"{chosen}, {BY_BALANCE}")
             continue
         if guess.warning:
-            flags = f"confirm: {_flag(column, reading[place])}; if that is wrong: {_flag(column, -reading[place])}"
-            warn(f"{guess.warning if reading[place] == guess.sign else chosen} ({flags})")
+            flags = (
+                f"confirm: {_flag(column, reading[position])}; if that is wrong: {_flag(column, -reading[position])}"
+            )
+            warn(f"{guess.warning if reading[position] == guess.sign else chosen} ({flags})")
         if column.has_minus and column.name not in evidence.minus:
-            guessed.append(place)
+            guessed.append(position)
         elif column.name in evidence.minus and not column.has_minus and any(column.amounts):
             flips = "reads all of them as corrections (if they are ordinary ones, leave the flag out)"
             effect = flips if guess.sign < 0 else "has no effect"
@@ -132,7 +145,9 @@ def payment_signs(
 
     def advise(bookings: Sequence[Booking]) -> str | None:
         best = _best(_readings(reading, guessed), partial(scores.matched_references, bookings))[0]
-        flags = " ".join(_flag(columns[place], best[place]) for place in guessed if best[place] != reading[place])
+        flags = " ".join(
+            _flag(columns[position], best[position]) for position in guessed if best[position] != reading[position]
+        )
         caution = "add it only if the file means that, and not if these payments were booked the wrong way round"
         return f"more references would match with {flags} ({caution})" if flags else None
 
@@ -144,14 +159,17 @@ def fee_signs(columns: Sequence[Column], payments: Sequence[Payment], evidence: 
     guesses = [column.guess for column in columns]
     scores = _Scores(columns, payments, evidence)
     possible = _possible_readings(guesses, scores)
-    by_balance = _best(possible, lambda one: scores.fits_balance(one, 1))
-    by_ledger = _best(possible, lambda one: scores.matched_references(evidence.bookings(), one))
-    readings = [one for one in by_ledger if one in by_balance] or possible  # If they disagree, neither decides.
-    for place, column in enumerate(columns):
-        if place in _doubtful(guesses) and _agree(readings, place):
+    by_balance = _best(possible, lambda reading: scores.fits_balance(reading, 1))
+    by_ledger = _best(possible, lambda reading: scores.matched_references(evidence.bookings(), reading))
+    readings = [
+        reading for reading in by_ledger if reading in by_balance
+    ] or possible  # If they disagree, neither decides.
+    for position, column in enumerate(columns):
+        if position in _doubtful(guesses) and _agree(readings, position):
+            # Name the first evidence that was enough to decide this column.
             sources = ((possible, BY_BALANCE), (by_balance, BY_RISING_BALANCE), (readings, BY_LEDGER))
-            source = next(words for left, words in sources if _agree(left, place))
-            warn(f"in the column {column.name}, fees {_how_read(readings[0][place])}, {source}")
+            source = next(words for remaining, words in sources if _agree(remaining, position))
+            warn(f"in the column {column.name}, fees {_how_read(readings[0][position])}, {source}")
         elif column.guess.warning:
             warn(f"{column.guess.warning} ({UNDECIDED})" if column.guess.is_doubtful else column.guess.warning)
     return readings[0]
@@ -168,12 +186,12 @@ def _possible_readings(guesses: Sequence[Guess], scores: "_Scores") -> list[Read
 
 
 def _doubtful(guesses: Sequence[Guess]) -> list[int]:
-    return [place for place, guess in enumerate(guesses) if guess.is_doubtful][:DOUBTFUL_COLUMNS_MAX]
+    return [position for position, guess in enumerate(guesses) if guess.is_doubtful][:DOUBTFUL_COLUMNS_MAX]
 
 
-def _readings(signs: Sequence[int], open_places: Sequence[int]) -> list[Reading]:
-    """Return all readings that differ from `signs` only at these places. `signs` comes first, and so wins a tie."""
-    return [*product(*[(sign, -sign) if place in open_places else (sign,) for place, sign in enumerate(signs)])]
+def _readings(signs: Sequence[int], undecided: Sequence[int]) -> list[Reading]:
+    """Return all readings that differ from `signs` only at `undecided`. `signs` comes first, and so wins a tie."""
+    return [*product(*[(sign, -sign) if position in undecided else (sign,) for position, sign in enumerate(signs)])]
 
 
 def _how_read(sign: int) -> str:
@@ -185,14 +203,16 @@ def _flag(column: Column, sign: int) -> str:
 
 
 def _best(readings: list[Reading], score_of: Callable[[Reading], int]) -> list[Reading]:
+    """Return all readings with the highest score, in their original order."""
     if len(readings) == 1:  # Most files leave no doubt, and need not be gone through again.
         return readings
     scores = [score_of(reading) for reading in readings]
     return [reading for reading, score in zip(readings, scores, strict=True) if score == max(scores)]
 
 
-def _agree(readings: Sequence[Reading], place: int) -> bool:
-    return len({reading[place] for reading in readings}) == 1
+def _agree(readings: Sequence[Reading], position: int) -> bool:
+    """Return whether all readings give the column at `position` the same sign."""
+    return len({reading[position] for reading in readings}) == 1
 
 
 @attrs.frozen
@@ -204,7 +224,10 @@ class _Scores:
     _evidence: Evidence
 
     def fits_balance(self, reading: Reading, balance_sign: int) -> bool:
-        """Whether some column changes by the amount of each row, with the oldest row first or last."""
+        """Whether some column changes by the amount of each row, with the oldest row first or last.
+
+        `balance_sign` is 1 for a balance that rises when money comes in, and -1 for one that falls.
+        """
         for balances, sums in product(self._figure_columns, self._running_sums(reading)):
             # In a running balance, every row implies the same opening balance.
             opening_balances = {balance_sign * balance - sums[row] for row, balance in balances.items()}

@@ -1,5 +1,9 @@
 """`reconcile`: compare the file of a bank or a processor with one account in one period.
 
+`FileReader` parses the file, and `bankd.books.reconcile` matches its rows with the account's payments ("bookings") by
+their references. An "item" is one reference with its rows and bookings. It is "open" if the two sides leave a
+difference to resolve, and the command then exits with UNHEALTHY.
+
 All amounts are shown with the signs of the file.
 """
 
@@ -110,6 +114,7 @@ def reconcile(
     reader = FileReader(currency, skip_other_currencies, fees, (), evidence, codes)
 
     def rows(booked: Collection[str]) -> list[tuple[str, int, int]]:
+        """Parse the file. `books.reconcile` calls this with the ledger's references, which help to classify rows."""
         progress.hide()  # Reading the file may print warnings.
         reader.booked = booked
         return [(row.reference, row.amount, row.line) for row in read_rows(context, file, source, flags, reader)]
@@ -183,6 +188,7 @@ def read_rows(
 def warn_of_signs(
     context: CommandContext, account: str, result: Reconciliation, reader: FileReader, *, is_assumed: bool
 ) -> None:
+    """Warn if the direction of the amounts was inferred without --signs, or if --minus would match more rows."""
     if is_assumed:
         context.printer.warn(assumed_signs(account, result))
     if result.open and (advice := reader.advise_on_signs([one for item in result.items for one in item.bookings])):

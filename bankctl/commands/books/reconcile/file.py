@@ -2,6 +2,10 @@
 
 Reconciling moves no money, so this reader accepts files that `batch` refuses. No row is dropped silently: each is
 compared, reported as an error, or left out with a warning.
+
+`FileReader.read` works in four steps. It finds the cells of each row (rows.py), and leaves out "notices", such as
+titles and balances (notices.py). It parses each other row into an `Entry`, with its numbers as they are written. It
+then gives every amount its sign (signs.py). Finally it removes the total rows, and adds the fees as rows of their own.
 """
 
 import re
@@ -24,7 +28,7 @@ from bankctl.commands.books.reconcile.notices import (
     Notices,
     Reason,
     balance_labels,
-    is_sentence,
+    is_prose,
     line_list,
     may_be_total,
 )
@@ -34,7 +38,7 @@ from bankctl.commands.books.reconcile.signs import (
     Entry,
     Fees,
     has_unsigned_fees,
-    settle_signs,
+    resolve_signs,
     side_of,
     signed_fees,
     with_leading_minus,
@@ -70,10 +74,11 @@ class FileReader:
     skips_other_currencies: bool
     fees: Fees
     booked: Collection[str]  # the references in the ledger
-    evidence: Evidence = attrs.Factory(Evidence)
+    evidence: Evidence = attrs.Factory(Evidence)  # what can decide the sign convention of a column
     codes: Collection[str] = ()  # of all currencies of the bank
     warnings: list[str] = attrs.Factory(list)
-    advise_on_signs: Advise = attrs.field(init=False)  # `read` sets it
+    # Set by `read`; suggests --minus flags that would match more rows.
+    advise_on_signs: Advise = attrs.field(init=False)
     _left_out: LeftOut = attrs.Factory(LeftOut)
 
     def read(self, source: Source) -> list[FileRow]:
@@ -87,8 +92,8 @@ class FileReader:
         layout = layout_with(self.fees)
         has_cents = source.has_decimals and self.currency.exponent > 0
         rows = CsvRows(table, layout, has_cents=has_cents) if source.is_csv else JsonRows(table, layout)
-        if wrong := find_wrong_columns(rows.names, source.naming.ignored, self.fees):
-            raise BatchInvalid([Fault(1, wrong)])
+        if problem := find_wrong_columns(rows.names, source.naming.ignored, self.fees):
+            raise BatchInvalid([Fault(1, problem)])
         if isinstance(rows, CsvRows) and (lines := rows.repaired_lines):
             self.warnings.append(f"quotes inside a cell are not doubled in {line_list(lines)}, and are read as text")
         notices = Notices((*MONEY, *self.fees.columns), self.currency.code, self.booked)
@@ -100,8 +105,8 @@ class FileReader:
         is_unsigned = not any(entry.amount < 0 or entry.debit or entry.marked for entry in entries)
         has_directions = any(entry.direction for entry in entries)
         if is_unsigned and not has_directions:
-            self._point_to_directions(rows)
-        self.advise_on_signs = settle_signs(entries, evidence, self.warnings.append)
+            self._warn_of_direction_column(rows)
+        self.advise_on_signs = resolve_signs(entries, evidence, self.warnings.append)
         # If the signs come from a direction column, the file's total may be unsigned, and cannot be checked.
         entries = self._without_totals(entries, is_checked=not skipped and not (is_unsigned and has_directions))
         self.warnings += [*self._left_out.warnings(), *dict.fromkeys(rows.warnings)]
@@ -111,9 +116,9 @@ class FileReader:
         payments = [FileRow(entry.line, entry.reference, entry.amount) for entry in entries if not entry.is_only_fee]
         if not payments:
             self.warnings.append("the file has no payments to compare")
-        self._point_to_total(payments)
+        self._warn_of_possible_total(payments)
         if has_unsigned_fees(entries) and not any(entry.fee_direction for entry in entries):
-            self._point_to_fee_directions(rows, has_directions=has_directions)
+            self._warn_of_fee_direction_column(rows, has_directions=has_directions)
         fees = signed_fees(entries, self.fees, evidence, self.warnings.append)
         return payments + [FileRow(line, self.fees.reference, amount) for line, amount in fees]
 
@@ -137,7 +142,7 @@ class FileReader:
         reading = Reading(source.is_csv, is_exact=False)
         entries: list[Entry] = []
         faults: list[Fault] = []
-        short: list[int] = []
+        short: list[int] = []  # the lines with fewer cells than the header
         skipped = 0
         suspect: Row | None = None  # the first row that has no amount, and is not just a line of prose
         for row in rows:
@@ -145,10 +150,10 @@ class FileReader:
                 faults.append(row)
             elif reason := notices.reason(row):
                 self._left_out.add(reason, row.line, " ".join(row.texts))
-                if reason is Reason.NO_AMOUNT and not (source.is_csv and is_sentence(row)):
+                if reason is Reason.NO_AMOUNT and not (source.is_csv and is_prose(row)):
                     suspect = suspect or row
-            elif wrong := source.cell_faults.get(row.line) or row.misfit:
-                faults.append(Fault(row.line, wrong))
+            elif problem := source.cell_faults.get(row.line) or row.misfit:
+                faults.append(Fault(row.line, problem))
             else:
                 try:
                     if self._is_skipped(row):
@@ -185,7 +190,8 @@ class FileReader:
 
     def _entry(self, row: Row, source: Source, reading: Reading, amounts: Amounts) -> Entry:
         """Parse one row of the file. Raises ValueError if a cell is not what its column says."""
-        cells, reference = row.cells, reference_of(row.cells, reading)
+        cells = row.cells
+        reference = reference_of(row.cells, reading)
         if reference not in self.booked and balance_labels(row, reference):
             self.warnings.append(f"line {row.line} is read as a payment, but may be a balance (if so, do not book it)")
         is_total = TOTAL.fullmatch(reference) is not None and reference not in self.booked
@@ -238,7 +244,7 @@ class FileReader:
             for entry in directed:
                 entry.direction = ""
 
-    def _point_to_directions(self, rows: CsvRows | JsonRows) -> None:
+    def _warn_of_direction_column(self, rows: CsvRows | JsonRows) -> None:
         """Warn of an unread column that may hold the directions.
 
         It is not read automatically, because "debit" and "credit" may also be kinds of cards.
@@ -249,7 +255,7 @@ class FileReader:
                 self.warnings.append(f"no amount has a minus, but a column says {word!r} ({advice})")
                 return
 
-    def _point_to_fee_directions(self, rows: CsvRows | JsonRows, *, has_directions: bool) -> None:
+    def _warn_of_fee_direction_column(self, rows: CsvRows | JsonRows, *, has_directions: bool) -> None:
         """Warn of an unread column that may hold the fees' directions. Without it, a refunded fee counts as charged."""
         columns_read = 1 if has_directions else 0
         if len(direction_columns(rows)) > columns_read:
@@ -263,7 +269,8 @@ class FileReader:
         previous total.
         """
         kept = [entry for entry in entries if not entry.is_total]
-        grand_total, subtotal = sum(entry.amount for entry in kept), 0
+        grand_total = sum(entry.amount for entry in kept)
+        subtotal = 0
         for entry in entries:
             if not entry.is_total:
                 subtotal += entry.amount
@@ -284,7 +291,7 @@ class FileReader:
                 return kept[:-1]
         return kept
 
-    def _point_to_total(self, payments: Sequence[FileRow]) -> None:
+    def _warn_of_possible_total(self, payments: Sequence[FileRow]) -> None:
         """Warn of a row that equals the sum of the others, and so may be a total in an unknown language.
 
         The row is still compared, because it could be a payment.
@@ -300,17 +307,18 @@ class FileReader:
 
 
 def direction_columns(rows: CsvRows | JsonRows) -> list[list[str]]:
-    """Return the different words of each column that has nothing but directions in the first rows."""
+    """Find the columns whose first rows have only words such as debit or credit. Return the distinct words of each."""
     sample = [row for row in islice(rows, SAMPLE_ROWS) if isinstance(row, Row) and row.cells.keys() & MONEY]
     columns = zip_longest(*(row.written for row in sample), fillvalue="")
     texts = (
         [text for text in dict.fromkeys(map(str, one)) if text.strip() not in ("", *ZERO_DASHES)] for one in columns
     )
-    said = ([text for text in column if not is_placeholder(text)] for column in texts)
-    return [column for column in said if column and all(map(side_of, column))]
+    values = ([text for text in column if not is_placeholder(text)] for column in texts)
+    return [column for column in values if column and all(map(side_of, column))]
 
 
 def find_wrong_columns(names: Collection[str], ignored: Collection[str], fees: Fees) -> str | None:
+    """Return an error message if a needed column is missing, or the columns of amounts conflict. Otherwise None."""
     money = [name for name in MONEY if name in names and name not in ignored]
     if "reference" not in names:
         return "no row has a reference; map a key with --column HEADING=reference"

@@ -2,6 +2,10 @@
 
 Notices are left out with a warning. Leaving out a payment could hide a difference, so a row that may be a malformed
 payment is kept, and then reported as an error. This module does no I/O.
+
+`bankctl reconcile` asks `Notices.reason` about each row. In a `Row`, `cells` has the values of the known columns,
+`written` has all cells, and `texts` those that are not empty. `misfit` is set if the cells do not line up with the
+header.
 """
 
 import re
@@ -21,6 +25,7 @@ from bankd.base.text.tidy import tidy
 LINES_SHOWN: Final = 20  # in one warning
 TEXT_CHARS_MAX: Final = 100  # how much of a cell is examined to classify it
 
+# The label of a balance row in several languages, with an optional date, as in "Closing balance as of 30 Nov".
 _BALANCE: Final = re.compile(
     r"""
     (?: (?: (?:opening|closing|beginning|start(?:ing)?|end(?:ing)?|final|previous|new|current|available|account) [ ] )?
@@ -42,6 +47,7 @@ _BALANCE_OR_PAYMENT: Final = re.compile(
 _NAME: Final = re.compile(r"(?![A-Z]{3}$)[^\W\d]\D{2,}")  # words, but not the code of a currency
 _PLAIN: Final = re.compile(r"-?[0-9]+(?:[.,][0-9]+)?")
 _DIGIT: Final = re.compile(r"\d")
+# What shows that a cell with digits is not an amount: a word, a date, a time, or a page number such as "1 of 3".
 _WORD_OR_DATE: Final = re.compile(r"[^\W\d]{4}|\d\d?[./]\d\d?[./]\d\d|\d{4}[-/]\d\d?[-/]\d|\d:\d\d|\d of \d")
 _DATE: Final = re.compile(
     r"""
@@ -57,6 +63,7 @@ _PERIODS: Final = frozenset(
     {"day", "daily", "week", "weekly", "month", "monthly", "quarter", "quarterly", "year", "yearly", "annual"}
     | {"period", "statement", "q", "sept", *MONTHS, *(month[:3] for month in MONTHS)}  # "q" is the word in Q4.
 )
+# The words besides _PERIODS that may accompany "total" in the label of a total row.
 _AROUND_TOTAL: Final = frozenset(
     {"account", "amount", "credits", "debits", "items", "payments", "payout", "sales", "transactions"}
     | {"date", "end", "for", "grand", "gross", "in", "net", "of", "s", "this", "to"}
@@ -99,7 +106,8 @@ class Notices:
             return None
         if not money and not row.misfit:
             return Reason.NO_AMOUNT
-        # There are words where an amount should be, or where there is no column.
+        # The row has words where an amount should be, or where there is no column. It counts as a malformed payment if
+        # the ledger knows its reference, or if it has all its cells and something like an id or an amount.
         if reference in self.booked:
             return None
         if row.is_short:
@@ -117,6 +125,7 @@ class Notices:
 
 
 def is_balance(row: Row, reference: str) -> bool:
+    """Return whether a row states a balance. With an ambiguous label, it must also lack the details of a payment."""
     if not (labels := balance_labels(row, reference)):
         return False
     return not (all(map(_BALANCE_OR_PAYMENT.fullmatch, labels)) and _has_details_of_payment(row))
@@ -168,10 +177,11 @@ def _is_total_of_period(text: str) -> bool:
 def _is_day(text: str) -> bool:
     """Whether a cell has a date, and not a period such as 01.11.2026 - 30.11.2026."""
     dates = [_DATE.match(part) is not None for part in _UNTIL.split(text, maxsplit=1)]
-    return dates in ([True], [True, False])
+    return dates in ([True], [True, False])  # The first part is a date, and no second date follows.
 
 
-def is_sentence(row: Row) -> bool:
+def is_prose(row: Row) -> bool:
+    """Return whether a row is a single cell with several words, such as a disclaimer."""
     texts = row.texts
     return len(texts) == 1 and " " in texts[0]
 

@@ -3,6 +3,8 @@
 A second kind of writer quotes no cells, so a cell may merely start with a quote, as in `"Blue Door" cafe;120,50`.
 
 Valid rows are not changed. Repair stops at a row that cannot be split unambiguously, which the CSV reader then refuses.
+
+Only `bankctl reconcile` repairs files, because it moves no money. The entry point is `double_quotes`.
 """
 
 import re
@@ -10,10 +12,10 @@ from typing import NamedTuple
 
 
 class Width(NamedTuple):
-    """How many cells a row has up to the last column that is read, and up to the last heading."""
+    """The number of cells that a row is expected to have."""
 
-    needed: int
-    full: int
+    needed: int  # up to the last column that is read
+    full: int  # up to the last heading
 
 
 def double_quotes(text: str, separator: str, header_line: int, width: Width | None) -> tuple[str, list[int]]:
@@ -24,6 +26,8 @@ def double_quotes(text: str, separator: str, header_line: int, width: Width | No
     if '"' not in text:
         return text, []
     blanks = " \t".replace(separator, "")
+    # A valid cell is either quoted, with inner quotes doubled and perhaps blanks after it, or does not begin with a
+    # quote. The possessive quantifiers (`++`, `*+`) prevent backtracking.
     cell = rf'(?:"(?:[^"]++|"")*+"[{blanks}]*+|(?!")[^{separator}\r\n]*+)'
     valid_row = rf"{cell}(?:[{separator}]{cell})*+"
     parts = []
@@ -53,13 +57,14 @@ def _certain_cells(row: str, separator: str, width: Width | None) -> list[str] |
 
 
 def _split_row(row: str, separator: str, width: Width | None) -> list[str] | None:
-    """Return the cells of an invalid row with their quotes, or None if it could also be split in another way."""
+    """Split a row of the first kind of writer, which quotes its cells. Keep the quotes. Return None if in doubt."""
     # This cuts wherever a cell could end. So it also cuts `"UAB "Takas", Vilnius"`, into halves with an unpaired quote.
     cells = re.findall(rf'("(?:.*?"|.*)|[^{separator}]*)[{separator}]', row + separator)
     unpaired = [column for column, cell in enumerate(cells) if cell.count('"') % 2]
     if len(unpaired) > 2:
         return None
     if len(unpaired) == 2:
+        # Join the two halves again, with everything between them.
         first, last = unpaired
         cells[first : last + 1] = [separator.join(cells[first : last + 1])]
     is_closed = all(cell[1:].endswith('"') for cell in cells if cell.startswith('"'))
@@ -67,7 +72,7 @@ def _split_row(row: str, separator: str, width: Width | None) -> list[str] | Non
 
 
 def _split_unquoted_texts(row: str, separator: str, width: Width | None) -> list[str] | None:
-    """Return the cells of a row in which a text goes on after its closing quote, or None if they are in doubt."""
+    """Split a row of the second kind of writer, where text may follow a closing quote. Return None if in doubt."""
     cell = rf'(?:"[^"]*+"(?:"[^"]*+"|[^"{separator}])*+|(?!")[^{separator}]*+)'
     if not re.fullmatch(rf"{cell}(?:[{separator}]{cell})*+", row):
         return None

@@ -1,5 +1,9 @@
 """Find the cells of each row in the file of a bank or a processor. This module does no I/O.
 
+This is the first step of `bankctl reconcile`. `CsvRows` and `JsonRows` both yield a `Row`, or a `Fault` for a line that
+cannot be parsed. Both have `headings`, the file's normalized column names, and `names`, the same after --column is
+applied.
+
 Unlike in a batch, a row may have extra or missing empty cells at its end, and unknown columns are ignored.
 
 Several headings may mean the same column. The first of them that has a value counts, in the order of the flags. Debit
@@ -53,8 +57,8 @@ class Row:
     cells: NamedCells  # those that are read and not empty
     written: Sequence[object]  # all cells, as the file has them
     is_title: bool = False  # It stands above the column names.
-    is_short: bool = False
-    misfit: str = ""  # why the cells cannot be trusted to stand under their headings
+    is_short: bool = False  # It has fewer cells than the header.
+    misfit: str = ""  # an error message if the cells may not line up with the headings, and otherwise ""
 
     @property
     def texts(self) -> list[str]:
@@ -72,28 +76,37 @@ class Columns:
     def __init__(self, headings: Sequence[str], layout: Layout, naming: Naming) -> None:
         self.keys = [to_key(heading) for heading in headings]
         read = set(layout.columns).difference(naming.ignored).union(layout.required)
-        places = {key: place for place, key in enumerate(self.keys) if naming.key(key) in read}
-        if twice := [key for key, count in Counter(self.keys).items() if count > 1 and key in places]:
+        positions = {key: position for position, key in enumerate(self.keys) if naming.key(key) in read}
+        if twice := [key for key, count in Counter(self.keys).items() if count > 1 and key in positions]:
             raise ValueError(f"{naming.key(twice[0])} appears twice")
         self._amounts = layout.amounts
-        self._others: list[tuple[str, int]] = []
-        self._money: dict[int, dict[str, int]] = defaultdict(dict)  # the first choice, the second, and so on
+        self._others: list[tuple[str, int]] = []  # the name and the position of each column that is not in MONEY
+        # The positions of the MONEY columns by preference. Entry 0 has the first heading that was mapped to each
+        # column, as in {"debit": 2, "credit": 3}, entry 1 has the second, and so on.
+        self._money: dict[int, dict[str, int]] = defaultdict(dict)
         seen: Counter[str] = Counter()
-        for key in dict.fromkeys(key for key in (*naming.renamed, *places) if key in places):
+        for key in dict.fromkeys(key for key in (*naming.renamed, *positions) if key in positions):
             name = naming.key(key)
             if name in MONEY:
-                self._money[seen[name]][name] = places[key]
+                self._money[seen[name]][name] = positions[key]
             else:
-                self._others.append((name, places[key]))
+                self._others.append((name, positions[key]))
             seen[name] += 1
-        self.money_headings = [headings[place] for key, place in places.items() if naming.key(key) in layout.amounts]
-        self.money_places = [place for choice in self._money.values() for place in choice.values()]
+        self.money_headings = [
+            headings[position] for key, position in positions.items() if naming.key(key) in layout.amounts
+        ]
+        self.money_positions = [position for choice in self._money.values() for position in choice.values()]
 
     def pick(self, cells: Sequence[object]) -> NamedCells:
         """Return a row's values by column name. If several headings map to a column, the first with a value wins."""
-        row = {name: cells[place] for name, place in reversed(self._others) if self._has_value(name, cells[place])}
+        # Later entries of a dict overwrite earlier ones, so go backwards to let the first heading win.
+        row = {
+            name: cells[position] for name, position in reversed(self._others) if self._has_value(name, cells[position])
+        }
         for choice in self._money.values():
-            if money := {name: cells[place] for name, place in choice.items() if self._has_value(name, cells[place])}:
+            if money := {
+                name: cells[position] for name, position in choice.items() if self._has_value(name, cells[position])
+            }:
                 return row | money
         return row
 
@@ -111,7 +124,7 @@ class CsvRows:
             self._header = header = find_header_despite_quotes(table.text, layout, naming)
         except ValueError as error:
             raise BatchInvalid([Fault(*error.args)]) from None
-        needed = max(place for place, key in enumerate(header.keys, 1) if key in layout.columns)
+        needed = max(position for position, key in enumerate(header.keys, 1) if key in layout.columns)
         width = Width(needed, len(header.keys))
         self._text, self.repaired_lines = double_quotes(table.text, header.separator, header.line, width)
         try:
@@ -123,12 +136,12 @@ class CsvRows:
         self.headings = set(self._columns.keys)
         self.money_headings = set(self._columns.money_headings)
         self.names = set(header.keys)
-        self._width = max(place for place, key in enumerate(header.keys, 1) if key)
+        self._width = max(position for position, key in enumerate(header.keys, 1) if key)
         self._ignores_directions = "direction" in naming.ignored
 
     def _headings(self) -> list[str]:
         header = self._header
-        if not header.line:
+        if not header.line:  # The file has no header, so its columns are named by their numbers.
             return [str(number) for number in range(1, len(header.keys) + 1)]
         headings = next((cells for line, cells in csv_rows(self._text, header.separator) if line == header.line), None)
         if not isinstance(headings, list):
@@ -152,36 +165,41 @@ class CsvRows:
             return Row(line, self._columns.pick(cells), cells)
         named = self._columns.pick(cells + [""] * (self._width - len(cells)))
         misfit = ""
-        for place in self._unnamed_places(cells):
-            if 0 < place < len(keys) and keys[place - 1] == "amount" and side_of(cells[place]):
+        for position in self._unnamed_positions(cells):
+            if 0 < position < len(keys) and keys[position - 1] == "amount" and side_of(cells[position]):
                 if not self._ignores_directions:
-                    named.setdefault("direction", cells[place])  # German banks put S (debit) or H (credit) there.
+                    named.setdefault("direction", cells[position])  # German banks put S (debit) or H (credit) there.
             else:
-                misfit = f"column {place + 1} has no name, and holds {cells[place]!r:.60}"
+                misfit = f"column {position + 1} has no name, and holds {cells[position]!r:.60}"
         if len(cells) != len(keys) and self._may_be_cut(cells) and len(cells) not in self._usual_widths:
             misfit = "a comma may have cut the amount in two"
         if misfit:
             misfit += why_miscounted(cells, self._width, self._header.separator)
         return Row(line, named, cells, is_short=len(cells) < self._width, misfit=misfit)
 
-    def _unnamed_places(self, cells: Sequence[str]) -> list[int]:
-        """Return the places of values without a heading that show a shifted row, or may be a part of an amount."""
+    def _unnamed_positions(self, cells: Sequence[str]) -> list[int]:
+        """Return the positions of the filled cells without a heading that follow an amount or the last named column.
+
+        Such a cell may be a part of the amount, or show that the row has shifted.
+        """
         keys = self._header.keys
-        behind_money = [place + 1 for place in self._columns.money_places if place + 1 < min(self._width, len(cells))]
-        places = [*(place for place in behind_money if not keys[place]), *range(self._width, len(cells))]
-        return [place for place in places if is_filled(cells[place])]
+        after_money = [
+            position + 1 for position in self._columns.money_positions if position + 1 < min(self._width, len(cells))
+        ]
+        positions = [*(position for position in after_money if not keys[position]), *range(self._width, len(cells))]
+        return [position for position in positions if is_filled(cells[position])]
 
     def _may_be_cut(self, cells: Sequence[str]) -> bool:
         """Whether an amount and the next cell look like 12,50 or 1,250 without quotes."""
-        places = self._columns.money_places if self._header.separator == "," else ()
+        positions = self._columns.money_positions if self._header.separator == "," else ()
         pairs = [
-            (cells[at].strip("+-($€£¥￥₩\\ "), cells[at + 1].strip("-)€ ")) for at in places if at + 1 < len(cells)
+            (cells[at].strip("+-($€£¥￥₩\\ "), cells[at + 1].strip("-)€ ")) for at in positions if at + 1 < len(cells)
         ]
         return any(pair[0].isdecimal() and (may_be_cents(*pair) or may_be_thousands(*pair)) for pair in pairs)
 
     @cached_property
     def _usual_widths(self) -> set[int]:
-        """How many cells those rows have in which no comma can have cut an amount."""
+        """The cell counts of the rows in which no comma can have split an amount."""
         rows = (cells for line, cells in csv_rows(self._text, ",") if line > self._header.line)
         filled = (cells for cells in rows if isinstance(cells, list) and not is_blank(cells))
         return {len(cells) for cells in filled if not self._may_be_cut(cells)}

@@ -3,6 +3,9 @@
 Banks show the direction with a sign, a mark such as DR or CR, a direction column, or separate debit and credit columns.
 In the result, credits are positive and debits negative. A sign that is inferred from other rows gets a warning.
 `column_signs` handles the columns whose sign convention differs from bank to bank.
+
+The file reader of `bankctl reconcile` calls `with_leading_minus` for each cell, and then `resolve_signs` and
+`signed_fees` for the whole file. A "side" is DEBIT or CREDIT, and doubles as the factor that gives an amount its sign.
 """
 
 import re
@@ -49,6 +52,7 @@ _WITHOUT_ZERO: Final = re.compile(
     """,
     re.VERBOSE,
 )
+# A debit or credit mark at the end of a cell, but not at the end of a longer word. S and H are the German marks.
 _MARK: Final = re.compile(r"(?<![^\W\d])(DR|DB|CR|[DCSH])\.?\Z", re.IGNORECASE)
 _AROUND_DIGITS: Final = re.compile(r"([^0-9]*)([0-9](?:.*[0-9])?)([^0-9]*)")
 _SIGN: Final = re.compile(r"[-+()]")
@@ -63,16 +67,16 @@ class Entry:
 
     line: int
     reference: str
-    direction: str = ""
+    direction: str = ""  # the text in the direction column, such as "debit"
     amount: int = 0
     debit: int = 0
     credit: int = 0
     marked: int = 0  # an amount with a mark such as DR, which has the same meaning in every column
     fees: Sequence[int] = ()  # one for each column of fees
     fee_direction: str = ""
-    is_total: bool = False
-    may_be_total: bool = False
-    is_only_fee: bool = False
+    is_total: bool = False  # its reference is a word such as Total
+    may_be_total: bool = False  # it counts as the total if it is the last row, and equals the sum of the others
+    is_only_fee: bool = False  # it has a fee, but no amount
     unread: Sequence[object] = ()  # the other cells, among which a running balance may be
 
 
@@ -85,6 +89,7 @@ class Fees:
 
 
 def side_of(word: str) -> int | None:
+    """Return DEBIT or CREDIT for a word such as "DR" or "incoming", and None for an unknown word."""
     return SIDES.get(tidy(word).casefold().removesuffix("."))
 
 
@@ -116,10 +121,10 @@ def with_leading_minus(cell: str, code: str) -> tuple[str, bool]:
     return ("-" if side == DEBIT else _LEADING[signs]) + unsigned, side is not None
 
 
-def settle_signs(entries: Sequence[Entry], evidence: Evidence, warn: Warn) -> Advise:
+def resolve_signs(entries: Sequence[Entry], evidence: Evidence, warn: Warn) -> Advise:
     """Set `amount` of each entry to its signed net amount, including its debit and credit. Raises BatchInvalid."""
     if any(entry.direction for entry in entries):
-        _follow_directions(entries, warn)
+        _apply_directions(entries, warn)
     elif _marks_only_credits(entries):
         warn(ONLY_CREDITS)
         for entry in entries:
@@ -149,7 +154,7 @@ def _signs_of_debits_and_credits(entries: Sequence[Entry], evidence: Evidence, w
     return payment_signs(columns, payments, evidence, warn)
 
 
-def _follow_directions(entries: Sequence[Entry], warn: Warn) -> None:
+def _apply_directions(entries: Sequence[Entry], warn: Warn) -> None:
     """Give the amounts the signs of their directions, unless they have signs: a debit must not be negated twice."""
     moving = [entry for entry in entries if (entry.amount or entry.marked) and not entry.is_total]
     if any(entry.amount < 0 or entry.marked for entry in moving):
@@ -200,27 +205,28 @@ def _marks_only_credits(entries: Sequence[Entry]) -> bool:
 
 def signed_fees(entries: Sequence[Entry], fees: Fees, evidence: Evidence, warn: Warn) -> list[tuple[int, int]]:
     """Return the line and the sum of the fees of each entry that has any, below 0 if charged. Raises BatchInvalid."""
-    paying = [entry for entry in entries if any(entry.fees)]
-    sides = {side_of(entry.fee_direction) for entry in paying if entry.fee_direction}
-    has_one_sign = len({fee > 0 for entry in paying for fee in entry.fees if fee}) == 1
+    with_fees = [entry for entry in entries if any(entry.fees)]
+    sides = {side_of(entry.fee_direction) for entry in with_fees if entry.fee_direction}
+    has_one_sign = len({fee > 0 for entry in with_fees for fee in entry.fees if fee}) == 1
     if sides and has_one_sign:
         if sides != {CREDIT}:  # Where only credits are marked, the other fees are charged.
-            _require_sides("fee_direction", [(entry.line, entry.fee_direction) for entry in paying])
-        return [(entry.line, abs(sum(entry.fees)) * (side_of(entry.fee_direction) or DEBIT)) for entry in paying]
-    signs = _signs_of_fees(entries, fees, evidence, warn) if paying else ()
-    sums = [(entry, -sum(fee * sign for fee, sign in zip(entry.fees, signs, strict=True))) for entry in paying]
-    if against := [entry for entry, amount in sums if amount * (side_of(entry.fee_direction) or 0) < 0]:
-        warn(f"the sign of the fee in line {against[0].line} contradicts its direction, and the signs are used")
+            _require_sides("fee_direction", [(entry.line, entry.fee_direction) for entry in with_fees])
+        return [(entry.line, abs(sum(entry.fees)) * (side_of(entry.fee_direction) or DEBIT)) for entry in with_fees]
+    signs = _signs_of_fees(entries, fees, evidence, warn) if with_fees else ()
+    sums = [(entry, -sum(fee * sign for fee, sign in zip(entry.fees, signs, strict=True))) for entry in with_fees]
+    if conflicts := [entry for entry, amount in sums if amount * (side_of(entry.fee_direction) or 0) < 0]:
+        warn(f"the sign of the fee in line {conflicts[0].line} contradicts its direction, and the signs are used")
     return [(entry.line, amount) for entry, amount in sums]
 
 
 def _signs_of_fees(entries: Sequence[Entry], fees: Fees, evidence: Evidence, warn: Warn) -> Sequence[int]:
     """Return the sign of a charged fee in each column."""
     columns = []
-    for place, name in enumerate(fees.columns):
-        figures = [entry.fees[place] for entry in entries]
+    for position, name in enumerate(fees.columns):
+        figures = [entry.fees[position] for entry in entries]
         guess = guess_of_fees(name, figures, [entry.amount for entry in entries])
-        charged = -sum(entry.fees[place] * (side_of(entry.fee_direction) or 0) for entry in entries)
+        # Debited fees count as written, and credited fees negated. So the sum has the sign of a charged fee.
+        charged = -sum(entry.fees[position] * (side_of(entry.fee_direction) or 0) for entry in entries)
         if guess.is_doubtful and charged:  # The directions of the fees leave no doubt.
             guess = Guess(1 if charged > 0 else -1)
         columns.append(Column(name, [-fee for fee in figures], guess, fees.reference))

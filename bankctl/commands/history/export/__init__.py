@@ -1,4 +1,4 @@
-"""`export`: the history in a file of lines (`lines`), or in a folder of Parquet files (`parquet`)."""
+"""`export`: write the history to a CSV or JSON lines file (lines.py), or to a folder of Parquet files (parquet.py)."""
 
 import os
 from typing import Any
@@ -19,11 +19,11 @@ def export(
     read: ReadMode,
     backup: str | None,
     node: str | None,
-    **of_lines: Any,
+    **line_flags: Any,
 ) -> Exit:
     """Run the export for the chosen format. The parser has already refused flags that belong to the other format."""
     if format == "parquet":
         return export_parquet(context, file, backup, node, read)
     if format is None and (os.path.isdir(file) or file.lower().endswith(".parquet")):
         raise usage(f"{file} is no CSV or JSON lines file", "for a folder of Parquet files, add --format parquet")
-    return export_lines(context, file=file, format=format, read=read, **of_lines)
+    return export_lines(context, file=file, format=format, read=read, **line_flags)

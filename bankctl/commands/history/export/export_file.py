@@ -1,5 +1,9 @@
 """An append-only export file: CSV or JSON lines, with one change per line.
 
+A "change" is an event in the bank's history, such as a transfer. Its "position" is INDEX_NUMBER, as in 4182_1: the log
+index, and its number within that entry, from 1 on. Newer releases add a suffix after a hyphen. A "wide" file has the
+`rare` columns, which are for newer features, and a "narrow" file lacks them.
+
 Each line has the position of its change. So an incomplete file shows where it ends, and the next run continues after
 its last complete line. Ids, memos and references have no control characters, so no line breaks.
 
@@ -38,6 +42,7 @@ class Lines:
 
     @property
     def head(self) -> bytes:
+        """The header line of a CSV file. It is empty for JSON lines."""
         mark = BOM_UTF8 if self.has_mark else b""
         return mark + _csv_lines([[column.key for column in self.columns]]) if self.is_csv else b""
 
@@ -56,7 +61,7 @@ class Lines:
         """Return this format without the rare columns, as earlier releases wrote it."""
         return attrs.evolve(self, columns=[column for column in self.columns if not column.rare])
 
-    def as_in(self, stream: BinaryIO) -> "Lines | None":
+    def detect_in(self, stream: BinaryIO) -> "Lines | None":
         """Detect the format of an existing file from its first line. Return None if it has no complete line yet.
 
         JSON lines have no header. There, every line of a wide file has an exponent.
@@ -87,12 +92,12 @@ class Lines:
             raise NotContinuable("a line of it is not that of an export") from None
         return str(position)
 
-    def place_of(self, line: bytes) -> tuple[int, int]:
+    def index_and_number_of(self, line: bytes) -> tuple[int, int]:
         """Return a line's log index, and its number within that entry. Raises NotContinuable if it has none."""
-        index, _, place = without_suffix(self.position_of(line)).partition("_")
-        if not (index.isdecimal() and place.isdecimal() and int(place)):
+        index, _, number = without_suffix(self.position_of(line)).partition("_")
+        if not (index.isdecimal() and number.isdecimal() and int(number)):
             raise NotContinuable("a line of it has no position")
-        return int(index), int(place)
+        return int(index), int(number)
 
 
 def without_suffix(position: str) -> str:
@@ -105,6 +110,7 @@ def _csv_lines(rows: Iterable[Sequence[str]]) -> bytes:
     writer = csv.writer(text, lineterminator="\n")
     for fields in rows:
         line = ",".join(fields)
+        # The join adds one comma fewer than there are fields, so any further comma is inside a field.
         if line.count(",") < len(fields) and '"' not in line and "\n" not in line and "\r" not in line:
             text.write(f"{line}\n")
         else:
@@ -125,13 +131,14 @@ class ExportFile:
         """
         self._stream = stream
         self._lines = lines
-        self._has_begun = False
-        self._end = 0
+        self._has_written = False
+        self._end = 0  # the offset after the last complete line, where writing starts; 0 rewrites the header, too
         self.first_line = self.last_line = b""
         if not replace:
             self._find_end()
 
     def _find_end(self) -> None:
+        """Set `_end`, `first_line` and `last_line`. A crash may have cut off the last line, or even the header."""
         stream, lines = self._stream, self._lines
         size = stream.seek(0, os.SEEK_END)
         stream.seek(0)
@@ -139,43 +146,45 @@ class ExportFile:
         if not lines.head.startswith(head):
             raise NotContinuable("it does not begin with the columns of an export")
         first_line = stream.readline(LINE_BYTES_MAX)
-        start = stream.seek(max(size - LINE_BYTES_MAX, len(head)))
+        tail_start = stream.seek(max(size - LINE_BYTES_MAX, len(head)))
         tail = stream.read()
         complete_lines = tail[: tail.rfind(b"\n") + 1]
         if tail and not complete_lines and not tail.startswith(lines.first_bytes[: len(tail)]):
             raise NotContinuable("it has no line of an export")
-        self._end = start + len(complete_lines) if len(head) == len(lines.head) else 0
+        self._end = tail_start + len(complete_lines) if len(head) == len(lines.head) else 0
         if complete_lines:
-            self.first_line, self.last_line = first_line, complete_lines[complete_lines.rfind(b"\n", 0, -1) + 1 :]
-            self._check_order(len(head), start, complete_lines)
+            self.first_line = first_line
+            self.last_line = complete_lines[complete_lines.rfind(b"\n", 0, -1) + 1 :]
+            self._check_order(len(head), tail_start, complete_lines)
 
-    def _check_order(self, begin: int, start: int, tail: bytes) -> None:
+    def _check_order(self, header_end: int, tail_start: int, tail: bytes) -> None:
         """Raise NotContinuable if the file was sorted, because its last line is then not the newest.
 
-        `tail` has its last lines, from offset `start` on. Of a large file, only some lines from all its parts are read.
+        `tail` has the file's last lines, from the offset `tail_start` on. Between `header_end` and that offset, only
+        SAMPLES evenly spaced lines are read.
         """
         last_lines = tail.splitlines()
         samples = []
-        if start > begin:
+        if tail_start > header_end:
             del last_lines[0]  # The tail may start in the middle of a line.
             for part in range(SAMPLES):
-                self._stream.seek(begin + (start - begin) * part // SAMPLES)
+                self._stream.seek(header_end + (tail_start - header_end) * part // SAMPLES)
                 self._stream.readline(LINE_BYTES_MAX)  # Skip to the start of the next line.
                 samples.append(self._stream.readline(LINE_BYTES_MAX))
-        places = [self._lines.place_of(line) for line in (*samples, *last_lines)]
-        if places != sorted(places):
+        sort_keys = [self._lines.index_and_number_of(line) for line in (*samples, *last_lines)]
+        if sort_keys != sorted(sort_keys):
             raise NotContinuable("its lines were put into another order")
 
     def begin_again(self, lines: Lines) -> None:
         """Make the next `write` replace the file's content, in this format."""
         self._lines = lines
-        self._has_begun = False
+        self._has_written = False
         self._end = 0
 
     def write(self, rows: Sequence[Row]) -> None:
         """Append rows. The first call also removes an incomplete last line, and writes the header if it is missing."""
-        if not self._has_begun:
-            self._has_begun = True
+        if not self._has_written:
+            self._has_written = True
             self._stream.truncate(self._stream.seek(self._end))
             if not self._end:
                 self._stream.write(self._lines.head)

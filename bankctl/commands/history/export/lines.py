@@ -4,6 +4,10 @@ An existing file has one of two forms, and keeps it. A "narrow" file has the col
 account openings and transfers in the default currency. It shows a capture as a transfer, as those releases do. A "wide"
 file has all columns and all changes. A new file starts narrow, and is rewritten as wide if a change does not fit. So
 the export does not change for a bank that uses no newer feature.
+
+A "change" is an event in the history, such as a transfer or the opening of an account. Its "position", such as 4182_1,
+is its log index and its number within that entry. `ChangeFeed` reads the changes from the bank, and `Run` appends them
+to the file. The `rare` columns are those that only a wide file has.
 """
 
 from bisect import bisect_left
@@ -27,7 +31,7 @@ from bankctl.commands.history.watch import CHANGES, row_of_change
 from bankctl.errors import Reached, usage
 from bankctl.ledger.currencies import Currencies
 from bankctl.ledger.lookups import Lookups
-from bankctl.ledger.rows import OF_CARDS, OF_SPENDING, OF_WATERFALLS
+from bankctl.ledger.rows import CARD_COLUMNS, SPENDING_COLUMNS, WATERFALL_COLUMNS
 from bankctl.parsing.periods import period
 from bankctl.printing.columns import INT, TEXT, Column, Row, has_rare_values
 from bankctl.printing.output import Record
@@ -44,6 +48,7 @@ NEW_FILE: Final = "name another file, or replace it with --force"
 # The columns whose loss in a narrow file causes a warning. The code of the only currency is no loss. The caller is
 # always recorded, and would cause a warning in every run.
 WORTH_A_WARNING: Final = [column for column in CHANGES if column.key not in ("currency", "exponent", "caller")]
+# The currency values of a row in a default currency that has no code.
 NO_CODE: Final[Row] = {"currency": None, "exponent": DEFAULT_CURRENCY.exponent}
 
 
@@ -65,35 +70,37 @@ def export_lines(
         raise usage("an export needs a file, which later runs continue", "name a .csv or .jsonl file")
     if context.options.excel and form_of(file, format) != "csv":
         raise usage("--excel is for CSV", "name a .csv file, or leave out --excel")
-    source = ChangeFeed(context, account, read)
+    feed = ChangeFeed(context, account, read)
     wide_format = Lines(CHANGES, form_of(file, format) == "csv", context.options.excel)
-    go_on = f"run the same command again{' without --force' if force else ''}: it continues after the last whole line"
+    resume_hint = (
+        f"run the same command again{' without --force' if force else ''}: it continues after the last whole line"
+    )
     try:
         with open_for_export(file) as stream:
-            existing_format = None if force else wide_format.as_in(stream)
-            lines = existing_format or wide_format
-            export_file = ExportFile(stream, lines, replace=force)
+            existing_format = None if force else wide_format.detect_in(stream)
+            file_format = existing_format or wide_format
+            export_file = ExportFile(stream, file_format, replace=force)
             # Check the first line, too. The last line alone may be identical in the exports of two accounts.
-            source.check(export_file.first_line, lines)
-            position = source.check(export_file.last_line, lines) or source.find(since_ns)
+            feed.check(export_file.first_line, file_format)
+            position = feed.check(export_file.last_line, file_format) or feed.find(since_ns)
             if since is not None and export_file.last_line:
                 context.printer.warn(f"--since is ignored: {file} exists, and is continued after its last line")
-            if until_ns is not None and export_file.last_line and source.checked_ns >= until_ns:
+            if until_ns is not None and export_file.last_line and feed.checked_ns >= until_ns:
                 context.printer.warn(f"--until is ignored: {file} has later changes already, and they stay")
-            if code := source.lacking_code:
+            if code := feed.lacking_code:
                 context.printer.warn(
                     f"the older lines of {file} lack the code {code}, so a sum by currency misses them ({NEW_FILE})"
                 )
-            if wide and not lines.is_wide:
+            if wide and not file_format.is_wide:
                 context.printer.warn(f"--wide is ignored: {file} exists, and keeps its columns")
-            if wide_format.has_mark and not lines.has_mark:
+            if wide_format.has_mark and not file_format.has_mark:
                 context.printer.warn(f"--excel is ignored: {file} exists without a byte order mark ({NEW_FILE})")
-            run = Run(context, source, export_file, position, until_ns, go_on)
+            run = Run(context, feed, export_file, position, until_ns, resume_hint)
             try:
-                if not lines.is_wide:
+                if not file_format.is_wide:
                     run.continue_narrow(file)
                 elif existing_format or wide:
-                    run.write_wide(CHANGES[len(lines.columns) :], file)
+                    run.write_wide(CHANGES[len(file_format.columns) :], file)
                 else:
                     run.write_new(wide_format)
             finally:
@@ -106,7 +113,7 @@ def export_lines(
         message = f"{file} cannot be written: {error.strerror or error}"
         if context.reached is None:
             raise usage(message, "name another file") from None
-        raise usage(f"{message}; {context.reached.done}", f"make room, and {go_on}") from None
+        raise usage(f"{message}; {context.reached.done}", f"make room, and {resume_hint}") from None
     row: Row = {"file": file, "added": run.added, "position": run.position}
     context.conclude(Record(DONE, row, f"{file}  {run.added} changes added   position {run.position}"))
     return Exit.OK
@@ -121,7 +128,7 @@ class Run:
     _file: ExportFile
     position: str
     _until_ns: int | None
-    _go_on: str
+    _resume_hint: str
     added: int = 0
 
     def write_new(self, full: Lines) -> None:
@@ -136,7 +143,8 @@ class Run:
             else:
                 return
         self._file.begin_again(full)
-        self.position, self.added = begin, 0
+        self.position = begin
+        self.added = 0
         self.write_wide()
 
     def write_wide(self, lacking: Sequence[Column] = (), name: str = "") -> None:
@@ -160,7 +168,8 @@ class Run:
                 fitting = fitting[: start_of_transaction(fitting, fitting.index(other))]
             self._write([*map(as_narrow, self._source.rows(fitting))])
             if other is not None:
-                code, added = self._source.other_currency(other), f"{self.added} changes were added before it"
+                code = self._source.other_currency(other)
+                added = f"{self.added} changes were added before it"
                 message = f"{name} has no column for currencies, and the change {other.position} is in {code}; {added}"
                 raise usage(message, NEW_FILE)
             if not has_warned and has_rare_values(WORTH_A_WARNING, self._source.rows(changes)):
@@ -176,19 +185,20 @@ class Run:
         self.position = str(rows[-1]["position"]) if rows else self.position
 
     def _cut_short(self) -> Reached:
-        return Reached(f"the export was cut short after {self.added} changes", self._go_on)
+        return Reached(f"the export was cut short after {self.added} changes", self._resume_hint)
 
 
 def as_narrow(row: Row) -> Row:
+    """Return a row as a narrow file has it, where a capture is shown as a transfer."""
     return {**row, "change": LegKind.TRANSFER.value} if row["change"] == LegKind.CAPTURE else row
 
 
-def start_of_transaction(changes: Sequence[Change], place: int) -> int:
-    """Return the list index of the first change that is in the same transaction as the one at `place`."""
-    row = changes[place].transfer
-    while row and place and (before := changes[place - 1].transfer) and transaction_id(before) == transaction_id(row):
-        place -= 1
-    return place
+def start_of_transaction(changes: Sequence[Change], offset: int) -> int:
+    """Return the list index of the first change that is in the same transaction as the one at `offset`."""
+    row = changes[offset].transfer
+    while row and offset and (before := changes[offset - 1].transfer) and transaction_id(before) == transaction_id(row):
+        offset -= 1
+    return offset
 
 
 class ChangeFeed:
@@ -202,7 +212,7 @@ class ChangeFeed:
         self._read = read
         self._currencies = Currencies(context, read=read)
         self._kinds = tuple(LegKind)
-        self._index = 0  # of the latest answer
+        self._index = 0  # the log index of the latest response
 
     def rows(self, changes: Sequence[Change]) -> list[Row]:
         return [row_of_change(change, self._account, self._currencies) for change in changes]
@@ -224,22 +234,23 @@ class ChangeFeed:
         """
         if not line:
             return ""
-        index, place = lines.place_of(line)
+        index, number = lines.index_and_number_of(line)
         found = [
             change
-            for change in self._first_behind(f"{index}_{place - 1}")
-            if without_suffix(change.position) == f"{index}_{place}"
+            for change in self._first_after(f"{index}_{number - 1}")
+            if without_suffix(change.position) == f"{index}_{number}"
         ]
+        # `rows` collects every form in which some release may have written this change.
         # Use the line's own position: the line or the node may be of an earlier release, whose positions lack a suffix.
         rows: list[Row] = [{**NO_CODE, **row, "position": lines.position_of(line)} for row in self.rows(found)]
         rows = rows if lines.is_wide else [*map(as_narrow, rows)]
         # Earlier releases left out the columns that cluster versions 10 to 12 added. Without the columns of version 11,
         # a single leg also had no `asked`.
-        rows += [{**row, **dict.fromkeys([column.key for column in OF_CARDS])} for row in rows]
-        if has_rare_values(OF_WATERFALLS, rows):
-            earlier = [{**row, **dict.fromkeys([column.key for column in OF_WATERFALLS])} for row in rows]
+        rows += [{**row, **dict.fromkeys([column.key for column in CARD_COLUMNS])} for row in rows]
+        if has_rare_values(WATERFALL_COLUMNS, rows):
+            earlier = [{**row, **dict.fromkeys([column.key for column in WATERFALL_COLUMNS])} for row in rows]
             rows += earlier + [{**row, "asked": None} for row in earlier]
-        rows += [{**row, **dict.fromkeys([column.key for column in OF_SPENDING])} for row in rows]
+        rows += [{**row, **dict.fromkeys([column.key for column in SPENDING_COLUMNS])} for row in rows]
         # Up to 0.10.0, a balance had the decimals of its row's currency, even if the account has another one.
         rows += [{**row, "balance_currency": None} for row in rows]
 
@@ -265,7 +276,7 @@ class ChangeFeed:
         high = self._context.last_index(read=self._read) if since_ns else 0
         while low < high:
             middle = (low + high) // 2
-            found = self._first_behind(str(middle))
+            found = self._first_after(str(middle))
             if found and found[0].time_ns < since_ns:
                 low = middle + 1
             else:
@@ -277,7 +288,8 @@ class ChangeFeed:
 
         No page ends within a transaction.
         """
-        begin, end = int(position.partition("_")[0]), self._context.last_index(read=self._read)
+        begin = int(position.partition("_")[0])
+        end = self._context.last_index(read=self._read)
         more = True
         pending: list[Change] = []
         # `last_index` is only for the progress bar, so the search is skipped without a terminal.
@@ -290,9 +302,11 @@ class ChangeFeed:
 
         with self._context.printer.progress() as progress:
             while more:
-                page = self._ask(position, PAGE_ROWS)
+                page = self._fetch_page(position, PAGE_ROWS)
+                # The changes are in order, so a binary search finds the first that is too late.
                 changes = page.changes[: bisect_left(page.changes, True, key=is_too_late)]
-                position, more = page.position, page.more and len(changes) == len(page.changes)
+                position = page.position
+                more = page.more and len(changes) == len(page.changes)
                 pending += changes
                 # If the page ends inside a transaction, hold its legs back until the next page.
                 last = pending[-1].transfer if pending and more else None
@@ -304,14 +318,14 @@ class ChangeFeed:
                 if changes:
                     progress.reach(changes[-1].index - begin, last_index - begin, "log entries")
 
-    def _first_behind(self, position: str) -> Sequence[Change]:
+    def _first_after(self, position: str) -> Sequence[Change]:
         """Return the next change, if there is one. A page may be empty although there are more."""
-        page = self._ask(position, 1)
+        page = self._fetch_page(position, 1)
         while page.more and not page.changes:
-            page = self._ask(page.position, 1)
+            page = self._fetch_page(page.position, 1)
         return page.changes
 
-    def _ask(self, after: str, limit: int) -> ChangesPage:
+    def _fetch_page(self, after: str, limit: int) -> ChangesPage:
         timeout_s = self._context.at_most_s(HISTORY_S)
         try:
             page = self._context.bank.list_changes(
@@ -321,7 +335,7 @@ class ChangeFeed:
             if error.reason != "PROGRAM_TOO_OLD" or not self._kinds:
                 raise
             self._kinds = ()  # a cluster with a member this old has only transfers
-            return self._ask(after, limit)
+            return self._fetch_page(after, limit)
         self._index = page.index
         return page
 

@@ -22,11 +22,13 @@ DONE: Final = (
     Column("accounts", INT),
     Column("index", INT),
 )
-GO_ON: Final = "run the same command again: it continues after the last whole file"
+RESUME_HINT: Final = "run the same command again: it continues after the last whole file"
+# A tenant is a caller that may read only some accounts. A Parquet export needs all of them.
 HINT_FOR_TENANT: Final = "export each of them as CSV or JSON lines with --account, or use a token without --read-prefix"
 
 
 def export_parquet(context: CommandContext, name: str, backup: str | None, node: str | None, read: ReadMode) -> Exit:
+    """Export into the folder `name`, from the file `backup` if it is given, and otherwise from the nodes."""
     if name == "-":
         raise usage("a Parquet export needs a folder, which later runs continue", "name one")
     with needing_extra("parquet", "a Parquet export"):
@@ -34,8 +36,8 @@ def export_parquet(context: CommandContext, name: str, backup: str | None, node:
         from bankd.books.export.run import export
         from bankd.books.export.sources import BackupSource
 
-    def watch(done: int, total: int) -> None:
-        context.reached = Reached("the export was cut short, and its files are whole", GO_ON)
+    def report_progress(done: int, total: int) -> None:
+        context.reached = Reached("the export was cut short, and its files are whole", RESUME_HINT)
         progress.reach(done, total, "rows")
         context.left_s()  # ends the command when its time is up
 
@@ -45,7 +47,7 @@ def export_parquet(context: CommandContext, name: str, backup: str | None, node:
         source = BackupSource(Path(backup))
     progress = context.printer.progress()
     with closing(source), _writing(context, name), ExportFolder(Path(name)) as folder, progress:
-        done = export(source, folder, watch)
+        done = export(source, folder, report_progress)
     row: Row = {"folder": name, "added": done.added, "rows": done.rows, "accounts": done.accounts, "index": done.index}
     accounts = "1 account" if done.accounts == 1 else f"{done.accounts} accounts"
     text = (
@@ -57,9 +59,10 @@ def export_parquet(context: CommandContext, name: str, backup: str | None, node:
 
 @contextmanager
 def _writing(context: CommandContext, name: str) -> Iterator[None]:
+    """Turn an OSError into FileUnusable. If the export has made progress, the message says how to resume it."""
     try:
         yield
     except OSError as error:
         cause = explain(error, "the folder above it does not exist: make it first")
-        go_on = "" if context.reached is None else f"; then {GO_ON}"
-        raise FileUnusable(f"{error.filename or name} cannot be used: {cause}{go_on}") from None
+        resume_hint = "" if context.reached is None else f"; then {RESUME_HINT}"
+        raise FileUnusable(f"{error.filename or name} cannot be used: {cause}{resume_hint}") from None

@@ -1,4 +1,8 @@
-"""Choose the nodes from which a Parquet export or a seal reads the history, as the blocks that they store."""
+"""Choose the nodes from which `export --format parquet` and `seal` download the whole history.
+
+These commands read the history in the blocks in which a node stores it. A block has rows of all accounts, so a tenant
+(a caller that may read only some accounts) is refused.
+"""
 
 from collections.abc import Sequence
 from functools import partial
@@ -32,9 +36,10 @@ def nodes_to_read(context: CommandContext, name: str | None) -> list[NodeView]:
         raise refusal("PROGRAM_TOO_OLD", message, "use a newer bankctl")
     if name is not None:
         return [node_named(view, name)]
-    reached = [node for node in view.nodes if node.status is not None]
-    reached.sort(key=lambda node: (bool(node.refilling), node.status is view.leader, -node.applied))
-    return [*reached, *(node for node in view.nodes if node.status is None)]
+    reachable = [node for node in view.nodes if node.status is not None]
+    # False sorts first. Nodes that are still recovering lost data go last, and ties go to the most up-to-date node.
+    reachable.sort(key=lambda node: (bool(node.refilling), node.status is view.leader, -node.applied))
+    return [*reachable, *(node for node in view.nodes if node.status is None)]
 
 
 def open_nodes(
@@ -50,8 +55,8 @@ def open_nodes(
     """
     from bankd.books.export.sources import NodeSource
 
-    reached = [node for node in nodes if node.status is not None]
-    names = {node.endpoint: node.name for node in reached or nodes}
+    reachable = [node for node in nodes if node.status is not None]
+    names = {node.endpoint: node.name for node in reachable or nodes}
 
     def note(endpoint: str, error: BankError) -> None:
         context.printer.note(f"{names[endpoint]}: {error}; going on with the next node")
