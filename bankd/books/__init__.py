@@ -4,8 +4,9 @@ See docs/finance/books.md.
 
     balance_sheet(bank, "chart.toml", "2026-11").total("Assets")
 
-Each function takes either client. With a `BankClient`, await its result. All of this only reads: the ledger knows
-nothing of charts.
+Each function takes a `SyncBankClient` or a `BankClient`. With a `BankClient`, await the result. The functions only read
+from the bank. The `chart` is a chart of accounts that the caller keeps (chart.py). It assigns each account to a
+*class*, such as "Income:Fees". The figures come from the client's `turnover`, which sums up a period for each class.
 
 The folders `export/` and `seal/` serve the commands of `bankctl`, and are not public.
 """
@@ -49,7 +50,7 @@ __all__ = [
 ]
 
 T = TypeVar("T")
-Pending = Coroutine[Any, Any, T]
+Pending = Coroutine[Any, Any, T]  # what a function returns for the async client
 Warn = Callable[[str, type[Warning]], None]
 
 
@@ -85,7 +86,7 @@ def balance_sheet(
       ValueError: the period is missing or invalid, the bank has no such currency, or it uses several named
         currencies and no `currency` is given.
     """
-    return _finish(bank, _with_warning(read_balance_sheet(bank, _chart(chart), month, **options), _warner()))
+    return _run_if_sync(bank, _with_warning(read_balance_sheet(bank, _load_chart(chart), month, **options), _warner()))
 
 
 @overload
@@ -104,7 +105,9 @@ def income_statement(
     With `compare=True` the report also shows the previous period. That has as many calendar months, which may begin on
     any day of the month, or else as many days. The other arguments and the errors are those of `balance_sheet`.
     """
-    return _finish(bank, _with_warning(read_income_statement(bank, _chart(chart), month, **options), _warner()))
+    return _run_if_sync(
+        bank, _with_warning(read_income_statement(bank, _load_chart(chart), month, **options), _warner())
+    )
 
 
 @overload
@@ -126,7 +129,7 @@ def journal(
 
     The other arguments and the errors are those of `balance_sheet`.
     """
-    loaded = _chart(chart)
+    loaded = _load_chart(chart)
     warn = _warner()
 
     async def read() -> str:
@@ -135,7 +138,7 @@ def journal(
         warn(late_openings_warning(parts[-1].late_openings), UserWarning)
         return journal_text(loaded, parts)
 
-    return _finish(bank, read())
+    return _run_if_sync(bank, read())
 
 
 @overload
@@ -168,14 +171,14 @@ def reconcile(
       ValueError: the period is missing or invalid.
       InvalidArgument: with "auto", each reading of the signs fits as many references (reason "SIGNS_UNCLEAR").
     """
-    return _finish(bank, read_reconciliation(bank, account, rows, month, **options))
+    return _run_if_sync(bank, read_reconciliation(bank, account, rows, month, **options))
 
 
-def _finish(bank: SyncBankClient | BankClient, reading: Pending[T]) -> T | Pending[T]:
+def _run_if_sync(bank: SyncBankClient | BankClient, reading: Pending[T]) -> T | Pending[T]:
     return run_blocking(reading) if isinstance(bank, SyncBankClient) else reading
 
 
-def _chart(given: Chart | FilePath) -> Chart:
+def _load_chart(given: Chart | FilePath) -> Chart:
     if isinstance(given, Chart):
         return given
     if not isinstance(given, str | os.PathLike):
@@ -199,10 +202,10 @@ def _warner() -> Warn:
     caller = sys._getframe(2)  # above this function and the public one
     file, line, namespace = caller.f_code.co_filename, caller.f_lineno, caller.f_globals
 
-    def warn(sentence: str, category: type[Warning]) -> None:
-        if sentence:
+    def warn(message: str, category: type[Warning]) -> None:
+        if message:
             module = namespace.get("__name__", "<string>")
             shown_before = namespace.setdefault("__warningregistry__", {})  # where `warnings.warn` keeps them, too
-            warnings.warn_explicit(sentence, category, file, line, module, shown_before)
+            warnings.warn_explicit(message, category, file, line, module, shown_before)
 
     return warn

@@ -1,11 +1,14 @@
-"""Write the turnover of a chart's classes as a journal in the language of beancount.
+"""Write a journal in the format of beancount, the plain-text accounting tool. `bankd.books.journal` returns it.
 
-Beancount counts a debit as positive, so every sign is reversed. The journal has one entry for each day and currency.
-Its balance assertions come from the ledger's own balances, and not from these entries, so `bean-check` tests the
-entries.
+Each *class* of the chart of accounts, such as "Income:Fees", becomes one beancount account. The input is a list of
+*parts*: one `Turnover` for each of several consecutive periods, with the balances and the daily changes of each class.
 
-Fava's income statement adds up the whole file. So income and expenses begin at 0, and what was earned before the period
-is brought forward as equity.
+Beancount counts a debit as positive and our ledger counts it as negative, so every sign is reversed. The journal has
+one entry for each day and currency. Its balance assertions come from the ledger's own balances, and not from these
+entries, so `bean-check` tests the entries.
+
+The income statement of Fava, beancount's web interface, adds up the whole file. So income and expenses begin at 0, and
+what was earned before the period is brought forward as equity.
 """
 
 import re
@@ -31,8 +34,8 @@ from bankd.books.reports import (
 from bankd.client import Turnover
 from bankd.types import Currency
 
-# Our currency codes have no hyphen, so these names cannot collide with one. The last three codes need other names
-# because they are literals in beancount.
+# Replacements for the currency codes that beancount rejects: the empty code, and three that are literals in its syntax.
+# Our currency codes have no hyphen, so a replacement cannot collide with a real code.
 COMMODITIES: Final = {"": "NO-CODE", "TRUE": "TRUE-X", "FALSE": "FALSE-X", "NULL": "NULL-X"}
 
 
@@ -42,23 +45,26 @@ def journal_text(chart: Chart, parts: Sequence[Turnover]) -> str:
 
 
 class Journal:
+    """Renders one journal. Call `lines` to get its text."""
+
     def __init__(self, chart: Chart, parts: Sequence[Turnover]) -> None:
         self._parts = parts
         self._accounts = account_names([*chart.groups, OUTSIDE, EARNINGS])
         self._width = max(map(len, self._accounts.values()))
         totals = [line for part in parts for line in part.totals]
         self._currencies = list(dict.fromkeys(Currency(line.currency, line.exponent) for line in totals))
-        self._used: dict[str, None] = {}  # the classes that have an entry or an assertion
+        self._used: dict[str, None] = {}  # an ordered set of the classes that have an entry or an assertion
         self._posted: set[Currency] = set()  # the currencies that have an entry
 
     def lines(self) -> Iterator[str]:
         first, last = self._parts[0], self._parts[-1]
-        first_day, last_day = _days(first)[0], _days(last)[1] - timedelta(days=1)
+        first_day, last_day = _span(first)[0], _span(last)[1] - timedelta(days=1)
         day_before = first_day - timedelta(days=1)
+        # Render the body first. That fills `_used` and `_posted`, which the header needs.
         body = list(self._body(day_before))
         yield f'option "title" "{first_day} to {last_day}"'
         # Beancount wants only the main currency here. The bank's default currency is the first, if it has an entry.
-        if main := next((one for one in self._currencies if one in self._posted), None):
+        if main := next((currency for currency in self._currencies if currency in self._posted), None):
             yield f'option "operating_currency" "{_commodity(main)}"'
         yield f"; By {last.by.replace('-', ' ')} in {last.timezone}, at log index {last.index}."
         yield ""
@@ -67,10 +73,10 @@ class Journal:
             yield f"  class: {_string(name)}"
         yield from body
 
-    def _body(self, eve: date) -> Iterator[str]:
+    def _body(self, day_before: date) -> Iterator[str]:
         for currency in self._currencies:
             balances = self._carry_earnings(opening_balances(self._parts[0], currency), currency)
-            yield from self._entry(eve, "Balances brought forward", balances, currency)
+            yield from self._entry(day_before, "Balances brought forward", balances, currency)
         for part in self._parts:
             for day in sorted({day for line in (*part.groups, *part.unmatched) for day in line.days}):
                 for currency in self._currencies:
@@ -104,7 +110,7 @@ class Journal:
         for currency in self._currencies:
             balances = self._carry_earnings(closing_balances(part, currency), currency)
             for name, balance in balances.items():
-                yield f"{_days(part)[1]} balance {self._posting(name, balance, currency)} ~ 0 {_commodity(currency)}"
+                yield f"{_span(part)[1]} balance {self._posting(name, balance, currency)} ~ 0 {_commodity(currency)}"
 
     def _posting(self, name: str, amount: int, currency: Currency) -> str:
         self._used[name] = None
@@ -125,6 +131,7 @@ def account_names(classes: Iterable[str]) -> dict[str, str]:
     taken: set[str] = set()
 
     def account_of(path: tuple[str, ...]) -> str:
+        """Return the account name of a path. A name that is already taken gets the suffix -2, -3 and so on."""
         if path not in accounts:
             wanted = f"{account_of(path[:-1])}:{_component(path[-1])}"
             numbered = (f"{wanted}-{number}" if number > 1 else wanted for number in count(1))
@@ -140,10 +147,10 @@ def _component(word: str) -> str:
 
     A component has letters, digits and hyphens, and begins with a capital letter or a digit.
     """
-    kept = "".join(one if one.isalpha() or one.isdecimal() else " " for one in unicodedata.normalize("NFC", word))
+    kept = "".join(char if char.isalpha() or char.isdecimal() else " " for char in unicodedata.normalize("NFC", word))
     joined = "-".join(kept.split())
     first = joined[:1].upper()
-    if len(first) == 1 and unicodedata.category(first) in ("Lu", "Nd"):
+    if len(first) == 1 and unicodedata.category(first) in ("Lu", "Nd"):  # an uppercase letter or a digit
         return first + joined[1:]
     return f"X-{joined}".rstrip("-")
 
@@ -152,7 +159,7 @@ def _changes(part: Turnover, day: date, currency: Currency) -> Amounts:
     return by_class(part, currency, lambda line: line.days.get(day, 0))
 
 
-def _days(part: Turnover) -> tuple[date, date]:
+def _span(part: Turnover) -> tuple[date, date]:
     """Return the first day of a period, and that of the next."""
     assert part.until is not None, "a journal has an end"
     return date(1970, 1, 1) if part.since is None else part.since.date(), part.until.date()
@@ -163,4 +170,5 @@ def _commodity(currency: Currency) -> str:
 
 
 def _string(text: str) -> str:
+    """Return `text` as a quoted string, with a backslash before each quote and backslash."""
     return '"' + re.sub(r'["\\]', r"\\\g<0>", text) + '"'

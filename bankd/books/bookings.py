@@ -1,6 +1,8 @@
 """Read the ledger's side of a reconciliation: the payments of one account, each as a `Booking` with its reference.
 
-`Books` reads the bookings of a period. `NearestBookings` searches the whole history for given references.
+reconciliation.py matches these bookings with the *file*, which is what a bank or a payment processor reports. A *row*
+here is one record of the ledger's history. `Books` reads the bookings of a period. `NearestBookings` searches the whole
+history for given references.
 """
 
 import time
@@ -24,11 +26,12 @@ from bankd.core.days import DAY_NS
 from bankd.errors import BankError, InvalidArgument
 from bankd.types import PAYMENT_KINDS, AtLeast, LegKind, LogIndex, Report
 
-NEIGHBOUR: Final = timedelta(days=31)  # before and after the period; it covers a whole month on each side
+# How far `Books.before` and `Books.after` read outside the period. This covers a whole month on each side.
+PERIOD_MARGIN: Final = timedelta(days=31)
 FIRST_DAY: Final = date(1970, 1, 2)  # no time of the ledger is earlier, in any zone
 # Bookings kept per reference. For a monthly rent, this covers a misdated payment and those before and after the period.
 NEAREST_MAX: Final = 3
-# This many lookups in the index cost roughly as much as reading one full page of the history.
+# This many lookups in a node's index of references cost roughly as much as reading one full page of the history.
 LOOKUPS_PER_PAGE: Final = 50
 
 
@@ -37,19 +40,20 @@ class Books:
     """The payments of one account as of one log index."""
 
     client: Client
-    found: Account
+    account_details: Account
     zone: tzinfo
-    by: Literal["time", "value-date"]
+    by: Literal["time", "value-date"]  # dates a payment by when it was recorded, or by its value date
     index: int
     timeout_s: float | None
-    report: Report
+    report: Report  # the progress callback
 
     def node(self) -> NodeReads:
+        """Return a reader that accepts only state at log index `index` or later."""
         return NodeReads(self.client, AtLeast(LogIndex(self.index)), lambda: self.timeout_s)
 
     @property
     def account(self) -> str:
-        return self.found.account
+        return self.account_details.account
 
     async def bookings(
         self, since: int | date, until: int | date | None, stage: str, only: Collection[str] | None = None
@@ -65,6 +69,7 @@ class Books:
         days = max(round(((period.until_ns or time.time_ns()) - period.since_ns) / DAY_NS), 1)
 
         def on_page(page: TransfersPage) -> None:
+            """Report progress as the number of days that have been read."""
             if page.next_page_token and page.transfers:
                 last = page.transfers[-1]
                 day = last.value_date if by_value_date and last.value_date else period.day_of(last.time_ns)
@@ -74,7 +79,9 @@ class Books:
             return only is None or bool(row.reverses) or not row.reference or tidy(row.reference) in only
 
         mode = AtLeast(LogIndex(self.index))
-        reader = StatementReader(self.client, self.found, period, mode, lambda: self.timeout_s, on_page=on_page)
+        reader = StatementReader(
+            self.client, self.account_details, period, mode, lambda: self.timeout_s, on_page=on_page
+        )
         return await self.bookings_of(await reader.payments(self.index, is_wanted, by_value_date=by_value_date))
 
     async def bookings_of(self, paid: Sequence[tuple[Transfer, date]]) -> list[Booking]:
@@ -86,23 +93,29 @@ class Books:
         paid = [pair for pair in paid if pair[0].amount and pair[0].index <= self.index]
         reader = PaymentReader(self.node(), [row for row, _ in paid], with_originals=False)
         await reader.read_rows([row.reverses for row, _ in paid if row.reverses])
+        # A row that is not a reversal counts as its own original.
         originals = [reader.rows.get(row.reverses, row) for row, _ in paid]
+        # Load the holds and transactions through which a row without a reference may inherit one.
         await reader.read([row for row in originals if not row.reference and (row.hold or row.named_hold or row.legs)])
         references = [tidy(reader.reference_of(row)) for row in originals]
-        amounts = [row.amount if row.target == self.found.account else -row.amount for row, _ in paid]
+        amounts = [row.amount if row.target == self.account_details.account else -row.amount for row, _ in paid]
         return [
             Booking(row.tx_id, original.tx_id, reference, day, amount, tidy(row.reference))
             for (row, day), original, reference, amount in zip(paid, originals, references, amounts, strict=True)
         ]
 
     async def before(self, span: Period, only: Collection[str]) -> list[Booking]:
-        since = max(span.first_day - NEIGHBOUR, FIRST_DAY)
+        """Return the bookings in the PERIOD_MARGIN before the period. `only` works as in `bookings`."""
+        since = max(span.first_day - PERIOD_MARGIN, FIRST_DAY)
         return await self.bookings(since, span.since_ns, "days before", only) if since < span.first_day else []
 
     async def after(self, span: Period, only: Collection[str]) -> list[Booking]:
+        """Return the bookings in the PERIOD_MARGIN after the period, or [] if the period has no end."""
         end_ns = span.until_ns
         return (
-            [] if end_ns is None else await self.bookings(end_ns, span.day_of(end_ns) + NEIGHBOUR, "days after", only)
+            []
+            if end_ns is None
+            else await self.bookings(end_ns, span.day_of(end_ns) + PERIOD_MARGIN, "days after", only)
         )
 
 
@@ -112,14 +125,16 @@ class NearestBookings:
 
     _books: Books
     _span: Period
-    _in_file: Collection[str]
-    _nearest: dict[str, list[Booking]] = attrs.field(init=False)
+    _in_file: Collection[str]  # the references that the file has
+    _nearest: dict[str, list[Booking]] = attrs.field(init=False)  # the result so far, by reference
 
     async def find(self, references: Collection[str]) -> dict[str, list[Booking]]:
         """Return at most NEAREST_MAX bookings of each reference, the nearest first."""
         self._nearest = {reference: [] for reference in references}
-        # A tenant may use no index, so each of its searches would scan the history again. For other callers, one pass
-        # is quicker only if the history is short for so many references.
+        # There are two ways to search: scan the account's history once, or look each reference up in the node's index
+        # of references. A tenant (a caller that may read only some accounts) cannot use that index, so each lookup
+        # would be another scan. A tenant therefore scans to the end. Other callers give up the scan once it has cost as
+        # much as the lookups would.
         is_tenant = bool(await self._books.node().read_prefixes())
         if await self._search(Conditions(), inf if is_tenant else len(references) // LOOKUPS_PER_PAGE):
             return self._nearest
@@ -132,7 +147,7 @@ class NearestBookings:
             except BankError as error:
                 if error.reason != "PROGRAM_TOO_OLD":
                     raise
-                await self._search(Conditions(), inf)
+                await self._search(Conditions(), inf)  # The node is too old for this lookup, so scan after all.
                 break
         return self._nearest
 
@@ -152,6 +167,7 @@ class NearestBookings:
         return False
 
     async def _keep(self, rows: Collection[Transfer]) -> None:
+        """Merge the account's successful payments among `rows` into `_nearest`."""
         moved = [row for row in rows if row.ok and row.amount and row.kind in PAYMENT_KINDS]
         paid = [(row, self._day_of(row)) for row in moved if self._books.account in (row.source, row.target)]
         for booking in await self._books.bookings_of(paid):
@@ -163,5 +179,6 @@ class NearestBookings:
         return row.value_date if row.value_date and self._books.by != "time" else self._span.day_of(row.time_ns)
 
     def _rank(self, booking: Booking) -> tuple[timedelta, date, str]:
+        """Return a sort key that puts the booking nearest to the period first."""
         distance = max(self._span.first_day - booking.day, booking.day - self._span.last_day)
         return distance, booking.day, booking.tx_id

@@ -2,6 +2,10 @@
 
 A chart is not stored in the bank, and selects accounts only by their ids. Labels can change, and the reports of a
 closed period must not change.
+
+A *class* is a line of the reports, such as "Income:Fees". The file lists the account patterns of each class, as in
+`"Income:Fees" = ["fees"]`. Most of this module validates that file, and finds the line number for an error message.
+`@opening` is the system account that pays the opening balances.
 """
 
 import json
@@ -25,8 +29,8 @@ OPENING_CLASS: Final = "Equity:Opening"  # the class of `@opening`, unless the c
 PATTERNS_MAX: Final = 4_000  # A node accepts 5,000 patterns, and `Chart.groups` may add one for `@opening`.
 CLASS_BYTES_MAX: Final = 256
 FILE_BYTES_MAX: Final = 2 << 20  # room for PATTERNS_MAX patterns, each in a class of its own
-# A node accepts 5,000 classes. Each takes at most 3 of the characters in `_SIGN`, as in accounts."Assets" = [].
-SIGNS_MAX: Final = 16_000
+# A node accepts 5,000 classes. Each takes at most 3 matches of `_STRUCTURE_MARK`, as in accounts."Assets" = [].
+STRUCTURE_MARKS_MAX: Final = 16_000
 WORD_CHARACTERS_MAX: Final = 100  # of a key or a value outside quotes; the longest in a chart is accounts.Liabilities
 SHOWN_CHARACTERS_MAX: Final = 300  # of a text in a message; more than a valid class or pattern has
 EXAMPLE: Final = '"Income:Fees" = ["fees"]'
@@ -39,8 +43,8 @@ _STRING_OR_COMMENT: Final = re.compile(
     """,
     re.DOTALL | re.VERBOSE,
 )
-_SIGN: Final = re.compile(r"[=.\[{]")  # Each makes a key, a table or a list.
-_WORD: Final = re.compile(r"[^=,\[\]{}\n]+")
+_STRUCTURE_MARK: Final = re.compile(r"[=.\[{]")  # Each makes a key, a table or a list.
+_WORD: Final = re.compile(r"[^=,\[\]{}\n]+")  # a key or a value: the text between TOML's delimiters
 
 
 class ChartInvalid(ValueError):
@@ -120,8 +124,8 @@ def _check_limits(path: object, text: str) -> None:
     for word in _WORD.finditer(outline):
         if len(word[0]) > WORD_CHARACTERS_MAX:
             raise refusal(word, f"a key or a value has more than {WORD_CHARACTERS_MAX} characters outside quotes")
-    if one_too_many := next(islice(_SIGN.finditer(outline), SIGNS_MAX, None), None):
-        raise refusal(one_too_many, f"the file has more than {SIGNS_MAX:,} keys, tables and lists")
+    if one_too_many := next(islice(_STRUCTURE_MARK.finditer(outline), STRUCTURE_MARKS_MAX, None), None):
+        raise refusal(one_too_many, f"the file has more than {STRUCTURE_MARKS_MAX:,} keys, tables and lists")
 
 
 def _outline(text: str) -> str:
@@ -158,6 +162,11 @@ def _mistakes(classes: Mapping[str, object]) -> Iterator[Mistake]:
 
 
 def _mistakes_of_wildcards(class_of: Mapping[str, str]) -> Iterator[Mistake]:
+    """Check the wildcards, which are the patterns with a `*` between colons, for their number and for ties.
+
+    The most specific pattern decides the class of an account. Two patterns of different classes tie if they are equally
+    specific and one account can match both. `class_of` maps each pattern to its class.
+    """
     wildcards = [pattern for pattern in class_of if is_wildcard(pattern)]
     if len(wildcards) > WILDCARDS_MAX:
         extra = wildcards[WILDCARDS_MAX]
@@ -179,6 +188,7 @@ def _mistakes_of_wildcards(class_of: Mapping[str, str]) -> Iterator[Mistake]:
 
 
 def _fault_of_class(name: str) -> str:
+    """Return what is wrong with the name of a class, or "" if it is valid."""
     words = name.split(":")
     if words[0] not in SECTIONS:
         return f"must begin with {', '.join(SECTIONS[:-1])} or {SECTIONS[-1]}"
@@ -188,6 +198,7 @@ def _fault_of_class(name: str) -> str:
 
 
 def _fault_of_pattern(pattern: str, class_of: Mapping[str, str]) -> str:
+    """Return what is wrong with a pattern, or "" if it is valid. `class_of` has the patterns seen so far."""
     prefix = pattern.removesuffix("*")
     if not pattern or re.search(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]", pattern) or len(prefix.encode()) > ID_BYTES_MAX:
         return f"can match no account: an id has 1 to {ID_BYTES_MAX} bytes, and no control characters"
@@ -204,24 +215,31 @@ def _not_toml(path: object, error: Exception) -> str:
     tomllib ends its messages with the line and the column, or with "at end of document".
     """
     found = re.fullmatch(r"(.*) \(at line (\d+), column (\d+)\)", str(error), re.DOTALL)
-    where = f"{path}:{found[2]} column {found[3]}: {_cut(found[1])}" if found else f"{path}: {_cut(str(error))}"
+    where = (
+        f"{path}:{found[2]} column {found[3]}: {_truncate(found[1])}" if found else f"{path}: {_truncate(str(error))}"
+    )
     return f"{where} (the file is not TOML; a class stands once, and in straight quotes, as in {EXAMPLE})"
 
 
 def _line_of(text: str, near: tuple[str, ...]) -> int:
-    """Find the line of a key, and of a text in its value. tomllib does not return lines."""
-    text, offset = re.sub(r"(?m)^[ \t]*#.*", "", text), 0
+    """Guess the line number of a mistake, because tomllib does not report where it found a key.
+
+    This searches for the words of `near` in order, each after the previous match, and ignores comment lines.
+    """
+    text = re.sub(r"(?m)^[ \t]*#.*", "", text)
+    offset = 0
     for word in near:
         if len(word) > SHOWN_CHARACTERS_MAX:  # A regular expression takes far more memory than its text.
             offset = max(offset, text.find(word[:SHOWN_CHARACTERS_MAX], offset))
+        # Match only a whole key or string: at the start of a line or after a quote or dot, and before a delimiter.
         elif match := re.compile(rf"""(?m)(?:^[ \t\[]*|["'.]){re.escape(word)}["' \t=.\]]""").search(text, offset):
             offset = match.end()
     return text.count("\n", 0, offset) + 1
 
 
 def _quoted(text: str) -> str:
-    return json.dumps(_cut(text), ensure_ascii=not text.isprintable())
+    return json.dumps(_truncate(text), ensure_ascii=not text.isprintable())
 
 
-def _cut(text: str) -> str:
+def _truncate(text: str) -> str:
     return text if len(text) <= SHOWN_CHARACTERS_MAX else f"{text[:SHOWN_CHARACTERS_MAX]}..."

@@ -1,7 +1,12 @@
-"""Compare the rows of a file with the payments of an account, by reference. This module does no I/O.
+"""Match the two sides of a reconciliation by payment reference, for reconciliation.py. This module does no I/O.
 
-All rows of one reference are one item, and their sums are compared. Rows without a usable reference are never paired,
-and never cancel each other: two equal amounts do not prove that they are the same payment.
+One side is the *file*: the *rows* that a bank or a payment processor reports. The other side is the *bookings*: the
+payments of one account in our ledger. A reference is *usable* unless it is empty or a placeholder such as "NONREF". An
+argument named `in_file` is the set of the file's usable references.
+
+All rows and bookings of one reference form one *item*, and the sums of its two sides are compared. Rows without a
+usable reference are never paired, and never cancel each other: two equal amounts do not prove that they are the same
+payment.
 """
 
 import re
@@ -20,7 +25,7 @@ _NO_REFERENCE: Final = re.compile(
     r"\W*(?:not[ _-]?(?:provided|available)|non?[ _-]?ref(?:erence)?|nicht ?angegeben|n[/.]?a|none|null|nan|0{6,})?\W*",
     re.IGNORECASE,
 )
-NO_REFERENCE_CHARS_MAX: Final = 40
+NO_REFERENCE_CHARS_MAX: Final = 40  # A longer text is never taken for a placeholder.
 
 
 class Status(StrEnum):
@@ -28,13 +33,14 @@ class Status(StrEnum):
 
     MATCHED = "matched"
     OFFSET = "offset"  # only one side has rows, and they add up to 0
-    OTHER_PERIOD = "other-period"
-    DIFFERS = "differs"
+    OTHER_PERIOD = "other-period"  # bookings shortly before or after the period explain the difference
+    DIFFERS = "differs"  # both sides have the reference, with different sums
     ONLY_IN_FILE = "only-in-file"
     ONLY_IN_LEDGER = "only-in-ledger"
 
     @property
     def is_open(self) -> bool:
+        """Whether the item has a difference between the file and the ledger."""
         return self not in (Status.MATCHED, Status.OFFSET)
 
 
@@ -43,7 +49,7 @@ class ForeignRow(NamedTuple):
 
     reference: str
     amount: int
-    line: int
+    line: int  # its line number in the file
 
 
 @json_result
@@ -55,11 +61,11 @@ class Booking:
     """
 
     tx_id: str
-    original: str
+    original: str  # equals `tx_id` unless this is a reversal
     reference: str
     day: date
     amount: int  # below 0 if the account paid
-    own_reference: str  # Only that of a reversal can differ from `reference`.
+    own_reference: str  # the reference on the payment itself, never an inherited one; "" if it has none
 
     def reference_among(self, in_file: Collection[str]) -> str:
         """Return the reference under which this booking is matched with the file.
@@ -164,6 +170,7 @@ def explain(
 
     The difference must be exactly one of these payments, or the sum of the earlier ones, the later ones, or all.
     """
+    # For each reference, its bookings before the period and its bookings after the period.
     nearby: dict[str, tuple[list[Booking], list[Booking]]] = defaultdict(lambda: ([], []))
     wanted = {item.reference for item in items}
     for side, bookings in enumerate((before, after)):

@@ -1,4 +1,10 @@
-"""Read the turnover that a report needs, with the sync or the async client (see client/operations.py)."""
+"""Fetch the figures for a balance sheet, an income statement or a journal.
+
+The figures are a `Turnover`: the opening balance, the movements and the closing balance of each class of the chart of
+accounts in a period. A report that needs several reads makes them all at one log index, so that they are consistent.
+
+The coroutines here work with both clients. For the blocking client, the caller runs them with `run_blocking`.
+"""
 
 from collections.abc import Sequence
 from datetime import UTC, date, datetime, timedelta, tzinfo
@@ -76,7 +82,7 @@ async def read_income_statement(client: Client, chart: Chart, month: Month, **op
 
 
 async def read_days(client: Client, chart: Chart, month: Month, **options: Unpack[PeriodOptions]) -> list[Turnover]:
-    """Return the changes of each day, in as many parts as a node's limit on days requires."""
+    """Return the daily changes of a period, oldest first, split into turnovers of at most PARTS_MAX days."""
     span = _period(month, options, "a journal")
     span.check_whole_days()
     if span.until_ns is None:
@@ -97,6 +103,7 @@ async def read_days(client: Client, chart: Chart, month: Month, **options: Unpac
 
 
 def _split(options: ReportOptions) -> tuple[str | None, bool, PeriodOptions]:
+    """Return the options `currency` and `compare`, and a copy of the remaining options."""
     period: Any = dict(options)
     return period.pop("currency", None), period.pop("compare", False), period
 
@@ -114,12 +121,13 @@ def period_before(period: Period) -> PeriodOptions:
     since = local_time(period.since_ns, period.zone).replace(tzinfo=None)
     until = local_time(period.until_ns, period.zone).replace(tzinfo=None)
     earlier: date
-    if period.end_within_day() is None:
+    if period.end_within_day() is None:  # The period consists of whole days.
         # Count in dates. A day whose midnight the clocks skip begins at 01:00, and the days before it do not.
         earlier = _first_day_before(since.date(), until.date())
     elif since.time() == until.time():
         earlier = datetime.combine(_first_day_before(since.date(), until.date()), since.time(), period.zone)
     else:
+        # The period is not a whole number of days, so go back by its length in local time.
         earlier = (since - (until - since)).replace(tzinfo=period.zone)
     return {"since": earlier, "until": period.since_ns}
 
@@ -129,6 +137,7 @@ def _first_day_before(since: date, until: date) -> date:
 
     Whole months may begin on any day of the month. If a month is too short for that day, its last day counts instead.
     """
+    # A short month may have clamped one of the two days. January 31 to February 28 is one month, with day 31.
     day_of_month = max(since.day, until.day)
     first_month, end_month = _month_number(since), _month_number(until)
     is_whole_months = since == _day_in(first_month, day_of_month) and until == _day_in(end_month, day_of_month)
@@ -139,24 +148,33 @@ def _first_day_before(since: date, until: date) -> date:
 
 
 def _month_number(day: date) -> int:
+    """Return the number of months since January of the year 0."""
     return day.year * 12 + day.month - 1
 
 
 def _day_in(month_number: int, day_of_month: int) -> date:
+    """Return this day of a month (see `_month_number`), or the month's last day if the month is too short."""
     year, months_before = divmod(month_number, 12)
     month = months_before + 1
     return date(year, month, min(day_of_month, month_days(year, month)))
 
 
 async def _currency(client: Client, code: str | None, turnover: Turnover, options: PeriodOptions) -> Currency:
+    """Return the currency of a report. The code "" means the default currency, and None the currency in use.
+
+    The bank lists its default currency first.
+    """
     currencies = await read_currencies(client, AtLeast(LogIndex(turnover.index)), options.get("timeout_s"))
     if code is None:
         code = _code_in_use(turnover, currencies[0])
-    found = next((one for one in currencies if one.code == code), None if code else currencies[0])
-    if found is None:
-        known = ", ".join(one.code for one in currencies if one.code) or "only a default currency without a code"
+    chosen = next((currency for currency in currencies if currency.code == code), None if code else currencies[0])
+    if chosen is None:
+        known = (
+            ", ".join(currency.code for currency in currencies if currency.code)
+            or "only a default currency without a code"
+        )
         raise ValueError(f"the bank has no currency {code!r}: it has {known}")
-    return found
+    return chosen
 
 
 def _code_in_use(turnover: Turnover, default: Currency) -> str:

@@ -1,6 +1,8 @@
 """Read the payments of an account in a period, and compare them with the rows of a bank or a processor.
 
-The period, and the month before and after it, are read at one log index.
+This implements `bankd.books.reconcile`. The given rows are called the *file*, and the ledger's payments *bookings*. An
+*item* has the rows and bookings of one payment reference (matching.py). The period, and the month before and after it,
+are read at one log index.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -29,7 +31,8 @@ from bankd.errors import BankError, Code, InvalidArgument, Refusal
 from bankd.types import LINEARIZABLE, Report
 from bankd.values.json_result import Json, fields_json, json_result
 
-GivenRows = Iterable[tuple[str, int] | tuple[str, int, int]]
+GivenRows = Iterable[tuple[str, int] | tuple[str, int, int]]  # reference, amount, and optionally a line number
+# The rows, or a function that gets the ledger's references in the period and returns the rows.
 Rows = GivenRows | Callable[[Collection[str]], GivenRows]
 
 
@@ -62,6 +65,7 @@ class Reconciliation:
 async def read_reconciliation(
     client: Client, account: str, given: Rows, month: Month, **options: Unpack[ReconcileOptions]
 ) -> Reconciliation:
+    """Reconcile an account. `bankd.books.reconcile` describes the arguments and the errors."""
     if unknown := options.keys() - ReconcileOptions.__annotations__.keys():
         raise TypeError(f"reconcile has no argument {min(unknown)!r}")
     signs = one_of("signs", options.get("signs", "same"), ("same", "opposite", "auto"))
@@ -69,15 +73,21 @@ async def read_reconciliation(
     span = period_of(month, options.get("since"), options.get("until"), books.zone, "reconcile")
     bookings = await books.bookings(span.since_ns, span.until_ns, "days of the period")
     if callable(given):
-        given = given(set(filter(is_usable, {name for one in bookings for name in (one.reference, one.own_reference)})))
-    rows = [*_checked(given)]
+        given = given(
+            set(
+                filter(is_usable, {name for booking in bookings for name in (booking.reference, booking.own_reference)})
+            )
+        )
+    rows = [*_parse_rows(given)]
     in_file = usable_references(rows)
     items = to_items(rows, bookings, in_file)
     signs = _find_signs(account, items) if signs == "auto" else signs
     for item in items:
         item.sign = -1 if signs == "opposite" else 1
+    # A difference may be a payment that was booked in the month before or after the period.
     if unexplained := [item for item in items if item.reference in in_file and item.difference]:
         explain(unexplained, await books.before(span, in_file), await books.after(span, in_file), in_file)
+    # For references that only the file has, search the whole history: the payment may have a wrong date.
     if unbooked := {item.reference: item for item in unexplained if item.status is Status.ONLY_IN_FILE}:
         for reference, nearest in (await NearestBookings(books, span, in_file).find(unbooked)).items():
             unbooked[reference].other_bookings = tuple(nearest)
@@ -85,20 +95,23 @@ async def read_reconciliation(
 
 
 async def _open_books(client: Client, account: str, options: ReconcileOptions) -> Books:
-    timeout_s, at_index = options.get("timeout_s"), options.get("at_index")
-    found = await read_account(client, account, read=options.get("read") or LINEARIZABLE, timeout_s=timeout_s)
-    index = found.index if at_index is None else whole("at_index", at_index)
+    """Read the account, and choose the log index at which all its payments will be read."""
+    timeout_s = options.get("timeout_s")
+    at_index = options.get("at_index")
+    details = await read_account(client, account, read=options.get("read") or LINEARIZABLE, timeout_s=timeout_s)
+    index = details.index if at_index is None else whole("at_index", at_index)
     if index < 1:
         raise ValueError(f"at_index must be a log index, which is 1 or more, not {index}")
-    if index > found.index:
-        message = f"the log has not reached index {index}: it ends at {found.index}"
+    if index > details.index:
+        message = f"the log has not reached index {index}: it ends at {details.index}"
         raise BankError(Refusal(Code.OUT_OF_RANGE, "NOT_APPLIED", message))
     zone = time_zone(options.get("timezone", UTC))
     report = options.get("report") or (lambda *_: None)
-    return Books(client, found, zone, options.get("by", "value-date"), index, timeout_s, report)
+    return Books(client, details, zone, options.get("by", "value-date"), index, timeout_s, report)
 
 
-def _checked(given: GivenRows) -> Iterator[ForeignRow]:
+def _parse_rows(given: GivenRows) -> Iterator[ForeignRow]:
+    """Validate the caller's rows, and normalize the spaces and the Unicode form of their references."""
     for number, row in enumerate(given, 1):
         if not isinstance(row, tuple | list) or len(row) not in (2, 3):
             raise TypeError(f"row {number} must be a reference and an amount, such as ('ch_1', 80_00)")

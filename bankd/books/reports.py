@@ -1,4 +1,8 @@
-"""A balance sheet or an income statement: the turnover of a chart's classes, arranged as accountants expect it.
+"""Lay out a balance sheet or an income statement, with sections and subtotals as accountants expect them.
+
+A chart of accounts assigns each account to a *class*, such as "Income:Fees". The first word of a class is its
+*section*. reading.py fetches a `Turnover`, which has each class's balances and movements in a period. A *tenant* is a
+caller that may read only some accounts.
 
 In the ledger a balance is what an account received less what it paid, so assets and expenses are below 0. These reports
 reverse the sign of both. This module reads nothing: it makes reports from a `Turnover`.
@@ -158,6 +162,7 @@ def make_balance_sheet(chart: Chart, turnover: Turnover, currency: Currency, *, 
         tree.result(BOTH_SIDES, f"Total {BOTH_SIDES.lower()}", (LIABILITIES, EQUITY, UNMAPPED)),
     )
     assets = [line for line in turnover.groups if line.currency == currency.code and _section(line.name) == ASSETS]
+    # `funded_account` names an account of the class that got an opening balance and ends above 0, or is "".
     negative = tuple([line.funded_account for line in assets if line.funded_account])
     return Report(
         "Balance sheet", currency, tuple(headings), lines, turnover, _late_openings(turnover, currency), negative
@@ -180,6 +185,7 @@ def make_income_statement(chart: Chart, turnover: Turnover, before: Turnover | N
 
 
 def _late_openings(turnover: Turnover, currency: Currency) -> tuple[str, ...]:
+    """Return the accounts whose opening balance the figures lack, because payments are dated before the opening."""
     return turnover.late_openings if currency.is_default else ()  # Only the default currency has opening balances.
 
 
@@ -204,6 +210,7 @@ def _end_in_words(period: Period, end_ns: int | None) -> str:
 
 
 def _period_in_words(period: Period) -> str:
+    """Format a period for a column heading: "2026-11" for a calendar month, and otherwise "START to END"."""
     end = _end_in_words(period, period.until_ns)
     if period.since_ns == 0:
         return f"{FIRST_DAY} to {end}"
@@ -234,7 +241,8 @@ def by_class(turnover: Turnover, currency: Currency, figure: Callable[[TurnoverL
     for line in (*turnover.groups, *turnover.unmatched):
         if line.currency == currency.code:
             amounts[line.name or UNMAPPED] += figure(line)
-    # A tenant sees only one side of a payment across its border. Without the other side, its books would not balance.
+    # A tenant sees only one side of a payment to or from an account that it cannot read. Without the other side, its
+    # books would not balance.
     seen = amounts.total()
     if seen != 0:
         amounts[OUTSIDE] -= seen
@@ -259,14 +267,14 @@ class Tree:
     `columns` has the amounts of the period, and of the previous period.
 
     Each class of the chart gets a line, also with the amount 0, so that the reports of all periods look alike. The
-    class of `@opening`, which we add, gets one only if it has an amount.
+    class that `Chart.groups` adds for the system account `@opening` gets a line only if it has an amount.
     """
 
     def __init__(self, chart: Chart, columns: Sequence[Amounts]) -> None:
         self._groups = chart.groups
         self._columns = columns
         self._names: set[str] = set()  # the classes that get a line for their own amounts
-        self._children: dict[str, dict[str, None]] = {}  # in the order of the chart
+        self._children: dict[str, dict[str, None]] = {}  # each class's subclasses, as a set in the chart's order
         self._subtotals = [Counter[str]() for _ in columns]
         for name in chart.classes:
             self._add(name)

@@ -1,5 +1,6 @@
-"""Export the history to a folder of Parquet files (docs/finance/audit.md). All but `sources` needs the extra
-`parquet`.
+"""Export the history to a folder of Parquet files, for `bankctl export` (docs/finance/audit.md).
+
+All modules except `sources` need the extra `parquet`.
 
 | module | its job |
 |---|---|

@@ -1,8 +1,9 @@
-"""The tables of the accounts and of the currencies, as they were at the log index at which an export ends.
+"""Build the tables of accounts and of currencies for a Parquet export, as of the log index at which the export ends.
 
-A cluster keeps taking writes while its accounts are read, so each block of accounts shows a different moment. The
-export ends at the moment of the last block. It reads the rows in between anyway, and applies them to the earlier
-blocks. So a node keeps no copy for an export, and any node can take over.
+A cluster keeps taking writes while its accounts are read, so each block of accounts is read at a different log index.
+The export ends at the index of the last block. It reads the history rows (the recorded transfers and account updates)
+anyway, and `catch_up` replays them onto the accounts that were read earlier. So a node need not keep a snapshot for an
+export, and the export can fail over to any node.
 """
 
 from array import array
@@ -40,20 +41,30 @@ ACCOUNTS: Final = pa.schema(
 
 
 class Accounts:
-    """The columns of the accounts, by number. Number 0 is `@opening`. Call `add` for each block, and then `finish`."""
+    """All accounts, as one array for each field. An account's number is its index in these arrays.
+
+    Number 0 is `@opening`, the system account that pays the opening balances. run.py calls `add` for each block of
+    accounts, then `finish`, then `catch_up` for each block of the history, and finally `table`.
+    """
 
     def __init__(self) -> None:
         self._id_blocks = [pa.array([OPENING_ACCOUNT])]
-        self._balances, self._initial_balances = array("q", [0]), array("q", [0])
-        self._created_indexes, self._created_times = array("Q", [0]), array("Q", [0])
+        self._balances = array("q", [0])
+        self._initial_balances = array("q", [0])
+        self._created_indexes = array("Q", [0])
+        self._created_times = array("Q", [0])
         self._currencies = array("H", [0])
-        self._floors, self._ceilings = array("q", [NO_FLOOR]), array("q", [NO_CEILING])
+        self._floors = array("q", [NO_FLOOR])
+        self._ceilings = array("q", [NO_CEILING])
         self._spend_untils = array("q", [NO_END])
         self._states: list[str] = [AccountState.OPEN]
         self._labels = [""]
-        self._known_rows = array("q", [np.iinfo(np.int64).max])  # how many rows each account reflects
+        # For each account, how many rows the history had when the account was read. `@opening` gets the maximum, so
+        # that `catch_up` skips it: `finish` sets its final balance.
+        self._known_rows = array("q", [np.iinfo(np.int64).max])
 
     def add(self, rows: AccountRows, known_rows: int) -> None:
+        """Append a block of accounts that was read when the history had `known_rows` rows."""
         settings = rows.settings or SettingsRows.defaults(len(rows.ids))
         self._id_blocks.append(pa.array(rows.ids, pa.string()))
         self._balances.extend(rows.balances)
@@ -76,7 +87,8 @@ class Accounts:
         self.ids = pa.concat_arrays(self._id_blocks)
         self._id_blocks.clear()
         self._balances[0] = head.opening_balance
-        self.initial_balances, self.created_indexes = _view(self._initial_balances), _view(self._created_indexes)
+        self.initial_balances = _view(self._initial_balances)
+        self.created_indexes = _view(self._created_indexes)
         self.created_at = arrays.times(_view(self._created_times))
         self.currencies = np.asarray(self._currencies)
 
@@ -85,20 +97,24 @@ class Accounts:
         if block.first_row + len(block) <= self.first_new_row:
             return
         rows = np.arange(block.first_row, block.first_row + len(block))
+        # Skip refused rows, and rows after the end of the export. `head.transfers` is the number of rows at that end.
         applies = (np.frombuffer(block.statuses, np.uint8) == Reason.OK) & (rows < self.head.transfers)
         sources, targets, amounts = (
-            arrays.numbers([one])[applies] for one in (block.sources, block.targets, block.amounts)
+            arrays.numbers([column])[applies] for column in (block.sources, block.targets, block.amounts)
         )
-        rows, known_rows = rows[applies], _view(self._known_rows)
-        for numbers, change in ((targets, np.add), (sources, np.subtract)):
-            is_new = rows >= known_rows[numbers]
-            change.at(_view(self._balances), numbers[is_new], amounts[is_new])
-        if "kind" in block.optional:
+        rows = rows[applies]
+        known_rows = _view(self._known_rows)
+        for account_numbers, change in ((targets, np.add), (sources, np.subtract)):
+            is_new = rows >= known_rows[account_numbers]
+            # Unlike `+=` with an index array, `ufunc.at` applies every amount if an account occurs more than once.
+            change.at(_view(self._balances), account_numbers[is_new], amounts[is_new])
+        if "kind" in block.optional:  # A block without this column has only plain transfers.
             for row, number in zip(rows.tolist(), sources.tolist(), strict=True):
                 if row >= known_rows[number] and block.value(row, "kind") == LegKind.UPDATE:
                     self._update(number, block.transfer(row).record.optional)
 
     def _update(self, number: int, values: Values) -> None:
+        """Apply the settings that an UPDATE row changes to the account with this number."""
         self._floors[number] = values.get("floor", self._floors[number])
         self._ceilings[number] = values.get("ceiling", self._ceilings[number])
         self._spend_untils[number] = values.get("spend_until", self._spend_untils[number])
@@ -106,11 +122,14 @@ class Accounts:
         self._labels[number] = update_labels(self._labels[number], values.get("account_labels", ""))
 
     def table(self) -> pa.Table:
+        """Return the accounts in the schema ACCOUNTS. A field that is not set, such as an absent floor, is null."""
         count = len(self.ids)
         currencies = currencies_table(self.head.currencies).take(self.currencies)
-        floors, ceilings, ends = _view(self._floors), _view(self._ceilings), _view(self._spend_untils)
+        floors = _view(self._floors)
+        ceilings = _view(self._ceilings)
+        spend_untils = _view(self._spend_untils)
         labels = arrays.labels(pa.array([*filter(None, self._labels)], pa.string()))
-        customers = np.arange(1, count)
+        customers = np.arange(1, count)  # all accounts except `@opening`, which has no creation time or index
         columns = [
             self.ids,
             currencies["currency"],
@@ -124,7 +143,9 @@ class Accounts:
             pa.array(self._states, pa.string()),
             arrays.spread(labels, np.flatnonzero([*map(bool, self._labels)]), count),
             np.full(count, self.head.applied_index),
-            arrays.spread(arrays.times(ends[ends != NO_END]), np.flatnonzero(ends != NO_END), count),
+            arrays.spread(
+                arrays.times(spend_untils[spend_untils != NO_END]), np.flatnonzero(spend_untils != NO_END), count
+            ),
         ]
         return pa.table(columns, schema=ACCOUNTS)
 
@@ -133,9 +154,9 @@ def currencies_table(currencies: Sequence[Currency]) -> pa.Table:
     """Return the currencies by number. The default one may have no code."""
     return pa.table(
         {
-            "currency": pa.array([one.code or None for one in currencies], pa.string()),
-            "exponent": pa.array([one.exponent for one in currencies], pa.int64()),
-            "is_default": [one.is_default for one in currencies],
+            "currency": pa.array([currency.code or None for currency in currencies], pa.string()),
+            "exponent": pa.array([currency.exponent for currency in currencies], pa.int64()),
+            "is_default": [currency.is_default for currency in currencies],
         }
     )
 

@@ -1,6 +1,7 @@
 """Turn the columns of stored blocks (storage/history/columns.py) into Arrow arrays, without an object for each row.
 
-Each function takes one column of many blocks, and returns one array. So the cost of a call into Arrow is shared by tens
+The Parquet export uses this module. A *block* stores up to 512 rows of the history, column by column. Most functions
+here take the same column of many blocks, and join it into one array. So the cost of a call into Arrow is shared by tens
 of thousands of rows.
 """
 
@@ -43,7 +44,7 @@ _TYPES: Final[Mapping[Kind, pa.DataType]] = {  # The other kinds are texts.
     Kind.LIMIT_USE: _LIMIT_USE,
 }
 
-_UUID_LETTERS: Final = 36
+_UUID_CHARS: Final = 36
 # The ranges of hexadecimal digits between a UUID's hyphens.
 _UUID_GROUPS: Final = ((0, 8), (8, 12), (12, 16), (16, 20), (20, 32))
 
@@ -55,8 +56,8 @@ def type_of(column: Column) -> pa.DataType:
 def numbers(columns: Sequence[Numbers]) -> Ints:
     """Join columns of numbers.
 
-    A column stores its minimum, and each value's offset from it. Adding them modulo 2**64 also restores the negative
-    values of a signed column.
+    A column stores its minimum (`least`), and each value's offset from the minimum (`steps`, or None if all values are
+    equal). Adding the two modulo 2**64 also restores the negative values of a signed column.
     """
     joined = np.empty(sum(map(len, columns)), np.uint64)
     end = 0
@@ -82,36 +83,43 @@ def ids(columns: Sequence[Ids]) -> pa.Array:
     if not len(text_ids) or not len(uuids):
         return text_ids if len(text_ids) else uuids
     is_text = np.zeros(len(text_ids) + len(uuids), bool)
-    is_text[_places([column.text_places for column in columns], _firsts(columns))] = True
+    is_text[_join_positions([column.text_places for column in columns], _start_offsets(columns))] = True
     # Restore the row order: find each row's position in an array that has all text ids, followed by all UUIDs.
     positions = np.where(is_text, np.cumsum(is_text), len(text_ids) + np.cumsum(~is_text)) - 1
     return pa.concat_arrays([text_ids, uuids]).take(positions)
 
 
 def labels(packed: pa.Array) -> pa.Array:
-    """Turn packed labels (`core.labels`), none of them empty, into maps."""
+    """Turn packed labels into maps. Each text has one or more key-value pairs, joined as in `core.labels`."""
     pairs = pc.split_pattern(packed, PAIR_END)
     halves = pc.split_pattern(pairs.flatten(), KEY_END)
     return pa.MapArray.from_arrays(pairs.offsets, pc.list_element(halves, 0), pc.list_element(halves, 1))
 
 
 def spread(values: pa.Array, rows: NDArray[Any], count: int) -> pa.Array:
-    """Return `count` values, of which those in `rows` are the given ones, and all others null."""
+    """Return an array of length `count` that has `values` at the ascending positions `rows`, and null elsewhere.
+
+    For example, values [a, b] with rows [0, 2] and count 4 give [a, null, b, null].
+    """
     if len(rows) == count:
         return values
-    places = np.full(count, -1)
-    places[rows] = np.arange(len(rows))
-    return values.take(pa.array(places, mask=places < 0))
+    value_positions = np.full(count, -1)
+    value_positions[rows] = np.arange(len(rows))
+    return values.take(pa.array(value_positions, mask=value_positions < 0))
 
 
-def optional(blocks: Sequence[HistoryBlock], column: Column, firsts: Ints, count: int) -> pa.Array:
-    """Return an optional column of `count` rows, in which each block begins at its offset in `firsts`."""
+def optional(blocks: Sequence[HistoryBlock], column: Column, starts: Ints, count: int) -> pa.Array:
+    """Return an optional column of `count` rows, in which each block begins at its offset in `starts`.
+
+    A block stores such a column sparsely: `places` has the positions of the rows with a value, and `values` their
+    values.
+    """
     block_numbers = [number for number, block in enumerate(blocks) if column.name in block.optional]
     if not block_numbers:
         return absent(type_of(column), count)
     stored: list[Any] = [blocks[number].optional[column.name] for number in block_numbers]
-    rows = _places([one.places for one in stored], firsts[block_numbers])
-    values = [one.values for one in stored]
+    rows = _join_positions([sparse.places for sparse in stored], starts[block_numbers])
+    values = [sparse.values for sparse in stored]
     if column.kind is Kind.FLAG:
         flags = np.zeros(count, bool)
         flags[rows] = True
@@ -127,10 +135,13 @@ def absent(type_: pa.DataType, count: int) -> pa.Array:
 def _repeated(columns: Sequence[RepeatedTexts], kind: Kind) -> pa.Array:
     """Join dictionary-encoded columns. Only the distinct texts of each block are parsed."""
     distinct = [column.distinct for column in columns]
-    return _parsed(texts(distinct), kind).take(_places([column.places for column in columns], _firsts(distinct)))
+    return _parsed(texts(distinct), kind).take(
+        _join_positions([column.places for column in columns], _start_offsets(distinct))
+    )
 
 
 def _parsed(packed: pa.Array, kind: Kind) -> pa.Array:
+    """Convert stored texts to the Arrow type of their kind of column."""
     match kind:
         case Kind.LABELS:
             return labels(packed)
@@ -144,37 +155,42 @@ def _parsed(packed: pa.Array, kind: Kind) -> pa.Array:
             return packed.cast(_TYPES.get(kind, pa.string()))
 
 
-def _firsts(columns: Sequence[Ids | Texts]) -> Ints:
+def _start_offsets(columns: Sequence[Ids | Texts]) -> Ints:
     """Return where each column begins when they are joined."""
     return np.cumsum([0, *map(len, columns[:-1])], dtype=np.int64)
 
 
-def _places(columns: Sequence[Any], firsts: Ints) -> Ints:
-    """Join columns of positions, stored as numbers or bitmaps. Each column is shifted by its offset in `firsts`."""
+def _join_positions(columns: Sequence[Any], starts: Ints) -> Ints:
+    """Join columns of positions, stored as numbers or bitmaps. Each column is shifted by its offset in `starts`."""
     joined = np.concatenate([*map(_set_bits, columns)]) if isinstance(columns[0], Bitmap) else numbers(columns)
-    joined += np.repeat(firsts, [*map(len, columns)])
+    joined += np.repeat(starts, [*map(len, columns)])
     return joined
 
 
 def _set_bits(bitmap: Bitmap) -> Ints:
+    """Return the positions of the 1 bits, lowest first. For example, 0b1010 gives [1, 3]."""
     data = bitmap.bits.to_bytes((bitmap.bits.bit_length() + 7) // 8, "little")
     return np.flatnonzero(np.unpackbits(np.frombuffer(data, np.uint8), bitorder="little")).astype(np.int64)
 
 
 def _uuids(data: bytes) -> pa.Array:
+    """Format concatenated 16-byte UUIDs as texts with hyphens."""
     digits = np.frombuffer(data.hex().encode(), np.uint8).reshape(-1, 32)
-    letters = np.full((len(digits), _UUID_LETTERS), ord("-"), np.uint8)
+    # Start with only hyphens. Then copy in each group of digits, shifted right by the hyphens before that group.
+    letters = np.full((len(digits), _UUID_CHARS), ord("-"), np.uint8)
     for dashes, (begin, end) in enumerate(_UUID_GROUPS):
         letters[:, begin + dashes : end + dashes] = digits[:, begin:end]
-    return _strings(np.full(len(digits), _UUID_LETTERS), letters.tobytes())
+    return _strings(np.full(len(digits), _UUID_CHARS), letters.tobytes())
 
 
 def _strings(sizes: Ints, data: bytes) -> pa.Array:
+    """Make a string array from concatenated UTF-8 texts and the byte length of each."""
     offsets = np.zeros(len(sizes) + 1, np.int32)
     np.cumsum(sizes, out=offsets[1:])
     return pa.StringArray.from_buffers(len(sizes), pa.py_buffer(offsets), pa.py_buffer(data))
 
 
+# The function that joins the values of an optional column, by the class in which blocks store them.
 _JOINERS: Final[Mapping[type, Callable[[Any, Kind], pa.Array]]] = {
     Numbers: lambda columns, kind: times(numbers(columns)) if kind is Kind.TIME else pa.array(numbers(columns)),
     Texts: lambda columns, _: texts(columns),

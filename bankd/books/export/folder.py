@@ -4,11 +4,13 @@
     currencies.parquet, accounts.parquet          written last, in each run
     _lock, _draft                                 readers of data sets skip such names
 
-The files are the only state. Each is written as `_draft`, made durable, and renamed, and the next one is begun only
-when that name is durable. A run continues the last file by replacing it with a longer one of the same name. So frequent
-runs make no more files than a single one.
+`seq` numbers the exported rows from 0, and a *run* is one call of `run.export`. The files are the only state. Each is
+written as `_draft`, fsynced, and renamed. The next file is started only after the directory is fsynced, too. A run
+continues the last file by replacing it with a longer one of the same name. So frequent runs make no more files than a
+single one.
 
-Invariant: at any moment, also after a crash, the history has whole log entries from the first one on, and each once.
+Invariant: at any moment, also after a crash, the files hold a prefix of the history. That prefix ends at the boundary
+of a Raft log entry, and has no gap and no duplicate.
 """
 
 import os
@@ -32,16 +34,18 @@ from bankd.errors import FileUnusable
 FILE_ROWS: Final = 1_000_000
 ACCOUNTS_FILE: Final = "accounts.parquet"
 CURRENCIES_FILE: Final = "currencies.parquet"
-OTHER_FOLDER: Final = "export to an empty folder"
+OTHER_FOLDER: Final = "export to an empty folder"  # the advice in error messages
 
 _HISTORY: Final = "history"
 _LOCK: Final = "_lock"
 _DRAFT: Final = "_draft"
 _MONTH: Final = re.compile(r"month=\d{4}-\d\d", re.ASCII)
 _FILE: Final = re.compile(r"\d{12}\.parquet", re.ASCII)
-# The key in every file's metadata for the code that the default currency had when the file was written.
-_MARK: Final = b"bank-cluster.default_currency"
-# A dictionary of these values would be as long as the column, and the writer would give it up after much work.
+# The key in every file's metadata for the code that the default currency had when the file was written. A file without
+# this key was not written by an export.
+_CURRENCY_KEY: Final = b"bank-cluster.default_currency"
+# These columns get no dictionary encoding. Their dictionary would be as long as the column, and the Parquet writer
+# would discard it after much work.
 _MOSTLY_DISTINCT: Final = ("seq", "tx_id", "transaction_id", "reference")
 
 
@@ -53,7 +57,9 @@ class HistoryFile:
 
 
 class ExportFolder:
-    """A folder that only this process exports to. It is made if it is missing.
+    """An export folder. As a context manager, it creates the folder if needed, and locks it against other exports.
+
+    To write, call `begin`, `append` and `finish` in that order.
 
     Every method raises:
       FileUnusable: the folder is not that of an export, or another process has it.
@@ -65,7 +71,7 @@ class ExportFolder:
         self.rows = 0  # the rows of the history that are durable
         self._files: list[HistoryFile] = []
         self._metadata: dict[bytes, bytes] = {}
-        self._held = ExitStack()
+        self._lock_stack = ExitStack()
 
     def __enter__(self) -> Self:
         if self.path.exists() and not self.path.is_dir():
@@ -81,11 +87,11 @@ class ExportFolder:
             for path in self._list():
                 self._add(path)
             self._make_durable(self._files[-1].path.parent if self._files else self.path / _HISTORY)
-            self._held = held.pop_all()
+            self._lock_stack = held.pop_all()
         return self
 
     def __exit__(self, *exception: object) -> None:
-        self._held.close()
+        self._lock_stack.close()
 
     def _list(self) -> list[Path]:
         """Return the files of the history in order."""
@@ -98,16 +104,18 @@ class ExportFolder:
         return [path for month in months for path in self._entries(month, _FILE)]
 
     def _entries(self, folder: Path, expected: re.Pattern[str]) -> list[Path]:
+        """List a folder in name order, without hidden files. Raise FileUnusable for a name that is not `expected`."""
         paths = sorted(path for path in folder.iterdir() if not path.name.startswith(".") and path.name != "lost+found")
         for path in paths:
             if not expected.fullmatch(path.name):
-                raise self._foreign(path)
+                raise self._foreign_file_error(path)
         return paths
 
-    def _foreign(self, path: Path, why: str = "is no part of an export") -> FileUnusable:
+    def _foreign_file_error(self, path: Path, why: str = "is no part of an export") -> FileUnusable:
         return FileUnusable(f"{path} {why} (move it away, or {OTHER_FOLDER})")
 
     def _add(self, path: Path) -> None:
+        """Register an existing history file, after checking that it starts where the previous file ends."""
         if int(path.stem) != self.rows:
             fault = "a file before it is missing" if int(path.stem) > self.rows else "it repeats rows"
             raise FileUnusable(f"{path} should begin with row {self.rows}: {fault} (undo that, or {OTHER_FOLDER})")
@@ -122,13 +130,13 @@ class ExportFolder:
         with open(path, "rb") as stream:
             try:
                 file = pq.ParquetFile(stream, page_checksum_verification=True)
-                if _MARK not in (file.schema_arrow.metadata or {}):
-                    raise self._foreign(path)
+                if _CURRENCY_KEY not in (file.schema_arrow.metadata or {}):
+                    raise self._foreign_file_error(path)
                 yield file
             except (pa.ArrowInvalid, OSError) as error:
                 if getattr(error, "errno", None):  # Arrow reports most damage as an OSError without a number.
                     raise
-                raise self._foreign(path, f"is damaged: {' '.join(str(error).split())}") from None
+                raise self._foreign_file_error(path, f"is damaged: {' '.join(str(error).split())}") from None
 
     # Reading
 
@@ -148,10 +156,10 @@ class ExportFolder:
         with self._reading(self.path / ACCOUNTS_FILE) as file:
             return file.read(columns, use_threads=False)
 
-    def _tables_of(self, own: HistoryFile) -> Iterator[pa.Table]:
-        """Yield the rows of a file as they would be written now."""
-        code = self._metadata[_MARK].decode() or None
-        with self._reading(own.path) as file:
+    def _tables_of(self, history_file: HistoryFile) -> Iterator[pa.Table]:
+        """Yield the rows of a file, upgraded to this release's columns and the default currency's current code."""
+        code = self._metadata[_CURRENCY_KEY].decode() or None
+        with self._reading(history_file.path) as file:
             for batch in file.iter_batches(BATCH_ROWS, use_threads=False):
                 columns = dict(zip(batch.schema.names, batch.columns, strict=True))
                 columns["currency"] = columns["currency"].fill_null(pa.scalar(code, pa.string()))
@@ -161,35 +169,45 @@ class ExportFolder:
 
     def begin(self, default_code: str) -> None:
         """Update existing files to this release's columns, and to the default currency's current code."""
-        self._metadata = {_MARK: default_code.encode()}
-        for place, file in enumerate(self._files):
-            if file.schema.names != HISTORY.names or file.schema.metadata[_MARK] != self._metadata[_MARK]:
-                self._files[place] = self._write(file.path, HISTORY, self._tables_of(file))
+        self._metadata = {_CURRENCY_KEY: default_code.encode()}
+        for position, file in enumerate(self._files):
+            if (
+                file.schema.names != HISTORY.names
+                or file.schema.metadata[_CURRENCY_KEY] != self._metadata[_CURRENCY_KEY]
+            ):
+                self._files[position] = self._write(file.path, HISTORY, self._tables_of(file))
 
     def append(self, tables: Iterable[pa.Table]) -> None:
         """Add the next rows of the history, which must end at the boundary of a log entry."""
         last = self._files[-1] if self._files else None
-        for path, parts in groupby(self._by_file(tables, last), lambda part: part[0]):
+        for path, parts in groupby(self._split_by_file(tables, last), lambda part: part[0]):
+            # A Parquet file cannot be appended to, so the last file is rewritten with its old rows first.
             kept = self._tables_of(last) if last is not None and path == last.path else ()
             self._make_durable(path.parent)
             written = self._write(path, HISTORY, chain(kept, (table for _, table in parts)))
             self._files = [*[file for file in self._files if file.path != path], written]
             self.rows = int(path.stem) + written.rows
 
-    def _by_file(self, tables: Iterable[pa.Table], last: HistoryFile | None) -> Iterator[tuple[Path, pa.Table]]:
+    def _split_by_file(self, tables: Iterable[pa.Table], last: HistoryFile | None) -> Iterator[tuple[Path, pa.Table]]:
         """Cut tables where a file ends. Yield each part with the path of its file."""
+        # `path` is the file being filled, and `rows` its row count. `last_index` is the log index at the previous cut.
+        # Without a last file, `path` is a placeholder in no month's folder, so the first row starts a new file.
         path, rows, last_index = (last.path, last.rows, 0) if last else (self.path / _HISTORY, 0, 0)
         for table in tables:
             while len(table):
-                months, indexes = table["time"].to_numpy().astype("datetime64[M]"), table["log_index"].to_numpy()
+                months = table["time"].to_numpy().astype("datetime64[M]")
+                indexes = table["log_index"].to_numpy()
                 folder = self.path / _HISTORY / f"month={months[0]}"
+                # Start a new file for a new month, or if the file is full and a new log entry begins.
                 if path.parent != folder or (rows >= FILE_ROWS and indexes[0] != last_index):
-                    path, rows = folder / f"{table['seq'][0].as_py():012}.parquet", 0
+                    path = folder / f"{table['seq'][0].as_py():012}.parquet"
+                    rows = 0
                 # Cut at the end of the month, or at the end of the log entry that fills the file, whichever is first.
                 last_index = indexes[min(max(FILE_ROWS - rows, 1), len(table)) - 1]
                 count = min(np.searchsorted(months, months[0], "right"), np.searchsorted(indexes, last_index, "right"))
                 yield path, table[:count]
-                table, rows = table[count:], rows + int(count)
+                table = table[count:]
+                rows = rows + int(count)
 
     def finish(self, currencies: pa.Table, accounts: pa.Table) -> None:
         for name, table in ((CURRENCIES_FILE, currencies), (ACCOUNTS_FILE, accounts)):

@@ -1,7 +1,11 @@
-"""The table of the history: every row of the ledger, and a row for each opening balance, in the order of the log.
+"""Build the history table of a Parquet export from the ledger's stored blocks. run.py writes it to files.
 
-An opening balance is a transfer out of `@opening` (K7), but the ledger has no row for it. Here it has one, so that the
-balance of an account is the sum over its rows. Within a log entry the openings come first, as for a watch (K21).
+The table has every *ledger row* (a recorded transfer, hold, account update and so on, even a refused one), and a row
+for each *opening* (the opening balance of an account), in the order of the Raft log.
+
+An opening balance is a transfer out of the system account `@opening` (K7 in docs/reference/rules.md), but the ledger
+has no row for it. Here it has one, so that the balance of an account is the sum over its rows. Within a log entry the
+openings come first, as they do in the feed of changes (K21).
 
 `seq` numbers the rows of this table from 0. It follows from the log alone, so it is the same from every node, from
 every backup, and after a restore.
@@ -29,7 +33,7 @@ from bankd.types import OPENING_ACCOUNT, PAYMENT_KINDS, LegKind, Reason
 BATCH_ROWS: Final = 65_536  # converted at a time, and written as one row group
 OPENING: Final = "opening"  # the kind of the rows for opening balances
 
-_FIRST: Final = {
+_LEADING_COLUMNS: Final = {
     "seq": pa.int64(),
     "log_index": pa.int64(),
     "time": TIME,
@@ -46,18 +50,19 @@ _FIRST: Final = {
     "transaction_id": pa.string(),
 }
 _OPTIONAL: Final = [column for column in STORED.values() if column.name != "undone"]  # `undone` only serves retries.
-HISTORY: Final = pa.schema(_FIRST | {column.name: arrays.type_of(column) for column in _OPTIONAL})
+HISTORY: Final = pa.schema(_LEADING_COLUMNS | {column.name: arrays.type_of(column) for column in _OPTIONAL})
 
+# The name of each `Reason`, indexed by its number. No reason has the number 0.
 _STATUSES: Final = pa.array([Reason(number).name if number else None for number in range(max(Reason) + 1)])
 _PAYMENTS: Final = pa.array(PAYMENT_KINDS, pa.string())
-# These kinds of rows store no currency.
+# These kinds of rows concern one account, their source. They store no currency, and get that of the account.
 _OF_ONE_ACCOUNT: Final = pa.array([LegKind.UPDATE, LegKind.CHECK], pa.string())
 
 
 def with_all_columns(columns: Mapping[str, pa.Array], count: int) -> pa.Table:
-    """Return a part of the history. No row has a value in the columns that are not given."""
+    """Return a table of `count` rows in the schema HISTORY. Missing columns are null, or false for flags."""
     return pa.table(
-        [columns[one.name] if one.name in columns else arrays.absent(one.type, count) for one in HISTORY],
+        [columns[field.name] if field.name in columns else arrays.absent(field.type, count) for field in HISTORY],
         schema=HISTORY,
     )
 
@@ -69,7 +74,7 @@ class History:
         self._accounts = accounts
         self._currencies = currencies_table(accounts.head.currencies)
         self._funded = np.flatnonzero(accounts.initial_balances)  # the numbers of the accounts that have an opening
-        self._opening_indexes = accounts.created_indexes[self._funded]
+        self._opening_indexes = accounts.created_indexes[self._funded]  # the log index of each opening, ascending
 
     def __len__(self) -> int:
         return self._accounts.head.transfers + len(self._funded)
@@ -79,41 +84,49 @@ class History:
         return int(np.searchsorted(self._opening_indexes, log_index, "right"))
 
     def tables(self, blocks: Iterable[HistoryBlock], row: int, opening: int) -> Iterator[pa.Table]:
-        """Yield the table in parts, from this row of the ledger and from this opening on.
+        """Yield the table in parts, skipping the first `row` ledger rows and the first `opening` openings.
 
-        Both must be at the same place in the log. `blocks` begin with the one that has the row.
+        Both counts must describe the same position in the log. `blocks` must start with the block that contains `row`.
         """
         for batch in _batches(blocks):
             first = batch[0].first_row
             rows = self._rows(batch, slice(row - first, self._accounts.head.transfers - first))
             indexes = rows["log_index"].to_numpy()
-            due = slice(opening, self.openings_until(indexes[-1]))
-            yield from self._merged(rows, due, row + np.searchsorted(indexes, self._opening_indexes[due]))
-            row, opening = row + len(rows), due.stop
+            opening_range = slice(opening, self.openings_until(indexes[-1]))
+            yield from self._merged(
+                rows, opening_range, row + np.searchsorted(indexes, self._opening_indexes[opening_range])
+            )
+            row = row + len(rows)
+            opening = opening_range.stop
+        # Finish with the openings that come after the last ledger row.
         yield from self._merged(HISTORY.empty_table(), slice(opening, len(self._funded)), row)
 
-    def _merged(self, rows: pa.Table, due: slice, rows_before: Ints | int) -> Iterator[pa.Table]:
-        """Yield the rows, interleaved with the opening balances in the range `due`.
+    def _merged(self, rows: pa.Table, opening_range: slice, rows_before: Ints | int) -> Iterator[pa.Table]:
+        """Yield the rows, interleaved with the opening balances in `opening_range`.
 
         `rows_before` is the number of ledger rows before each opening. There may be millions of openings, so the result
         comes in several tables.
         """
-        seqs: Ints = np.arange(due.start, due.stop, dtype=np.int64)
+        # The `seq` of an opening is the number of openings before it, plus the number of ledger rows before it.
+        seqs: Ints = np.arange(opening_range.start, opening_range.stop, dtype=np.int64)
         seqs += rows_before
         if not len(seqs):
             yield from [rows] if len(rows) else []
             return
-        account_numbers = self._funded[due]
+        account_numbers = self._funded[opening_range]
         row_seqs = rows["seq"].to_numpy()
         count = len(rows) + len(seqs)
         first = min([seqs[0], *row_seqs[:1]])
+        # Split the range of `seq` evenly. For each part, take the openings and the rows in it, and sort them by `seq`.
         parts = max(count // BATCH_ROWS, 1)
         for bounds in pairwise(first + count * part // parts for part in range(parts + 1)):
-            openings, row_range = slice(*np.searchsorted(seqs, bounds)), slice(*np.searchsorted(row_seqs, bounds))
+            openings = slice(*np.searchsorted(seqs, bounds))
+            row_range = slice(*np.searchsorted(row_seqs, bounds))
             merged = pa.concat_tables([self._openings(account_numbers[openings], seqs[openings]), rows[row_range]])
             yield merged.take(np.argsort(merged["seq"].to_numpy(), kind="stable"))
 
     def _openings(self, numbers: Ints, seqs: Ints) -> pa.Table:
+        """Return the rows for the opening balances of the accounts with these numbers."""
         accounts = self._accounts
         default = self._currencies.slice(0, 1)
         constants = {"kind": OPENING, "source": OPENING_ACCOUNT, "ok": True, "status": Reason.OK.name}
@@ -129,10 +142,12 @@ class History:
         return with_all_columns(columns, len(numbers))
 
     def _rows(self, blocks: Sequence[HistoryBlock], wanted: slice) -> pa.Table:
-        """Return some rows of consecutive blocks."""
-        first, count = blocks[0].first_row, sum(map(len, blocks))
-        firsts = np.array([block.first_row - first for block in blocks])
-        columns = {column.name: arrays.optional(blocks, column, firsts, count) for column in _OPTIONAL}
+        """Convert consecutive blocks, and return the `wanted` rows, counted from the start of the first block."""
+        first = blocks[0].first_row
+        count = sum(map(len, blocks))
+        block_starts = np.array([block.first_row - first for block in blocks])
+        columns = {column.name: arrays.optional(blocks, column, block_starts, count) for column in _OPTIONAL}
+        # A block stores the log index and the time once for each log entry, with the number of the entry's first row.
         rows_per_entry = np.diff(arrays.numbers([block.first_rows for block in blocks]), append=first + count)
         indexes = np.repeat(arrays.numbers([block.indexes for block in blocks]), rows_per_entry)
         statuses = np.frombuffer(b"".join([block.statuses for block in blocks]), np.uint8)
@@ -144,9 +159,10 @@ class History:
         targets = arrays.numbers([block.targets for block in blocks])
         # Rows after the wanted ones may name accounts that were opened after the end of the export.
         sources[wanted.stop :] = targets[wanted.stop :] = NO_ACCOUNT
+        # Some refused rows store account ids as text (see `_names`). In `names`, sources and targets alternate.
         named = np.array([block.first_row - first + row for block in blocks for row in block.named], np.int64)
         names = arrays.texts([block.unknown for block in blocks])
-        columns |= self._money(columns, kinds, sources) | {
+        columns |= self._currency_columns(columns, kinds, sources) | {
             "seq": np.arange(first, first + count) + np.searchsorted(self._opening_indexes, indexes, "right"),
             "log_index": indexes,
             "time": arrays.times(np.repeat(arrays.numbers([block.times for block in blocks]), rows_per_entry)),
@@ -173,7 +189,7 @@ class History:
             return found
         return pc.coalesce(arrays.spread(_null_if_empty(names), named_rows, len(numbers)), found)
 
-    def _money(self, stored: Mapping[str, pa.Array], kinds: pa.Array, sources: Ints) -> dict[str, pa.Array]:
+    def _currency_columns(self, stored: Mapping[str, pa.Array], kinds: pa.Array, sources: Ints) -> dict[str, pa.Array]:
         """Return the currency of each row, and its exponent. A code that the bank does not know has no exponent."""
         codes, exponents = (self._currencies[name].chunk(0) for name in ("currency", "exponent"))
         is_of_account = pc.is_in(kinds, _OF_ONE_ACCOUNT).to_numpy(zero_copy_only=False)
@@ -201,7 +217,11 @@ def _null_if_empty(texts: pa.Array) -> pa.Array:
 
 
 def _transaction_ids(tx_ids: pa.Array, leg: pa.Array, legs: pa.Array) -> pa.Array:
-    """Return the id of the transaction of each leg and each header. Only a leg among several has a suffix (K23)."""
+    """Return the id of each row's transaction, or null for a row outside a transaction.
+
+    A transaction with several legs has a header row "order-7", and legs "order-7#1", "order-7#2" and so on. A single
+    leg has no suffix (K23). `leg` is the number of a row's leg, and `legs` is the number of legs in its transaction.
+    """
     if legs.null_count == len(legs):
         return pa.nulls(len(legs), pa.string())
     has_suffix = pc.and_kleene(leg.is_valid(), pc.greater(legs, 1))

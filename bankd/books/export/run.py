@@ -1,4 +1,9 @@
-"""Run one export: read the accounts, make sure that the folder is from this bank, and add the rows that it lacks."""
+"""Run one export: read the accounts, make sure that the folder is from this bank, and add the rows that it lacks.
+
+`bankctl export --format parquet` calls `export`. Exports are incremental, so the folder must hold a prefix of the
+bank's history. The exported table interleaves the ledger's rows with one *opening* row for each opening balance
+(history.py). A position in that table is therefore two counts: ledger rows and openings.
+"""
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
@@ -17,18 +22,18 @@ from bankd.storage.history.format import HistoryBlock
 # The columns by which a row is compared. The currency is left out, because it may have been given a code since.
 _COMPARED: Final = ["seq", "log_index", "time", "kind", "tx_id", "source", "target", "amount", "status"]
 
-Watch = Callable[[int, int], None]  # gets how many of the new rows are written, and how many there are
+ReportProgress = Callable[[int, int], None]  # gets how many of the new rows are written, and how many there are
 
 
 @attrs.frozen
 class Exported:
-    added: int
-    rows: int
+    added: int  # the rows that this export has written
+    rows: int  # the rows that the folder has now
     accounts: int  # without `@opening`
     index: int  # the last log entry that the accounts and the rows include
 
 
-def export(source: BankSource, folder: ExportFolder, watch: Watch) -> Exported:
+def export(source: BankSource, folder: ExportFolder, report_progress: ReportProgress) -> Exported:
     """Bring the folder up to the state of the source. Errors of the source and of the folder propagate.
 
     Raises:
@@ -41,9 +46,9 @@ def export(source: BankSource, folder: ExportFolder, watch: Watch) -> Exported:
     history = History(accounts)
     rows_before = folder.rows
     tables = _new_tables(source, folder, accounts, history)
-    watch(0, len(history) - rows_before)
+    report_progress(0, len(history) - rows_before)
     folder.begin(head.currencies[0].code)
-    folder.append(_watched(tables, len(history) - rows_before, watch))
+    folder.append(_with_progress(tables, len(history) - rows_before, report_progress))
     assert folder.rows == len(history), f"{folder.rows} of {len(history)} rows were exported"
     folder.finish(currencies_table(head.currencies), accounts.table())
     return Exported(folder.rows - rows_before, folder.rows, head.accounts, head.applied_index)
@@ -56,10 +61,11 @@ def _check_accounts(folder: ExportFolder, accounts: Accounts) -> None:
         return
     count = min(len(exported), len(accounts.ids))
     current = pa.table({"account": accounts.ids, "created_at": accounts.created_at})
+    # Skip account 0, the system account `@opening`, which has no creation time.
     if not exported[1:count].equals(current[1:count]):
-        raise _other_history(folder, "accounts")
+        raise _diverged_error(folder, "accounts")
     if count < len(exported):
-        raise _later(folder, "accounts")
+        raise _folder_ahead_error(folder, "accounts")
 
 
 def _new_tables(source: BankSource, folder: ExportFolder, accounts: Accounts, history: History) -> Iterator[pa.Table]:
@@ -68,22 +74,22 @@ def _new_tables(source: BankSource, folder: ExportFolder, accounts: Accounts, hi
     The folder's last row is read from the source, too, and compared before this returns. A row has the time of its log
     entry, so two histories that have diverged share no later row.
     """
-    end = accounts.head.transfers
+    end = accounts.head.transfers  # the number of ledger rows in the source
     if not folder.rows:
         return history.tables(_blocks(source, accounts, 0), 0, 0)
     if folder.rows > len(history):
-        raise _later(folder, "rows")
+        raise _folder_ahead_error(folder, "rows")
     last = folder.last_row().select(_COMPARED)
     openings = history.openings_until(last["log_index"][0].as_py())
     row = folder.rows - openings
     # Step back by one opening or one ledger row, so that the first row read is the folder's last row.
     row, opening = (row, openings - 1) if last["kind"][0].as_py() == OPENING else (row - 1, openings)
     if not (0 <= row <= end and opening >= 0):
-        raise _other_history(folder, "rows")
+        raise _diverged_error(folder, "rows")
     tables = history.tables(_blocks(source, accounts, row), row, opening)
     first = next(tables, None)
     if first is None or not first[:1].select(_COMPARED).equals(last):
-        raise _other_history(folder, "rows")
+        raise _diverged_error(folder, "rows")
     return chain([first[1:]], tables)
 
 
@@ -92,26 +98,27 @@ def _blocks(source: BankSource, accounts: Accounts, row: int) -> Iterator[Histor
 
     If the accounts came from a node that was behind the folder, earlier blocks are applied, too, but not yielded.
     """
-    begin, end = min(row, accounts.first_new_row), accounts.head.transfers
+    begin = min(row, accounts.first_new_row)
+    end = accounts.head.transfers
     for block in source.blocks(begin, end) if begin < end else ():
         accounts.catch_up(block)
         if row < min(block.first_row + len(block), end):
             yield block
 
 
-def _watched(tables: Iterable[pa.Table], total: int, watch: Watch) -> Iterator[pa.Table]:
+def _with_progress(tables: Iterable[pa.Table], total: int, report_progress: ReportProgress) -> Iterator[pa.Table]:
     count = 0
     for table in tables:
         yield table
         count += len(table)
-        watch(count, total)
+        report_progress(count, total)
 
 
-def _other_history(folder: ExportFolder, what: str) -> FileUnusable:
+def _diverged_error(folder: ExportFolder, what: str) -> FileUnusable:
     causes = "it is from another bank, or they were undone when a backup was restored"
     return FileUnusable(f"{folder.path} has {what} that this bank does not have: {causes} ({OTHER_FOLDER})")
 
 
-def _later(folder: ExportFolder, what: str) -> FileUnusable:
+def _folder_ahead_error(folder: ExportFolder, what: str) -> FileUnusable:
     causes = "it is from a later moment or from another bank, or a backup was restored since"
     return FileUnusable(f"{folder.path} has more {what} than this bank: {causes} ({OTHER_FOLDER})")

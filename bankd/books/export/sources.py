@@ -1,7 +1,9 @@
 """Read the accounts and the rows of a bank in their stored blocks, from nodes or from a backup.
 
-Rows that are in no history file yet come in the encoding of snapshots. They are encoded as a history file would have
-them, so that one decoder serves all rows.
+Parquet exports and seals read through this module. A *row* is one record of the history, and rows are numbered from 0.
+The *head* of a state (`StateHead`) has its log index, and its numbers of accounts and of rows (`transfers`). Older rows
+are *spilled*: a node has moved them from memory to immutable history files. Newer rows arrive in the encoding of
+snapshots. This module re-encodes them as a history file would have them, so that one decoder serves all rows.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -84,7 +86,7 @@ class NodeSource:
 
     def blocks(self, begin: int, end: int) -> Iterator[HistoryBlock]:
         while begin < end:
-            blocks = self._ask(False, begin, partial(_decode_rows, begin))
+            blocks = self._read_with_failover(False, begin, partial(_decode_rows, begin))
             yield from (block for block in blocks if block.first_row < end)
             begin = blocks[-1].first_row + len(blocks[-1])
 
@@ -93,12 +95,14 @@ class NodeSource:
             node.close()
 
     def _accounts_from(self, first: int) -> BlocksFound:
-        found = self._ask(True, first, partial(decode_blocks_found, of_accounts=True, first=first))
+        found = self._read_with_failover(True, first, partial(decode_blocks_found, of_accounts=True, first=first))
         self._index = max(self._index, found.head.applied_index)
         return found
 
-    def _ask(self, of_accounts: bool, first: int, decode: Callable[[bytes], T]) -> T:
-        query, mode = ReadBlocks(of_accounts, first), AtLeast(self._index)
+    def _read_with_failover(self, of_accounts: bool, first: int, decode: Callable[[bytes], T]) -> T:
+        """Read blocks of accounts, or else of rows, from number `first` on. A node that fails is not asked again."""
+        query = ReadBlocks(of_accounts, first)
+        mode = AtLeast(self._index)
         while True:
             node = self._nodes[0]
             try:
@@ -113,7 +117,7 @@ class NodeSource:
 def _decode_rows(row: int, body: bytes) -> list[HistoryBlock]:
     """Decode the history blocks in a response.
 
-    Raises ProtocolError if the answer has no blocks that lead past this row.
+    Raises ProtocolError if the answer has no blocks that reach `row`.
     """
     found = decode_blocks_found(body, False, row)
     blocks = list[HistoryBlock]()
@@ -158,14 +162,17 @@ class BackupSource:
         for file in of_kind(self._snapshot.header.files, RowKind.TRANSFERS):
             reader = self._history.reader(file)
             if begin < reader.end_row:
+                # Verify the file's hash. `content_id` hashes in steps, and yields the result last.
                 if list(reader.content_id())[-1] != file.content_id:
                     raise damaged(reader.path, 0, f"the content {file.content_id.hex()}")
+                # Visit the first row of each block, starting with the block that has the first wanted row.
                 for row in range(reader.block_rows(max(begin, reader.first_row)).start, reader.end_row, ROWS_MAX):
                     yield reader.block(row)
         yield from self._blocks_in_snapshot(0 if spilled is None else spilled.rows, begin)
 
     def _blocks_in_snapshot(self, first_row: int, begin: int) -> Iterator[HistoryBlock]:
-        runs = EntryRuns()
+        """Yield the blocks of unspilled rows that reach `begin`. `first_row` is the number of the first such row."""
+        runs = EntryRuns()  # the log index and time of each row, which a snapshot stores apart from the rows
         for block in blocks_in(self._snapshot):
             if isinstance(block, EntryRows):
                 runs.extend(block)

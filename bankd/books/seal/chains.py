@@ -1,4 +1,7 @@
-"""A SHA-256 chain over records, and the search for the places where other records differ from it.
+"""Compute the SHA-256 hash chain of a seal, and find the ranges of records that no longer match it.
+
+A *seal* is a small file with which an auditor proves later that the history has not changed (seals.py). A *record* is
+the encoding of one account or of one row of the history.
 
 The chain begins with 32 zero bytes. For each record, the next value is sha256(value + record). So the
 last value stands for all records and for their order.
@@ -52,7 +55,7 @@ def make_chain(records: Iterator[Record], count: int) -> Chain:
     while True:
         last = end_of(chain)
         reached = _extend(last, islice(records, min(step, count - last.count)))
-        if reached == last:
+        if reached == last:  # No record was left.
             return tuple(chain)
         chain.append(reached)
 
@@ -71,7 +74,10 @@ def differing_stretches(chain: Chain, records: Iterator[Record]) -> list[Stretch
 
 
 def _extend(start: Checkpoint, records: Iterable[Record]) -> Checkpoint:
+    """Hash `records` onto the chain at `start`, and return the checkpoint after the last record."""
     count, time_ns, value = attrs.astuple(start)
     for record in records:
-        count, time_ns, value = count + 1, record.time_ns, sha256(value + record.data).digest()
+        count = count + 1
+        time_ns = record.time_ns
+        value = sha256(value + record.data).digest()
     return Checkpoint(count, time_ns, value)

@@ -1,4 +1,6 @@
-"""Turn accounts and rows into the records that a seal hashes.
+"""Encode accounts and history rows as the *records* that a seal hashes.
+
+A *seal* is a pair of hash chains with which an auditor proves later that the history has not changed (seals.py).
 
 This encoding is frozen, because auditors keep seals for years and may compute them with programs of their own.
 docs/reference/formats.md describes it for them.
@@ -36,7 +38,9 @@ class Accounts:
 
     def __init__(self) -> None:
         self.ids: dict[int, str] = {}  # by number, from 1 on
-        self._initial_balances, self._indexes, self._times = array("q"), array("Q"), array("Q")
+        self._initial_balances = array("q")
+        self._indexes = array("Q")
+        self._times = array("Q")
         self._currencies = array("H")
 
     def add(self, rows: AccountRows) -> None:
@@ -49,7 +53,9 @@ class Accounts:
     def records(self, currencies: Sequence[Currency]) -> Iterator[Record]:
         """Yield the records in the order in which the accounts were opened. `currencies` is by number."""
         non_default = {
-            number: (one.code, one.exponent) for number, one in enumerate(currencies) if number != DEFAULT_NUMBER
+            number: (currency.code, currency.exponent)
+            for number, currency in enumerate(currencies)
+            if number != DEFAULT_NUMBER
         }
         columns = self.ids.values(), self._initial_balances, self._indexes, self._times, self._currencies
         for account, initial_balance, index, time_ns, number in zip(*columns, strict=True):
@@ -69,6 +75,7 @@ def row_records(block: HistoryBlock, account_ids: Mapping[int, str]) -> Iterator
     """Return the records of the rows of one block."""
     times = _for_each_row(block, block.times.values())
     sources, targets, missing = _accounts(block, account_ids)
+    # Only some refusals, such as insufficient funds, record the amount that was available.
     with_available = [row for row, reason in enumerate(block.statuses) if reason in WITH_AVAILABLE]
     columns: dict[str, Sequence[Any]] = {
         "amount": [amount or None for amount in block.amounts.values()],
@@ -82,7 +89,9 @@ def row_records(block: HistoryBlock, account_ids: Mapping[int, str]) -> Iterator
         "time_ns": times,
     }
     for name, column in block.optional.items():
-        if name != "undone":  # This column is not sealed itself. It only decides what `missing` has.
+        # `undone` marks an account whose opening was rolled back with its transaction. The column is not hashed itself.
+        # It only keeps that account out of `missing`.
+        if name != "undone":
             columns[name] = _spread(block, _sealed_values(STORED[name].kind, column.by_row()))
     fields = [_fields(name, columns[name]) for name in sorted(columns)]
     return map(Record, times, map(b"".join, zip(*fields, strict=True)))
@@ -105,7 +114,10 @@ def _accounts(
 
 
 def _sealed_values(kind: Kind, by_row: Mapping[int, Any]) -> Mapping[int, Any]:
-    """Return the values as they are sealed: a flag as 1, and a 0 only in signed columns, such as a floor."""
+    """Normalize a column for hashing. A set flag becomes 1, and an unset flag or an unsigned 0 is left out.
+
+    A signed column keeps its zeros, because a floor of 0, for example, is a real value.
+    """
     if kind in (Kind.FLAG, Kind.NUMBER):
         return {row: int(value) for row, value in by_row.items() if value}
     return by_row
@@ -119,6 +131,7 @@ def _for_each_row(block: HistoryBlock, by_entry: Sequence[int]) -> list[int]:
 
 
 def _spread(block: HistoryBlock, by_row: Mapping[int, Any]) -> list[Any]:
+    """Expand values by row position into a list with an item for each row of the block, None where there is none."""
     return list(map(by_row.get, range(len(block))))
 
 

@@ -1,4 +1,9 @@
-"""Write and read the file of a seal, which is JSON with one checkpoint in each line (docs/reference/formats.md)."""
+"""Write and read the file of a seal, which is JSON with one checkpoint in each line (docs/reference/formats.md).
+
+An auditor keeps a *seal* to prove later that the history has not changed (`bankctl seal`). It has two SHA-256 hash
+chains, one over the accounts and one over the rows of the history. A *checkpoint* is the value of a chain after a
+number of records. The file is untrusted input, so its size is checked before it is parsed.
+"""
 
 import json
 import re
@@ -32,8 +37,11 @@ def seal_text(seal: Seal) -> str:
 
 
 def _chain_text(chain: Chain) -> str:
-    checkpoints = [{"count": str(one.count), "time_ns": str(one.time_ns), "sha256": one.value.hex()} for one in chain]
-    return "[" + ",".join(f"\n  {json.dumps(one)}" for one in checkpoints) + "\n]"
+    checkpoints = [
+        {"count": str(checkpoint.count), "time_ns": str(checkpoint.time_ns), "sha256": checkpoint.value.hex()}
+        for checkpoint in chain
+    ]
+    return "[" + ",".join(f"\n  {json.dumps(checkpoint)}" for checkpoint in checkpoints) + "\n]"
 
 
 def read_seal(path: Path) -> Seal:
@@ -52,8 +60,8 @@ def read_seal(path: Path) -> Seal:
             raise FileUnusable(
                 f"{path} is a seal of format {version}, and this program reads format {FORMAT} (use a newer bankctl)"
             )
-        chains = _chain(members["accounts"]), _chain(members["rows"])
-        return Seal(_number(members["index"]), _number(members["time_ns"]), *chains)
+        chains = _parse_chain(members["accounts"]), _parse_chain(members["rows"])
+        return Seal(_parse_uint64(members["index"]), _parse_uint64(members["time_ns"]), *chains)
     except (ValueError, TypeError, KeyError, RecursionError):
         raise FileUnusable(
             f"{path} is not a seal, or is damaged (name a file that bankctl seal create has written)"
@@ -67,20 +75,28 @@ def _parse(text: str) -> Any:
     return json.loads(text)
 
 
-def _chain(checkpoints: Any) -> Chain:
+def _parse_chain(checkpoints: Any) -> Chain:
     if not isinstance(checkpoints, list):
         raise TypeError("not a list")
     chain = tuple(
-        Checkpoint(_number(one["count"]), _number(one["time_ns"]), bytes.fromhex(one["sha256"])) for one in checkpoints
+        Checkpoint(
+            _parse_uint64(checkpoint["count"]),
+            _parse_uint64(checkpoint["time_ns"]),
+            bytes.fromhex(checkpoint["sha256"]),
+        )
+        for checkpoint in checkpoints
     )
-    if not all(one.count > before.count and len(one.value) == 32 for before, one in pairwise((START, *chain))):
+    if not all(
+        checkpoint.count > before.count and len(checkpoint.value) == 32
+        for before, checkpoint in pairwise((START, *chain))
+    ):
         raise ValueError("not a chain")
     if end_of(chain).count > COUNT_MAX:
         raise ValueError("more records than a bank can have")
     return chain
 
 
-def _number(text: str) -> int:
+def _parse_uint64(text: str) -> int:
     if not re.fullmatch("[0-9]{1,20}", text) or int(text) > TIME_NS_MAX:
         raise ValueError("not a number")
     return int(text)

@@ -1,4 +1,7 @@
-"""Make a seal of a bank, and compare a bank with a seal.
+"""Make a seal of a bank, and compare a bank with a seal, for `bankctl seal create` and `bankctl seal check`.
+
+A *seal* is a fingerprint that an auditor keeps, to prove later that the recorded history has not changed. A *row* is
+one entry of that history, such as a transfer. A *record* is the encoding of an account or a row that gets hashed.
 
 A seal has two hash chains: one over the accounts, and one over the rows. Both operations hash this data themselves, and
 use no digest that a node has computed: a person who can change the files of a node can recompute its checksums and
@@ -34,7 +37,7 @@ class Comparison:
 
     sealed: int  # how many the seal has
     present: int  # how many the bank has now
-    differing: list[Stretch]
+    differing: list[Stretch]  # the ranges of sealed records that have changed or are missing
     is_added_to: bool  # the record after the sealed ones is dated before the seal was made
 
     @property
@@ -63,6 +66,7 @@ def make_seal(source: BankSource, report_progress: ReportProgress) -> Seal:
 def check_seal(seal: Seal, source: BankSource, report_progress: ReportProgress) -> Verdict:
     """Compare the source with a seal. What was recorded after the seal is ignored. Errors of the source propagate."""
     accounts, head = _read_accounts(source)
+    # Read one row more than the seal covers, so that `_compare` can detect a backdated insertion.
     rows = _rows(source, accounts, min(end_of(seal.rows).count + 1, head.transfers), report_progress)
     return Verdict(
         _compare(seal.accounts, seal.time_ns, accounts.records(head.currencies), head.accounts),
@@ -79,6 +83,7 @@ def _compare(chain: Chain, sealed_ns: int, records: Iterator[Record], present: i
 
 
 def _read_accounts(source: BankSource) -> tuple[Accounts, StateHead]:
+    """Return all accounts, and the summary of the state that was read. Its `transfers` is the number of rows."""
     accounts = Accounts()
     return accounts, source.read_accounts(lambda rows, _known_rows: accounts.add(rows))
 
