@@ -3,8 +3,8 @@
 COMMANDS lists every command. Each imports its modules when it runs, so `--help` is fast.
 
 `main` is the only place that catches `NodeError`. It prints `error: REASON: message` on stderr and returns the exit
-code of the error. A lack of memory, and a file or a resource that the system refuses, get such a line, too. Any other
-exception is a bug: its stack is printed, and the exit code is 10.
+code of the error. A MemoryError, and an OSError such as a full disk or a denied permission, are reported in the same
+way. Any other exception is a bug: its stack is printed, and the exit code is 10.
 """
 
 import argparse
@@ -29,7 +29,7 @@ from bankd.errors import ConfigInvalid, Exit, FileUnusable, NodeError, OutOfMemo
 from bankd.simulator.campaign import command as simulator
 
 # These errors come from the system. Other errors that name no file, such as EBADF and EINVAL, are our own bugs.
-FAULTS_OF_THE_SYSTEM: Final = frozenset(
+SYSTEM_ERRNOS: Final = frozenset(
     {errno.ENOENT, errno.EACCES, errno.EPERM, errno.EROFS, errno.EIO}
     | {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EMFILE, errno.ENFILE}
 )
@@ -49,7 +49,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             code = run(sys.argv[1:] if argv is None else argv)
         except SystemExit:  # argparse has shown a help
             code = Exit.OK
-        return written(code)
+        return flush_stdout(code)
     except ConfigInvalid as invalid:
         for fault in invalid.faults:
             complain(invalid.reason, fault)
@@ -63,16 +63,16 @@ def main(argv: Sequence[str] | None = None) -> int:
         discard_output(sys.stdout)  # The reading end of the pipe is closed.
         return Exit.OK
     except Exception as error:
-        refusal = OutOfMemory() if is_lack_of_memory(error) else refusal_of_system(error)
-        if refusal is not None:
-            complain(refusal.reason, str(refusal))
-            return refusal.exit_code
+        known_error = OutOfMemory() if is_lack_of_memory(error) else as_system_error(error)
+        if known_error is not None:
+            complain(known_error.reason, str(known_error))
+            return known_error.exit_code
         tell(traceback.format_exc(), verbatim=True)
         complain("INTERNAL", f"{type(error).__name__}: {error} (this is a bug in bankd; please report the lines above)")
         return Exit.INTERNAL
 
 
-def refusal_of_system(error: BaseException) -> NodeError | None:
+def as_system_error(error: BaseException) -> NodeError | None:
     """Convert an unhandled OSError to the error to report. Return None if the exception indicates a bug."""
     while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
         error = error.exceptions[0]
@@ -80,7 +80,7 @@ def refusal_of_system(error: BaseException) -> NodeError | None:
         return None
     if error.filename is not None:
         return FileUnusable(f"{error.filename} cannot be used: {explain(error)}")
-    return SystemRefused(explain(error)) if error.errno in FAULTS_OF_THE_SYSTEM else None
+    return SystemRefused(explain(error)) if error.errno in SYSTEM_ERRNOS else None
 
 
 def is_lack_of_memory(error: BaseException | None) -> bool:
@@ -95,6 +95,7 @@ def is_lack_of_memory(error: BaseException | None) -> bool:
 
 
 def run(words: Sequence[str]) -> int:
+    """Parse the command line `words`, without the program's name, and run the command. Return its exit code."""
     if not __debug__:
         raise UsageError("bankd guards its state with assertions (run Python without -O and PYTHONOPTIMIZE)")
     if words and words[0] == "help":
@@ -104,7 +105,7 @@ def run(words: Sequence[str]) -> int:
         return Exit.OK
     command = COMMANDS.get("version" if words[0] in ("-V", "--version") else words[0])
     if command is None:
-        raise UsageError(f"unknown command {words[0]!r}{guess(words[0])} (see bankd --help)")
+        raise UsageError(f"unknown command {words[0]!r}{command_hint(words[0])} (see bankd --help)")
     parser = Parser(command)
     command.declare(parser)
     options = parser.parse(words[1:])
@@ -115,7 +116,7 @@ def run(words: Sequence[str]) -> int:
         return command.run(options)
 
 
-def written(code: int) -> int:
+def flush_stdout(code: int) -> int:
     """Flush stdout, and return the exit code.
 
     Otherwise the interpreter flushes it, and ends with another code if that fails.
@@ -125,16 +126,16 @@ def written(code: int) -> int:
     return output.exit_code(code)
 
 
-def guess(word: str) -> str:
+def command_hint(word: str) -> str:
     """Return a "did you mean" hint for an unknown command, or ""."""
-    meant = f"bankctl {word}" if word in OF_BANKCTL else GUESSES.get(word)
+    meant = f"bankctl {word}" if word in BANKCTL_COMMANDS else GUESSES.get(word)
     return f"; did you mean {meant}?" if meant else suggestion(word, [*COMMANDS, "help"])
 
 
 def overview() -> str:
     parts = ["usage: bankd COMMAND [flags]", "The server of bank-cluster, and tools for its data."]
-    for task, commands in TASKS.items():
-        parts.append("\n".join([f"{task}:", *(f"  {command.name:<19}{command.summary}" for command in commands)]))
+    for heading, commands in COMMAND_GROUPS.items():
+        parts.append("\n".join([f"{heading}:", *(f"  {command.name:<19}{command.summary}" for command in commands)]))
     parts.append("`bankd help COMMAND` explains a command. To use a running bank, see `bankctl`.")
     return "\n\n".join([*parts, examples(("bankd demo", "bankd serve bankd.toml"))])
 
@@ -161,16 +162,27 @@ VERSION: Final = Command(
 
 ON_WINDOWS: Final = (INIT, CERT, TOKEN, HEALTHCHECK, RESTORE, VERIFY, CHECK_HISTORY, VERSION)
 
-TASKS: Final = {
+# The commands under each heading of `bankd --help`.
+COMMAND_GROUPS: Final = {
     "run": (SERVE, WEB, GATEWAY, DEMO),
     "set up": (INIT, CHECK, CERT, TOKEN, UNIT, BEGIN, HEALTHCHECK),
     "check and recover data": (VERIFY, INSPECT, RESTORE, RECOVER, FORCE_NEW_CLUSTER),
     "other": (SIM, CHECK_HISTORY, VERSION),
 }
-COMMANDS: Final = {command.name: command for commands in TASKS.values() for command in commands}
+COMMANDS: Final = {command.name: command for commands in COMMAND_GROUPS.values() for command in commands}
 
 # Words that people type, although they are not commands of bankd.
-OF_BANKCTL: Final = ("account", "audit", "backup", "balance", "cluster", "export", "history", "snapshot", "transfer")
+BANKCTL_COMMANDS: Final = (
+    "account",
+    "audit",
+    "backup",
+    "balance",
+    "cluster",
+    "export",
+    "history",
+    "snapshot",
+    "transfer",
+)
 GUESSES: Final = {
     "start": "serve",
     "run": "serve",

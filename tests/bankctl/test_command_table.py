@@ -56,7 +56,7 @@ def test_a_likely_guess_names_a_command_that_exists(capsys):
 
     for guess in GRAMMAR.guesses:
         assert exists("bankctl", re.search(r"did you mean (.*)\?", bankctl(*guess.split()).err)[1])
-    for guess in (*bankd.GUESSES, *bankd.OF_BANKCTL):
+    for guess in (*bankd.GUESSES, *bankd.BANKCTL_COMMANDS):
         assert bankd.main([guess]) == Exit.USAGE
         assert exists("bankd", re.search(r"did you mean (.*)\?", capsys.readouterr().err)[1])
     assert "did you mean reverse?" in bankctl("refund", "order-7", "--amount", "1").err

@@ -1,4 +1,8 @@
-"""`bankd cert` and `bankd token`: who may connect, and what they may do."""
+"""`bankd cert` and `bankd token`: who may connect, and what they may do.
+
+This module declares and checks the flags. provision/certificates.py and provision/tokens.py do the work. A *caller* is
+a named client of the cluster with a role. It authenticates with a token or with a client certificate.
+"""
 
 import argparse
 from pathlib import Path
@@ -159,7 +163,7 @@ def warn_of_unused_flags(options: argparse.Namespace) -> None:
         effect = "--finish only revokes the old token" if options.finish else "rotate keeps the caller's permissions"
         if not options.finish:
             del add_flags["--token-file"]
-    for flag in filter(add_flags.get, add_flags):
+    for flag in filter(add_flags.get, add_flags):  # only the flags that were given
         warn_ignored(flag, f"it is for add, and {effect}")
     if options.action == "list" and options.name is not None:
         warn_ignored(f"the name {options.name}", effect)

@@ -1,4 +1,12 @@
-"""The commands that check, inspect, restore and recover a node's data, and that check recorded call histories."""
+"""The commands that check, inspect, restore and recover a node's data, and that check recorded call histories.
+
+Each command has a `declare_*` function for its flags, a function that runs it and returns the exit code, and a
+`Command` that main.py lists. The work is done in `bankd.recovery` and `bankd.simulator.history`, which are imported
+late so that `--help` is fast.
+
+The checking commands print through `Output.attempt`, so that a failure of stdout does not hide the exit code of their
+verdict.
+"""
 
 import argparse
 import os
@@ -23,7 +31,7 @@ from bankd.cli.commands.options import (
 
 INDEX_MAX: Final = 2**63 - 1
 TOKEN_FILE_BYTES_MAX: Final = 4096
-PPM: Final = 1_000_000
+PPM: Final = 1_000_000  # parts per million: the largest --drift, which is 100%
 
 
 def declare_check_history(parser: Parser) -> None:
@@ -41,6 +49,11 @@ def declare_check_history(parser: Parser) -> None:
 
 
 def check_history(options: argparse.Namespace) -> int:
+    """Check a recorded history of client calls for consistency.
+
+    The "witness" checker replays the calls in the order of the log indexes in their responses. The "search" checker
+    searches for a valid order instead.
+    """
     from bankd.simulator.history.command import as_json, as_text, run_checkers
     from bankd.simulator.history.json_lines import lines_of, read_history
     from bankd.simulator.history.witness import DRIFT_PPM_MAX
@@ -182,6 +195,7 @@ def declare_restore(parser: Parser) -> None:
 
 
 def time_in_ns(text: str) -> int:
+    """Parse the value of --until into nanoseconds since the epoch. A time without an offset is in UTC."""
     from bankd.client.toolkit.arguments import moment as to_ns
 
     try:
@@ -204,7 +218,8 @@ def restore(options: argparse.Namespace) -> int:
     as_table = options.output == "table"
     if is_archive(options.file):
         return run_from_archive(options.file, target, config, as_table=as_table)
-    if target != Target() and os.path.exists(options.file):  # A mistyped name gets the error of a missing file.
+    # The flags in `target` apply only to an archive. If the path does not exist, let `run` report that instead.
+    if target != Target() and os.path.exists(options.file):
         raise UsageError(f"--until, --index and --timeline are for a continuous backup, and {options.file} is none")
     return run(Path(options.file), config, as_table=as_table)
 

@@ -1,4 +1,8 @@
-"""The commands that run nodes and gateways, and write and check their configuration."""
+"""The commands that run nodes and gateways, and write and check their configuration.
+
+Each `Command` joins a function that declares the flags with a function that runs the command and returns the exit code.
+main.py lists the commands. They import their modules late, so that `--help` is fast.
+"""
 
 import argparse
 import os
@@ -30,6 +34,7 @@ def declare_serve(parser: Parser) -> None:
 
 
 def serve(options: argparse.Namespace) -> int:
+    """Run a node. The gRPC server and `--shared` each wrap the plain `serve_node` function."""
     from bankd.server.process.heap import tune_heap
 
     if options.shared and not os.path.isdir(options.config):
@@ -112,6 +117,7 @@ def declare_check(parser: Parser) -> None:
 
 
 def check(options: argparse.Namespace) -> int:
+    """Validate the configuration of a node or a gateway, and the certificates and token files that it names."""
     from bankd.base.config.render import shown
     from bankd.recovery.inspect import describe_data_dir
     from bankd.server.node.admission.access import Access
@@ -129,7 +135,7 @@ def check(options: argparse.Namespace) -> int:
             from bankd.server.grpc.certificate import GRPC, ServerCertificate
 
             ServerCertificate(config.tls.certificate, config.tls.key, config.tls.ca, protocols=GRPC)
-        if config.gateway.listen_tls or not config.node.id:
+        if config.gateway.listen_tls or not config.node.id:  # A file without a node id is for a gateway.
             from bankd.server.gateway.serve import load_files  # gRPC takes long to load
 
             load_files(config)
@@ -191,6 +197,7 @@ INIT: Final = Command(
 
 
 def begin(options: argparse.Namespace) -> int:
+    """Bootstrap a new cluster whose nodes wait for an operator (`cluster.manual_begin`)."""
     config = load_node(options)
     warn_of_unused_overrides(options, UNUSED_BY_NODES)
     from bankd.cli.provision.begin import run

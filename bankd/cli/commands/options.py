@@ -17,12 +17,14 @@ UNUSED_BY_GATEWAYS: Final = (
     *("node.", "listen.", "auth.", "raft.", "storage.", "gossip."),
     *("cluster.bootstrap", "cluster.join", "limits.max_rate"),
 )
+# For commands that do not run a node, such as `restore`.
 UNUSED_OFFLINE: Final = ("raft.", "gossip.", "limits.", "log.", "storage.snapshot_every", "storage.min_free")
 
 OTHER_CONFIG_ENDINGS: Final = ("cfg", "conf", "config", "ini", "json", "yaml", "yml")
 
 
 def declare_config(parser: Parser, *, or_folder: bool = False) -> None:
+    """Add the argument CONFIG and the flag --set. With `or_folder`, the help also offers a bank's folder."""
     folder = ". Or the folder of a bank, which needs no file; an empty folder becomes a new bank" if or_folder else ""
     parser.arguments.add_argument("config", metavar="CONFIG", help=f"a TOML file; `bankd init` writes one{folder}")
     parser.flags.add_argument(
@@ -36,6 +38,7 @@ def declare_config(parser: Parser, *, or_folder: bool = False) -> None:
 
 
 def load(options: argparse.Namespace, role: Role | None) -> LoadedConfig:
+    """Load the file CONFIG, with overrides from the environment and --set. The role None is inferred from the keys."""
     loaded = load_config(options.config, overrides=options.overrides, environ=os.environ, role=role)
     return attrs.evolve(loaded, config=with_full_data_dir(loaded.config))
 
@@ -45,7 +48,9 @@ def load_node(options: argparse.Namespace, *, or_new_folder: bool = False) -> Co
 
     With `or_new_folder`, a name that does not exist is a folder, unless it ends like a configuration file.
     """
-    is_new_folder = or_new_folder and not os.path.lexists(options.config or ".") and not _names_config(options.config)
+    is_new_folder = (
+        or_new_folder and not os.path.lexists(options.config or ".") and not _looks_like_config_file(options.config)
+    )
     if not os.path.isdir(options.config) and not is_new_folder:
         return load(options, Role.NODE).config
     from bankd.server.node.folder import load_folder
@@ -53,7 +58,7 @@ def load_node(options: argparse.Namespace, *, or_new_folder: bool = False) -> Co
     return load_folder(Path(options.config).absolute(), overrides=options.overrides, environ=os.environ)
 
 
-def _names_config(name: str) -> bool:
+def _looks_like_config_file(name: str) -> bool:
     """Whether a name ends in .toml, in a typo of .toml, or in another common extension of configuration files."""
     from difflib import get_close_matches
 
@@ -67,6 +72,7 @@ def warn_of_unused_overrides(options: argparse.Namespace, unused: tuple[str, ...
     for number, (key, override) in enumerate(zip(keys, options.overrides, strict=True), start=1):
         if key.startswith(unused):
             warn_ignored(f"--set {override}", "this command does not use that key")
+        # `number` counts from 1, so these slices have the later flags. An exact repetition needs no warning.
         elif key in keys[number:] and override not in options.overrides[number:]:
             warn_ignored(f"--set {override}", f"a later --set gives {key} another value")
 

@@ -37,14 +37,14 @@ def unit(options: argparse.Namespace) -> int:
     role = Role.GATEWAY if options.gateway else Role.NODE
     # Ignore this shell's environment variables, because the service will not have them.
     config = load_config(options.config, environ={}, role=role).config
-    show(unit.unit(config, role, program(), options.config, Path.cwd(), options.user), end="", verbatim=True)
+    show(unit.unit(config, role, bankd_script_path(), options.config, Path.cwd(), options.user), end="", verbatim=True)
     return Exit.OK
 
 
-def program() -> str:
+def bankd_script_path() -> str:
     """Return the absolute path of the `bankd` script: as it was invoked, or else next to the Python interpreter."""
-    typed = Path(sys.argv[0]).absolute()
-    return str(typed if typed.name == "bankd" else Path(sys.executable).with_name("bankd"))
+    invoked = Path(sys.argv[0]).absolute()
+    return str(invoked if invoked.name == "bankd" else Path(sys.executable).with_name("bankd"))
 
 
 UNIT: Final = Command(
@@ -66,12 +66,12 @@ def declare_healthcheck(parser: Parser) -> None:
 
 
 def healthcheck(options: argparse.Namespace) -> int:
-    from bankd.cli.provision.healthcheck import ask
+    from bankd.cli.provision.healthcheck import check_health
 
     role = Role.GATEWAY if options.gateway else Role.NODE
     config = load(options, role).config
     warn_of_unused_overrides(options, (*UNUSED_OFFLINE, "storage."))
-    is_healthy, message = ask(config, role)
+    is_healthy, message = check_health(config, role)
     show(message)
     return Exit.OK if is_healthy else Exit.UNHEALTHY
 

@@ -1,4 +1,8 @@
-"""The command `bankd web`. It validates its arguments before a worker starts, so that each error is one line."""
+"""The command `bankd web`. It validates its arguments before a worker starts, so that each error is one line.
+
+The command serves the JSON API and the browser console of `bankd.web` with uvicorn. BANK is either the URL of a cluster
+or the folder of an embedded bank. The workers reach an embedded bank through a local socket.
+"""
 
 import argparse
 import os
@@ -78,7 +82,7 @@ def web(options: argparse.Namespace) -> int:
     except ValueError as error:
         raise UsageError(str(error)) from None
     _check_certificate(options.tls_certificate, options.tls_key)
-    arguments["anonymous"] = _anonymous(options, False if is_folder else _needs_token(options.bank))
+    arguments["anonymous"] = _anonymous_access(options, False if is_folder else _needs_token(options.bank))
     _check_port(host, port)
     raise_open_files_max()
     with _open_folder(options) if is_folder else nullcontext():
@@ -97,6 +101,7 @@ def web(options: argparse.Namespace) -> int:
 
 
 def _session_key() -> str:
+    """Return the secret that protects the console's session cookies: from the environment, or else a random one."""
     from bankd.web.console.session import KEY_CHARS_MIN
 
     key = os.environ.get(SESSION_KEY_VARIABLE, secrets.token_hex()).strip()
@@ -118,7 +123,7 @@ def _root_path(given: str) -> str:
 
 
 def _open_folder(options: argparse.Namespace) -> AbstractContextManager[object]:
-    """Host the folder unless another process does, so that the bank stays open while workers come and go."""
+    """Run the folder's bank in this process unless another runs it, so that it stays open when workers restart."""
     from bankd.embedded import open_bank
     from bankd.embedded.environment import lacks_bank
     from bankd.embedded.folder_socket import why_no_socket
@@ -150,16 +155,23 @@ def _needs_token(url: str) -> bool | None:
     return False
 
 
-def _anonymous(options: argparse.Namespace, needs_token: bool | None) -> str | None:
-    """Return what callers may do if the bank answers without a token. Raises UsageError for an unsafe address."""
+def _anonymous_access(options: argparse.Namespace, needs_token: bool | None) -> str | None:
+    """Return what callers may do if the bank needs no token: "read", "write", or None for nothing.
+
+    `needs_token` is None if the bank did not respond. Raises UsageError if the listen address would expose an
+    unprotected bank, or tokens in plain text, to other machines without the flag that allows it.
+    """
     is_local = is_loopback(options.listen)
-    may_serve = is_local or options.allow_remote_anonymous
-    if needs_token is False and not may_serve:
+    allows_anonymous = is_local or options.allow_remote_anonymous
+    if needs_token is False and not allows_anonymous:
         raise UsageError(
             f"this bank answers without a token, so everyone who reaches {options.listen} could read it (listen on "
             "127.0.0.1, or give the bank tokens, or pass --allow-remote-anonymous)"
         )
-    if (needs_token or not may_serve) and not (is_local or options.tls_certificate or options.allow_remote_plaintext):
+    # If anonymous access is ruled out, callers will send tokens, and those must not cross the network unencrypted.
+    if (needs_token or not allows_anonymous) and not (
+        is_local or options.tls_certificate or options.allow_remote_plaintext
+    ):
         raise UsageError(
             f"tokens would reach {options.listen} in plain text (pass --tls-certificate and --tls-key, or "
             "--allow-remote-plaintext if a proxy does TLS)"
@@ -168,7 +180,7 @@ def _anonymous(options: argparse.Namespace, needs_token: bool | None) -> str | N
         for flag in ("allow_writes", "allow_remote_anonymous"):
             if getattr(options, flag):
                 warn_ignored(f"--{flag.replace('_', '-')}", "the bank has tokens, and their rights decide")
-    return None if needs_token or not may_serve else "write" if options.allow_writes else "read"
+    return None if needs_token or not allows_anonymous else "write" if options.allow_writes else "read"
 
 
 def _check_certificate(certificate: str | None, key: str | None) -> None:
@@ -190,6 +202,7 @@ def _check_certificate(certificate: str | None, key: str | None) -> None:
 
 
 def _check_port(host: str, port: int) -> None:
+    """Bind the port and release it again, to raise AddressUnusable before any worker starts."""
     try:
         socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET).close()
     except OSError as error:

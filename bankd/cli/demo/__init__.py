@@ -1,8 +1,8 @@
 """`bankd demo`: a whole cluster on this machine, as real processes.
 
-`run` starts the cluster (`bankd.local`). Then `tour` shows a killed leader and ends by itself, or `play` keeps the
-cluster running until Ctrl-C. `expected_balances` holds the balances that the cluster must have. With `--web`,
-`marketplace` makes payments for the console to show, and `past` imports three months of them.
+`run` starts the cluster (`bankd.local`). Then either tour.py demonstrates a leader failover and exits, or play.py keeps
+the cluster running until Ctrl-C. expected_balances.py tracks the balances that the cluster must have. With `--web`,
+marketplace.py makes payments for the web console to show, and past.py imports three months of earlier payments.
 """
 
 import tomllib
@@ -13,12 +13,12 @@ from typing import ClassVar, Final
 from bankd.base.system.temporary import temporary_folder
 from bankd.base.terminal.output import fit
 from bankd.base.terminal.terminal import end_signals_interrupt, ignore_end_signals
-from bankd.cli.demo.play import play, program
-from bankd.cli.demo.tour import TourFailed, show
+from bankd.cli.demo.play import play, script_command
+from bankd.cli.demo.tour import TourFailed, run_tour
 from bankd.errors import BankError, Exit, NodeError
 from bankd.local import ClusterFailed, LocalCluster
 
-# Small segments start fast and keep the temporary directory small. A short timeout ends the demo fast.
+# TOML lines by section. Small log segments speed up the start and save disk space. A short drain speeds up the exit.
 SETTINGS: Final = {"storage": 'segment_size = "8MiB"\nmin_free = "64MiB"', "limits": 'drain_timeout = "3s"'}
 TOUR_NODES_MIN: Final = 3
 
@@ -59,11 +59,13 @@ def run(*, nodes: int, gateway: bool, keep: str | None, tour: bool, web: bool = 
             cluster.start()
             if gateway:
                 cluster.start_gateway()
-            show(cluster) if tour else play(cluster, kept=keep is not None, web=web)
+            run_tour(cluster) if tour else play(cluster, kept=keep is not None, web=web)
     except (ClusterFailed, TourFailed, BankError) as error:
         raise DemoFailed(str(error)) from None
     if tour:
-        print(fit(f"Everything is stopped. To move money by hand in such a cluster, type: {program('bankd')} demo"))
+        print(
+            fit(f"Everything is stopped. To move money by hand in such a cluster, type: {script_command('bankd')} demo")
+        )
     return Exit.OK
 
 

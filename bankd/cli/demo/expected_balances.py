@@ -38,7 +38,7 @@ class ExpectedBalances:
     def record(self, *rows: Transfer) -> None:
         """Add a transfer, or the legs of a transaction, to the expected balances."""
         for row in rows:
-            if row.kind is LegKind.OPEN and row.ok:
+            if row.kind is LegKind.OPEN and row.ok:  # This leg opens the account in `source`.
                 self.balances.setdefault(row.source, 0)
             elif row.kind in PAYMENT_KINDS:
                 self.acknowledged.append(row)
@@ -48,14 +48,14 @@ class ExpectedBalances:
 
     def differences(self, client: SyncBankClient) -> Iterator[str]:
         """Yield one line for everything where the cluster differs from this record."""
-        found: dict[str, int] = {}
+        actual: dict[str, int] = {}
         sums = Counter[str]()
         for account in client.iter_accounts(system=True):
-            found[account.account] = account.balance
+            actual[account.account] = account.balance
             sums[account.currency] += account.balance
-        for name in sorted(self.balances.keys() | found.keys()):
-            if self.balances.get(name) != found.get(name):
-                yield f"{name} has {found.get(name)} minor units, and {self.balances.get(name)} are expected"
+        for name in sorted(self.balances.keys() | actual.keys()):
+            if self.balances.get(name) != actual.get(name):
+                yield f"{name} has {actual.get(name)} minor units, and {self.balances.get(name)} are expected"
         for code, total in sums.items():
             if total != 0:
                 yield f"the sum of all accounts in {code or 'the default currency'} is {total} minor units"

@@ -25,6 +25,7 @@ CHART: Final = """\
 "Expenses:Promotions" = ["promotions"]
 """
 CUSTOMERS: Final = ("ann", "ben", "chloe", "diego", "emma", "farid", "greta", "hiro")
+# What each shop sells, with prices in cents.
 GOODS: Final = {
     "shop:bakery": (("Sourdough and rye", 9_40), ("Birthday cake", 38_00), ("Croissants for the office", 21_60)),
     "shop:books": (("Two paperbacks", 24_90), ("Atlas of the oceans", 59_00), ("Cookbook", 32_50)),
@@ -33,8 +34,8 @@ GOODS: Final = {
 }
 PAST_DAYS: Final = 92
 ORDERS_A_DAY: Final = 2
-OPEN_S: Final = range(8 * 3600, 20 * 3600)  # the seconds of a day in which customers order
-FIRST_ORDER: Final = 1001
+SHOPPING_HOURS_S: Final = range(8 * 3600, 20 * 3600)  # the seconds of a day in which customers order
+FIRST_ORDER: Final = 1001  # the number of the first order
 TOP_UP: Final = 150_00
 
 
@@ -42,28 +43,30 @@ def order_times() -> list[datetime]:
     """Return the times of the past orders, up to yesterday."""
     midnight = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
     return [
-        midnight + timedelta(days=-back, seconds=second)
-        for back in range(PAST_DAYS, 0, -1)
-        for second in sorted(Random(back).sample(OPEN_S, ORDERS_A_DAY))
+        midnight + timedelta(days=-days_ago, seconds=second)
+        for days_ago in range(PAST_DAYS, 0, -1)
+        for second in sorted(Random(days_ago).sample(SHOPPING_HOURS_S, ORDERS_A_DAY))
     ]
 
 
 class Marketplace:
-    """Plays the orders. The ids of a step derive from its number, so a restarted demo repeats no payment."""
+    """Generates the orders. Transaction ids derive from the order number, so a restarted demo repeats no payment."""
 
     def __init__(self, bank: SyncBankClient) -> None:
         self._bank = bank
-        self._number = FIRST_ORDER
+        self._number = FIRST_ORDER  # of the next order
 
     def open(self) -> None:
         """Record the past orders unless the bank has them, and continue numbering after the last order."""
-        if self._bank.get_transaction("marketplace") is not None:
+        if self._bank.get_transaction("marketplace") is not None:  # `_open_accounts` has run.
+            # Every order pays a fee, so the newest fee has the last order number. Leave a gap after that number,
+            # because an interrupted `step` may have used ids with a later one.
             rows = self._bank.iter_transfers("fees", newest_first=True, text="INV-")
             self._number = next((int(row.labels["order"]) + 10 for row in rows if "order" in row.labels), FIRST_ORDER)
         else:
             self.record_past(set_clock=lambda time: None)
-        if self._bank.get_transaction("top-up-ann") is None:
-            self._special_cases()
+        if self._bank.get_transaction("top-up-ann") is None:  # the first of the showcase payments
+            self._add_showcase_payments()
 
     def open_samples(self) -> None:
         """Open the demo's sample accounts with deposits. Opening balances would be debts that no asset covers."""
@@ -74,17 +77,23 @@ class Marketplace:
                 self._bank.submit([legs.open(name), *deposits], tx_id=f"welcome-{name}", memo="New customer")
 
     def record_past(self, set_clock: Callable[[datetime], None]) -> None:
+        """Open the accounts and place the past orders. `set_clock` is called with the time of each order before it."""
         self._open_accounts()
         for time in order_times():
             set_clock(time)
             self.step(time.date())
 
     def step(self, day: date | None = None) -> None:
-        """Place one order. Some orders also bring a top-up, a bonus, a payout, a settlement or a refund."""
-        number, self._number = self._number, self._number + 1
+        """Place one order. Some orders also bring a top-up, a bonus, a payout, a settlement or a refund.
+
+        `day` is the value date of a past order, or None for an order that is placed now.
+        """
+        number = self._number
+        self._number = self._number + 1
         random = Random(number)
         bank = self._bank
-        wallet, shop = f"wallet:{random.choice(CUSTOMERS)}", random.choice([*GOODS])
+        wallet = f"wallet:{random.choice(CUSTOMERS)}"
+        shop = random.choice([*GOODS])
         memo, price = random.choice(GOODS[shop])
         fee, tax = price * 6 // 100, price * 8 // 100
         with suppress(TransferRefused):
@@ -115,7 +124,7 @@ class Marketplace:
         opened += [legs.open(f"wallet:{name}", labels={"kind": "customer"}) for name in CUSTOMERS]
         self._bank.submit(opened, tx_id="marketplace", memo="The marketplace opens")
 
-    def _special_cases(self) -> None:
+    def _add_showcase_payments(self) -> None:
         """Give wallet:ann holds and a limit, freeze wallet:hiro, and let Ben pay with a gift card."""
         bank = self._bank
         ann = "wallet:ann"

@@ -1,4 +1,8 @@
-"""Give a new demo cluster three months of orders: import them into a temporary bank, and restore its snapshot."""
+"""Give a new demo cluster three months of orders: import them into a temporary bank, and restore its snapshot.
+
+`bankd demo --web` uses this so that the console has a history to show. A running cluster stamps each payment with the
+current time. Only an import into a new embedded bank can set the clock to the past.
+"""
 
 import shutil
 from contextlib import ExitStack
@@ -14,7 +18,10 @@ from bankd.local import LocalCluster
 
 
 def install_past(cluster: LocalCluster) -> None:
-    """Make the data directories of a cluster that has not started. Those of an earlier demo stay. Raises NodeError."""
+    """Restore the past orders into each node's data directory, before the cluster starts. Raises NodeError.
+
+    This does nothing if an earlier demo has left a data directory.
+    """
     configs = [load_config(str(node.config_path), environ={}).config for node in cluster.nodes.values()]
     if any(Path(config.node.data_dir).exists() for config in configs):
         return

@@ -1,4 +1,7 @@
-"""Keep a cluster running until Ctrl-C: open sample accounts, show commands to try, report processes that end."""
+"""The interactive mode of `bankd demo`, which keeps a local cluster running until Ctrl-C.
+
+It opens sample accounts, prints commands to try, and reports each process that exits.
+"""
 
 import shutil
 import sys
@@ -16,12 +19,14 @@ from bankd.errors import BankError
 from bankd.local import LocalCluster, Process
 
 CALL_S_MAX: Final = 10.0
-WATCH_S: Final = 0.2
-ROUNDS_PER_ORDER: Final = 20
+POLL_INTERVAL_S: Final = 0.2
+POLLS_PER_ORDER: Final = 20  # With --web, the sample marketplace places an order about every 4 seconds.
 
 
 def play(cluster: LocalCluster, *, kept: bool, web: bool = False) -> None:
     """Open the sample accounts, print commands to try, and watch the cluster until Ctrl-C.
+
+    `kept` says that the files outlive the demo (--keep). `web` also starts the console and the sample marketplace.
 
     Raises:
       BankError: the sample accounts could not be opened within CALL_S_MAX each.
@@ -33,7 +38,7 @@ def play(cluster: LocalCluster, *, kept: bool, web: bool = False) -> None:
             market.open_samples()
             cluster.start_web(CHART)
         accounts = sample_balances(ExpectedBalances.opened(client))
-        welcome_text = invitation(cluster, accounts, kept=kept)
+        welcome_text = welcome_message(cluster, accounts, kept=kept)
         try:  # from here on the user may press Ctrl-C
             print(fit(welcome_text), flush=True)
             watch(cluster, market)
@@ -41,9 +46,9 @@ def play(cluster: LocalCluster, *, kept: bool, web: bool = False) -> None:
             print("\nending ...", flush=True)
 
 
-def invitation(cluster: LocalCluster, accounts: str, *, kept: bool) -> str:
+def welcome_message(cluster: LocalCluster, accounts: str, *, kept: bool) -> str:
     leader = cluster.nodes[cluster.wait_leader()]
-    bankctl = program("bankctl")
+    bankctl = script_command("bankctl")
     gateway = f"gRPC through the gateway: {cluster.gateway.address}\n" if cluster.gateway.running else ""
     console = f"The console, over a little marketplace: http://{cluster.web.address}/\n\n" if cluster.web else ""
     return f"""\
@@ -69,22 +74,22 @@ Ctrl-C here ends everything."""  # noqa: E501
 def watch(cluster: LocalCluster, market: Marketplace | None = None) -> None:
     """Report each process that exits, with the command that restarts it. Runs until KeyboardInterrupt."""
     running = [one for one in (*cluster.nodes.values(), cluster.gateway, cluster.web) if one and one.running]
-    for round_number in count(1):
-        if market is not None and round_number % ROUNDS_PER_ORDER == 0:
+    for poll_number in count(1):
+        if market is not None and poll_number % POLLS_PER_ORDER == 0:
             with suppress(BankError):  # The user may have killed nodes, or closed an account.
                 market.step()
         for process in [one for one in running if not one.running]:
             running.remove(process)
             advice = f"to bring it back, in another terminal: {restart_command(process)}"
             print(fit(f"{process.name} ended ({advice})"), flush=True)
-        time.sleep(WATCH_S)
+        time.sleep(POLL_INTERVAL_S)
 
 
 def restart_command(process: Process) -> str:
-    return " ".join([program("bankd"), *map(shell_word, process.arguments)])
+    return " ".join([script_command("bankd"), *map(shell_word, process.arguments)])
 
 
-def program(name: str) -> str:
+def script_command(name: str) -> str:
     """Return how to invoke a script: by its name if it is on the PATH, or else by its path next to the interpreter."""
     script = Path(sys.executable).with_name(name)
     if shutil.which(name):

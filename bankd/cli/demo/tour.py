@@ -32,7 +32,7 @@ class TourFailed(Exception):
     """A check of the tour failed. Raised by the tour, caught in `demo.run`."""
 
 
-def show(cluster: LocalCluster) -> None:
+def run_tour(cluster: LocalCluster) -> None:
     """Run the tour on a started cluster.
 
     Raises:
@@ -40,12 +40,13 @@ def show(cluster: LocalCluster) -> None:
       BankError: a call got no result within CALL_S_MAX.
     """
     with cluster.client(timeout_s=CALL_S_MAX) as client:
-        introduce(cluster)
+        print_processes(cluster)
         expected = ExpectedBalances.opened(client)
         say(
             f"Accounts: {sample_balances(expected)}", "  (paid out by the system account @opening: the sum of all is 0)"
         )
-        move_by_hand(client, expected)
+        single_transfers(client, expected)
+        # A cluster that an older release left behind (--keep) may not support transactions or holds yet.
         version = client.cluster.node_status().cluster_version
         if version >= TRANSACTIONS_SINCE:
             open_market(client, expected)
@@ -56,22 +57,23 @@ def show(cluster: LocalCluster) -> None:
         else:
             missing = "Holds" if version >= TRANSACTIONS_SINCE else "Transactions and holds"
             say(f"{missing} are left out: the kept cluster has an older version (bankctl cluster upgrade raises it)")
-        killed = lose_the_leader(cluster, client, expected)
+        killed = kill_leader_under_load(cluster, client, expected)
         compare(client, expected)
-        bring_back(client, cluster, killed)
+        restart_and_compare(client, cluster, killed)
 
 
-def introduce(cluster: LocalCluster) -> None:
+def print_processes(cluster: LocalCluster) -> None:
     leader = cluster.wait_leader()
     processes = [*cluster.nodes.values(), *([cluster.gateway] if cluster.gateway.running else [])]
     roles = {leader: "leader", cluster.gateway.name: "gRPC, bank.v1"}
     lines = [
-        f"  {one.name:8} {one.address:16} pid {one.pid:<8} {roles.get(one.name, '')}".rstrip() for one in processes
+        f"  {process.name:8} {process.address:16} pid {process.pid:<8} {roles.get(process.name, '')}".rstrip()
+        for process in processes
     ]
     say(f"{len(cluster.nodes)} nodes, each a process of its own (files: {cluster.directory})", *lines)
 
 
-def move_by_hand(client: SyncBankClient, expected: ExpectedBalances) -> None:
+def single_transfers(client: SyncBankClient, expected: ExpectedBalances) -> None:
     """Make a transfer, retry it with the same id, and make another that is refused."""
     first = client.try_transfer("alice", "bob", 25_00)
     expected.record(first)
@@ -95,9 +97,9 @@ def open_market(client: SyncBankClient, expected: ExpectedBalances) -> None:
         legs.open("ext:yen", currency="JPY", floor=NO_FLOOR, exist_ok=True),
         legs.open("erin:yen", currency="JPY", exist_ok=True),
     ]
-    done = client.submit([legs.currency("JPY", exponent=0), *openings, legs.transfer("ext", "erin", 120_00)])
-    expected.record(*done.legs)
-    say(f"Money enters the bank through ext, an account without a floor: {moves(done)}")
+    transaction = client.submit([legs.currency("JPY", exponent=0), *openings, legs.transfer("ext", "erin", 120_00)])
+    expected.record(*transaction.legs)
+    say(f"Money enters the bank through ext, an account without a floor: {describe_legs(transaction)}")
 
 
 def split_payment(client: SyncBankClient, expected: ExpectedBalances) -> None:
@@ -105,10 +107,10 @@ def split_payment(client: SyncBankClient, expected: ExpectedBalances) -> None:
 
     def checkout(shop: int, fees: int, tax: int) -> Transaction:
         shares = {"shop": shop, "fees": fees, "tax": tax}
-        done = client.try_submit([legs.transfer("erin", payee, share) for payee, share in shares.items()])
-        check(done.reason is not None, f"a split payment got no outcome: {done.error}")
-        expected.record(*done.legs)
-        return done
+        transaction = client.try_submit([legs.transfer("erin", payee, share) for payee, share in shares.items()])
+        check(transaction.reason is not None, f"a split payment got no outcome: {transaction.error}")
+        expected.record(*transaction.legs)
+        return transaction
 
     paid = checkout(87_00, 3_00, 10_00)
     check(paid.ok, f"a split payment was refused: {paid.error}")
@@ -117,21 +119,21 @@ def split_payment(client: SyncBankClient, expected: ExpectedBalances) -> None:
     check((refused.leg, refused.reason) == (3, Reason.INSUFFICIENT_FUNDS), f"erin paid more than she had: {refused}")
     check(client.get_balance("erin").balance == left, f"a part of a refused transaction took effect: {refused}")
     say(
-        f"A split payment, all or nothing: {moves(paid)}",
+        f"A split payment, all or nothing: {describe_legs(paid)}",
         f"  committed as one transaction at log index {paid.index}",
-        f"Another, a cent more than erin has: {moves(refused)}",
+        f"Another, a cent more than erin has: {describe_legs(refused)}",
         f"  refused at its leg {refused.leg}, so no leg took effect: erin still has {format_money(left)}",
     )
 
 
 def exchange(client: SyncBankClient, expected: ExpectedBalances) -> None:
-    done = client.submit(
+    transaction = client.submit(
         [legs.transfer("erin", "ext", 20_00), legs.transfer("ext:yen", "erin:yen", 3260, currency="JPY")]
     )
-    expected.record(*done.legs)
+    expected.record(*transaction.legs)
     say(
-        f"An exchange, with a leg for each currency: {moves(done)}",
-        f"  committed as one transaction at log index {done.index}; yen have no decimals",
+        f"An exchange, with a leg for each currency: {describe_legs(transaction)}",
+        f"  committed as one transaction at log index {transaction.index}; yen have no decimals",
     )
 
 
@@ -149,12 +151,12 @@ def card_payment(client: SyncBankClient, expected: ExpectedBalances) -> None:
     say(
         f"A card payment begins with a hold of 50.00: erin has {format_money(during.balance)}, "
         f"and {format_money(during.available or 0)} of it is available",
-        f"  captured with its fee in one transaction: {moves(paid)}",
+        f"  captured with its fee in one transaction: {describe_legs(paid)}",
         f"  the rest is released: {format_money(after.available or 0)} is available",
     )
 
 
-def moves(transaction: Transaction) -> str:
+def describe_legs(transaction: Transaction) -> str:
     """Describe the transfers and captures of a transaction, each with the decimals of its currency."""
     return ", ".join(
         f"{leg.source} -> {leg.target} {format_money(leg.amount, leg.exponent, leg.currency)}"
@@ -165,22 +167,22 @@ def moves(transaction: Transaction) -> str:
 
 @attrs.define
 class Traffic:
-    """Makes random transfers one after the other, in its own thread, until `enough` is set.
+    """Makes random transfers one after the other, in its own thread, until `stop` is set.
 
     Only this thread writes `expected` while it runs.
     """
 
     client: SyncBankClient
     expected: ExpectedBalances
-    enough: Event = attrs.field(factory=Event)
+    stop: Event = attrs.field(factory=Event)
     times_s: list[float] = attrs.field(factory=list)  # of each acknowledgement, on the monotonic clock
     failure: BankError | None = None
 
     def run(self) -> None:
-        draw = random.Random(2014)  # a fixed seed, so that each tour makes the same transfers
-        while not self.enough.is_set():
-            source, target = draw.sample(sorted(SAMPLE_ACCOUNTS), 2)
-            transfer = self.client.try_transfer(source, target, draw.randint(1, 20_00))
+        rng = random.Random(2014)  # a fixed seed, so that each tour makes the same transfers
+        while not self.stop.is_set():
+            source, target = rng.sample(sorted(SAMPLE_ACCOUNTS), 2)
+            transfer = self.client.try_transfer(source, target, rng.randint(1, 20_00))
             if transfer.status is TransferStatus.UNKNOWN:
                 self.failure = transfer.error
                 return
@@ -198,7 +200,7 @@ class Traffic:
             time.sleep(POLL_S)
 
 
-def lose_the_leader(cluster: LocalCluster, client: SyncBankClient, expected: ExpectedBalances) -> Process:
+def kill_leader_under_load(cluster: LocalCluster, client: SyncBankClient, expected: ExpectedBalances) -> Process:
     """Kill the leader under load, and report the failover time: the longest gap between two acknowledgements."""
     killed = cluster.nodes[cluster.wait_leader()]
     with cluster.client(timeout_s=CALL_S_MAX) as other_client:
@@ -209,7 +211,7 @@ def lose_the_leader(cluster: LocalCluster, client: SyncBankClient, expected: Exp
         killed.kill()
         before = len(traffic.times_s)
         traffic.wait_acknowledged(before + TRANSFERS_AFTER)
-        traffic.enough.set()
+        traffic.stop.set()
         thread.join()
     pause_s = max(later - earlier for earlier, later in pairwise(traffic.times_s))
     successor = client.cluster.node_status(cluster.addresses[cluster.wait_leader()])
@@ -231,7 +233,7 @@ def compare(client: SyncBankClient, expected: ExpectedBalances) -> None:
     )
 
 
-def bring_back(client: SyncBankClient, cluster: LocalCluster, killed: Process) -> None:
+def restart_and_compare(client: SyncBankClient, cluster: LocalCluster, killed: Process) -> None:
     """Start the killed node again, wait until it has caught up, and compare the digests of all nodes."""
     index = client.get_balance("alice").index
     started = time.monotonic()
@@ -257,9 +259,9 @@ def applied_index(client: SyncBankClient, process: Process) -> int:
         return 0
 
 
-def check(holds: bool, otherwise: str) -> None:
-    if not holds:
-        raise TourFailed(otherwise)
+def check(condition: bool, failure_message: str) -> None:
+    if not condition:
+        raise TourFailed(failure_message)
 
 
 def say(*lines: str) -> None:

@@ -4,6 +4,9 @@ The command creates the file BEGIN in the data directory of one waiting node, an
 to bootstrap (server/node/waiting.py). So no network request can create a bank, and the command needs no token, only
 write access to that directory. The node deletes the file each time it checks, so a killed command leaves no permission
 behind.
+
+Two other files in the data directory show the node's progress. LOCK exists once a node has started there, and META once
+that node belongs to a cluster.
 """
 
 import time
@@ -18,9 +21,9 @@ from bankd.errors import BankError, Exit, NodeError
 from bankd.recovery.recover import ca_of
 from bankd.storage.files.file_names import BEGIN, LOCK, META
 
-PATIENCE_S: Final = 15.0  # for nodes that are just starting
-ANSWER_S: Final = 1.0
-PAUSE_S: Final = 0.1
+PATIENCE_S: Final = 15.0  # the overall timeout, which leaves time for nodes that are just starting
+STATUS_TIMEOUT_S: Final = 1.0
+POLL_INTERVAL_S: Final = 0.1
 
 
 class NotBegun(NodeError):
@@ -45,7 +48,7 @@ def run(config: Config) -> int:
         show_outcome(f"{name} has data already. Nothing was changed.")
         return Exit.OK
     try:
-        last_error = _tell_node(config, path)
+        last_error = _request_bootstrap(config, path)
     finally:
         (path / BEGIN).unlink(missing_ok=True)
     if not (path / LOCK).exists():
@@ -56,10 +59,11 @@ def run(config: Config) -> int:
     return Exit.OK
 
 
-def _tell_node(config: Config, path: Path) -> BankError | None:
+def _request_bootstrap(config: Config, path: Path) -> BankError | None:
     """Keep recreating BEGIN until the node has data, or PATIENCE_S has passed. Return the node's last error.
 
-    No error is final: a node that has heard of a bank may be about to join one that another command has just begun.
+    The status request only fetches the error that says why the node still waits. No such error ends the loop: a node
+    that reports an existing bank may be about to join a cluster that a concurrent `bankd begin` has just bootstrapped.
     """
     give_up_at = time.monotonic() + PATIENCE_S
     last_error: BankError | None = None
@@ -67,9 +71,9 @@ def _tell_node(config: Config, path: Path) -> BankError | None:
         while not (path / META).exists() and time.monotonic() < give_up_at:
             if (path / LOCK).exists():
                 (path / BEGIN).touch()
-            time.sleep(PAUSE_S)
+            time.sleep(POLL_INTERVAL_S)
             try:
-                client.cluster.node_status(config.listen.advertise, timeout_s=ANSWER_S)
+                client.cluster.node_status(config.listen.advertise, timeout_s=STATUS_TIMEOUT_S)
             except BankError as error:
                 last_error = error
     return last_error

@@ -1,7 +1,8 @@
 """Make certificates for development and small clusters: `bankd cert`.
 
 `bankd cert ca` makes a CA for one cluster, which signs the certificates of its nodes and clients. Any other CA may sign
-certificates with the same names (`bankd/wire/tls/names.py`).
+certificates instead, if they carry the same identity: a URI in the subject alternative name that names the cluster and
+the node or client (`bankd/wire/tls/names.py`).
 
 A private key is written with mode 0600. Existing files are replaced only with `--replace`.
 
@@ -35,7 +36,7 @@ from bankd.wire.tls.names import SCHEME, CertificateName, Holder
 CA: Final = "ca"  # the stem of the CA's file names
 CA_DAYS: Final = 3650
 DAYS: Final = 365
-CLOCK_DIFFERENCE: Final = timedelta(hours=1)  # certificates are backdated, for machines with a slow clock
+CLOCK_SKEW: Final = timedelta(hours=1)  # certificates are backdated, for machines with a slow clock
 
 
 @attrs.frozen
@@ -64,7 +65,7 @@ def make_ca(cluster: str, now: datetime, days: int = CA_DAYS) -> Issued:
     key = ec.generate_private_key(ec.SECP256R1())
     subject = _common_name(f"bank-cluster {cluster} CA")
     unsigned = (
-        _begin(subject, subject, key, now, now + timedelta(days=days))
+        _certificate_builder(subject, subject, key, now, now + timedelta(days=days))
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_key_usage(signs_certificates=True), critical=True)
         .add_extension(x509.SubjectAlternativeName([x509.UniformResourceIdentifier(SCHEME + cluster)]), critical=False)
@@ -87,7 +88,7 @@ def make_certificate(
         uses.append(ExtendedKeyUsageOID.SERVER_AUTH)
     until = min(now + timedelta(days=days), issuer.not_valid_after_utc)
     unsigned = (
-        _begin(_common_name(name.name), issuer.subject, key, now, until)
+        _certificate_builder(_common_name(name.name), issuer.subject, key, now, until)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(signs_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(uses), critical=False)
@@ -97,7 +98,7 @@ def make_certificate(
     return Issued(unsigned.sign(ca.key, hashes.SHA256()), key)
 
 
-def _begin(
+def _certificate_builder(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, now: datetime, until: datetime
 ) -> x509.CertificateBuilder:
     return (
@@ -106,7 +107,7 @@ def _begin(
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - CLOCK_DIFFERENCE)
+        .not_valid_before(now - CLOCK_SKEW)
         .not_valid_after(until)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
     )
@@ -136,6 +137,7 @@ def _host_name(host: str) -> x509.GeneralName:
     Such a name has no brackets, zone or final dot (RFC 5280, 4.2.1.6).
     """
     try:
+        # Validate the host with the address parser, which needs a dummy port, and brackets around an IPv6 address.
         name, _ = split_address(f"[{host}]:1" if ":" in host and not host.startswith("[") else f"{host}:1")
     except ValueError:
         raise UsageError(f"{host!r} is no host name and no IP address (write it without a port)") from None
@@ -214,9 +216,9 @@ def _issue(
         name: make_certificate(ca, owners[name], now, days=days, hosts=hosts or former_hosts[name]) for name in names
     }
     _write(directory, issued, replace=replace)
-    for name, one in issued.items():
-        _report(directory / name, one, str(owners[name]), "name them in [tls], with ca.pem")
-        kept = _hosts_in(one.certificate)
+    for name, pair in issued.items():
+        _report(directory / name, pair, str(owners[name]), "name them in [tls], with ca.pem")
+        kept = _hosts_in(pair.certificate)
         if lost := [host for host in former_hosts[name] if host not in kept]:
             tell(f"warning: {directory / name}.pem is no longer for {', '.join(lost)} (--host replaces all hosts)\n")
     if ca_until < now + timedelta(days=days):
@@ -267,7 +269,7 @@ def read_ca(directory: Path) -> tuple[Issued, str]:
     except ValueError:
         raise FileUnusable(f"{key_path} holds no whole private key (put the right one back)") from None
     except (TypeError, x509.ExtensionNotFound):  # TypeError: the key has a password
-        names = x509.SubjectAlternativeName([])
+        names = x509.SubjectAlternativeName([])  # The next check then rejects this CA as not ours.
     uris = names.get_values_for_type(x509.UniformResourceIdentifier)
     if len(uris) != 1:
         raise FileUnusable(f"{path} and .key were not made by bankd cert ca (use --dir for its folder)")
@@ -278,8 +280,8 @@ def read_ca(directory: Path) -> tuple[Issued, str]:
 
 def _write(directory: Path, issued: Mapping[str, Issued], *, replace: bool) -> None:
     """Write the keys and certificates. Keys come first, because a node does not start with a certificate but no key."""
-    files = {directory / f"{name}.key": (one.key_pem, 0o600) for name, one in issued.items()}
-    files |= {directory / f"{name}.pem": (one.certificate_pem, 0o644) for name, one in issued.items()}
+    files = {directory / f"{name}.key": (pair.key_pem, 0o600) for name, pair in issued.items()}
+    files |= {directory / f"{name}.pem": (pair.certificate_pem, 0o644) for name, pair in issued.items()}
     try:
         directory.mkdir(parents=True, exist_ok=True)
         for path in files:

@@ -21,7 +21,7 @@ from bankd.errors import Exit
 FILE: Final = "bankd.toml"
 PORT: Final = 7401
 PORT_MAX: Final = 65535
-CALLERS: Final = "tokens.toml"  # the default file of `bankd token`
+TOKENS_FILE: Final = "tokens.toml"  # the default file of `bankd token`
 
 Members = Mapping[str, str]  # addresses, by the id of the node
 
@@ -43,19 +43,21 @@ def run(file: str | None, *, addresses: Sequence[str], cluster: str, tls: bool, 
     if manual_begin and not members:
         raise UsageError("--manual-begin needs the addresses of the nodes (add --address)")
     has_tls = tls or not all(map(is_loopback, members.values()))
-    values: dict[str, dict[str, object]] = {file or FILE: {}}
+    settings_by_file: dict[str, dict[str, object]] = {file or FILE: {}}
     if members:
         names = [file or FILE] if len(members) == 1 else [f"{node}.toml" for node in members]
         if file is not None and len(members) > 1:
             raise UsageError(f"{file} is one file, and each node gets its own: {', '.join(names)} (leave {file} out)")
-        values = {name: node_values(node, members, has_tls=has_tls) for name, node in zip(names, members, strict=True)}
+        settings_by_file = {
+            name: node_values(node, members, has_tls=has_tls) for name, node in zip(names, members, strict=True)
+        }
     shared = {"cluster.name": cluster, "listen.http_hosts": ["localhost"], "cluster.manual_begin": manual_begin or None}
-    write_new_files({name: annotated_file(shared | own) for name, own in values.items()})
-    steps = list(next_steps(list(values), list(members), cluster, has_tls=has_tls))
+    write_new_files({name: annotated_file(shared | settings) for name, settings in settings_by_file.items()})
+    steps = list(next_steps(list(settings_by_file), list(members), cluster, has_tls=has_tls))
     if manual_begin:
         steps += [
             "When all nodes run, begin the bank beside n1:",
-            f"  {shell_command('bankd begin', next(iter(values)))}",
+            f"  {shell_command('bankd begin', next(iter(settings_by_file)))}",
         ]
     show_outcome("\n".join(steps))
     return Exit.OK
@@ -98,15 +100,17 @@ def node_values(node: str, members: Members, *, has_tls: bool) -> dict[str, obje
     }
     if has_tls:
         host, port = split_address(members[node])
+        # Serve HTTP on the next port, unless another node listens there.
         if port < PORT_MAX and (http_address := join_address(host, port + 1)) not in members.values():
             values["listen.http"] = http_address
         values["listen.http_hosts"] = ["localhost", f"[{host}]" if ":" in host else host]
         values |= {"tls.certificate": f"certs/{node}.pem", "tls.key": f"certs/{node}.key", "tls.ca": "certs/ca.pem"}
-        values["auth.tokens"] = CALLERS
+        values["auth.tokens"] = TOKENS_FILE
     return values
 
 
 def next_steps(files: Sequence[str], nodes: Sequence[str], cluster: str, *, has_tls: bool) -> Iterator[str]:
+    """Yield the lines that tell the user how to start the cluster. `nodes` is empty if no address was given."""
     first = files[0]
     written = ", ".join(files)
     serve = shell_command("bankd serve", first)
@@ -125,7 +129,7 @@ def next_steps(files: Sequence[str], nodes: Sequence[str], cluster: str, *, has_
     yield f"  {shell_command('bankd cert node', *nodes)}"
     yield "  bankd token add admin --role admin --token-file admin.token"
     yield "Then copy to the machine of each node its files, and start it there. For n1 these are:"
-    yield f"  {first} {CALLERS} certs/ca.pem certs/n1.pem certs/n1.key"
+    yield f"  {first} {TOKENS_FILE} certs/ca.pem certs/n1.pem certs/n1.key"
     yield f"  {serve}"
 
 

@@ -2,6 +2,9 @@
 
 The command edits the file that `auth.tokens` names (bankd/server/auth/callers.py). Every node needs a copy, and reloads
 it when it changes. Comments and callers that were written by hand are preserved.
+
+A *caller* is a named client with a role, and is one TOML table in that file. The file has only the hash of each token.
+To preserve comments, the command edits the text with regular expressions, and then parses the result to check it.
 """
 
 import json
@@ -45,7 +48,12 @@ MANAGER_NOTE: Final = (
 ROTATION_NOTE: Final = (
     "note: until --finish, a bankd before 0.6.0 refuses the whole file (upgrade every node before you copy it)\n"
 )
-_FLAGS: Final = {"read_prefixes": "--read-prefix", "id_prefixes": "--id-prefix", "target_prefixes": "--target-prefix"}
+# The keys in the file that restrict a caller by prefixes, each with its flag. `add` relies on this order.
+_PREFIX_FLAGS: Final = {
+    "read_prefixes": "--read-prefix",
+    "id_prefixes": "--id-prefix",
+    "target_prefixes": "--target-prefix",
+}
 
 
 def add(
@@ -75,10 +83,10 @@ def add(
         raise UsageError("--account and --prefix are for tellers and managers (add --role teller)")
     if token_file is not None and not has_token:
         raise UsageError("--token-file is for a token (leave out --no-token)")
-    limits = dict(zip(_FLAGS, map(list, (read_prefixes, id_prefixes, target_prefixes)), strict=True))
+    limits = dict(zip(_PREFIX_FLAGS, map(list, (read_prefixes, id_prefixes, target_prefixes)), strict=True))
     for key, texts in limits.items():
         if texts and (fault := fault_of_prefixes(key, texts, role)):
-            raise UsageError(f"{_FLAGS[key]} {fault}")
+            raise UsageError(f"{_PREFIX_FLAGS[key]} {fault}")
     text, callers = _read(file, missing_ok=True)
     if name in callers.by_name:
         raise UsageError(f"{file} has a caller {name} (choose another name, or revoke it first)")
@@ -90,12 +98,14 @@ def add(
         **limits,
         "token": token and hash_token(token),
     }
+    # JSON's syntax for strings and lists serves as TOML here. Empty values are left out.
     lines = [f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in values.items() if value]
     entry = "\n".join([_header(name), *lines, ""])
-    # The caller is added only if its token has reached the user, because it cannot be shown again.
+    # `replacing` changes the file only if its block succeeds, and the mode None keeps the file's permissions. So the
+    # caller is added only if its token has reached the user. The token cannot be shown again.
     with replacing({file: (f"{text or HEAD}\n{entry}".encode(), None)}):
         if token:
-            _hand_out(token, token_file, f"{name} was not added")
+            _deliver_token(token, token_file, f"{name} was not added")
     tell(f"{file}: {name} added as {role} (copy the file to every node)\n")
     if Role(role) in WITH_ACCOUNTS and not (accounts or prefixes):
         tell(f"warning: {name} has no accounts, so it can pay from none (revoke it, and add it with --prefix)\n")
@@ -122,7 +132,7 @@ def _notes_on_tenant(rights: Rights, others: Callers) -> Iterator[str]:
             yield "without --id-prefix it can use up the ids of others, and learn which ones are taken"
     for key in ("read_prefixes", "id_prefixes"):
         pairs = (
-            f"{_FLAGS[key]} {own!r} overlaps {theirs!r} of {other.name}"
+            f"{_PREFIX_FLAGS[key]} {own!r} overlaps {theirs!r} of {other.name}"
             for other in others.by_name.values()
             for theirs in getattr(other.rights, key)
             for own in getattr(rights, key)
@@ -133,7 +143,7 @@ def _notes_on_tenant(rights: Rights, others: Callers) -> Iterator[str]:
     yield "an older bankd refuses the whole file now (upgrade every node before you copy it)"
 
 
-def _hand_out(token: str, token_file: Path | None, not_done: str) -> None:
+def _deliver_token(token: str, token_file: Path | None, not_done: str) -> None:
     """Write a new token to its file, or to stdout. If stdout fails, the error message starts with `not_done`."""
     if token_file is not None:
         write_new_files({str(token_file): f"{token}\n"}, mode=0o600)
@@ -164,11 +174,12 @@ def rotate(file: Path, name: str, token_file: Path | None = None) -> int:
         raise UsageError(f"{name} has two tokens already (once no program uses the old one, run: {finish})")
     token = make_token(os.urandom(TOKEN_BYTES))
     rotated = attrs.evolve(caller, token=hash_token(token), old_token=caller.token)
+    # Replace the `token` line with two lines, and keep its indentation and its trailing comment.
     lines = rf'\g<indent>token = "{rotated.token}"\g<comment>\n\g<indent>old_token = "{rotated.old_token}"\n'
-    text = _line_of("token", caller.token).sub(lines, text)
+    text = _token_line_pattern("token", caller.token).sub(lines, text)
     _check_edit(file, text, rotated)
     with replacing({file: (text.encode(), None)}):
-        _hand_out(token, token_file, f"{name} was not changed")
+        _deliver_token(token, token_file, f"{name} was not changed")
     tell(
         f"{file}: {name} has a new token, and the old one still works\n"
         "  1. copy the file to every node, and wait until each logs callers_loaded\n"
@@ -185,14 +196,14 @@ def finish_rotation(file: Path, name: str) -> int:
     if not caller.old_token:
         tell(f"{file}: {name} has no old token, so nothing was changed\n")
         return Exit.OK
-    text = _line_of("old_token", caller.old_token).sub("", text)
+    text = _token_line_pattern("old_token", caller.old_token).sub("", text)
     _check_edit(file, text, attrs.evolve(caller, old_token=""))
     replace_files({file: (text.encode(), None)})
     tell(f"{file}: old token of {name} revoked (copy the file to every node)\n")
     return Exit.OK
 
 
-def _line_of(key: str, token_hash: str) -> re.Pattern[str]:
+def _token_line_pattern(key: str, token_hash: str) -> re.Pattern[str]:
     """Return a pattern for the line with this hash. No other caller can have the same one."""
     return re.compile(rf"""^(?P<indent>[ \t]*){key}\s*=\s*["']{token_hash}["'](?P<comment>.*)\n?""", re.MULTILINE)
 
@@ -223,7 +234,8 @@ def revoke(file: Path, name: str) -> int:
     """Remove a caller. Raises UsageError, ConfigInvalid, FileUnusable."""
     text, callers = _read(file)
     _find(file, callers, name)
-    until_next = r"(?=^\s*(?:#[^\n]*\n\s*)*\[|\Z)"  # comments above the next caller belong to that caller
+    # Delete from the caller's header to the next table or the end. Comments above the next table belong to that table.
+    until_next = r"(?=^\s*(?:#[^\n]*\n\s*)*\[|\Z)"
     rest = re.sub(rf"^{re.escape(_header(name))}[^\n]*\n.*?{until_next}", "", text, flags=re.DOTALL | re.MULTILINE)
     if parse_callers(rest, str(file)).by_name.keys() != callers.by_name.keys() - {name}:
         raise FileUnusable(
@@ -243,7 +255,7 @@ def show(file: Path, *, as_table: bool) -> int:
             "role": caller.rights.role.value,
             "accounts": sorted(caller.rights.accounts),
             "prefixes": list(caller.rights.prefixes),
-            **{key: list(getattr(caller.rights, key)) for key in _FLAGS if getattr(caller.rights, key)},
+            **{key: list(getattr(caller.rights, key)) for key in _PREFIX_FLAGS if getattr(caller.rights, key)},
             "token": bool(caller.token),
             **({"old_token": True} if caller.old_token else {}),
         }
@@ -261,8 +273,8 @@ def show(file: Path, *, as_table: bool) -> int:
             f"ids {', '.join(_with_dots(rights.id_prefixes))}" if rights.id_prefixes else "",
             f"pays only {', '.join(_with_dots(rights.target_prefixes))}" if rights.target_prefixes else "",
         ]
-        proof = ("certificate", "token", "two tokens")[len(caller.tokens)]
-        line = f"{caller.name:<{width}}  {rights.role.value:<8}  {proof:<11}  {'; '.join(filter(None, parts))}"
+        credential = ("certificate", "token", "two tokens")[len(caller.tokens)]
+        line = f"{caller.name:<{width}}  {rights.role.value:<8}  {credential:<11}  {'; '.join(filter(None, parts))}"
         print(fit(line.rstrip()))
     return Exit.OK
 
@@ -272,10 +284,12 @@ def _with_dots(prefixes: Sequence[str]) -> list[str]:
 
 
 def _header(name: str) -> str:
+    """Return the TOML table header of a caller. A name with a dot needs quotes, or it would be a nested table."""
     return f"[{name}]" if "." not in name else f'["{name}"]'
 
 
 def _read(file: Path, *, missing_ok: bool = False) -> tuple[str, Callers]:
+    """Return the text of the file and its parsed callers. With `missing_ok`, a missing file counts as empty."""
     try:
         text = read_small_file(file, FILE_BYTES_MAX).decode().replace("\r\n", "\n")
     except FileUnusable as error:

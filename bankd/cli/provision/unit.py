@@ -10,7 +10,7 @@ from typing import Final
 from bankd.base.config import Config, Role
 from bankd.base.text.shell import shell_command, shell_word
 
-STATE: Final = Path("/var/lib")  # systemd creates a StateDirectory here, owned by the service's user
+STATE_ROOT: Final = Path("/var/lib")  # systemd creates a StateDirectory here, owned by the service's user
 HOMES: Final = (Path("/home"), Path("/root"), Path("/run/user"))  # hidden by ProtectHome
 CLOSE_S_MAX: Final = 30  # time after the drain to close the log on a slow disk, or to send the last answers
 
@@ -19,10 +19,11 @@ def unit(config: Config, role: Role, program: str, file: str, folder: Path, user
     """Return the text of a unit that runs `PROGRAM serve FILE`, or `PROGRAM gateway FILE`, in `folder`."""
     is_node = role is Role.NODE
     who = f"node {config.node.id}" if is_node else "gateway"
-    data = folder / config.node.data_dir if is_node else None
+    data_dir = folder / config.node.data_dir if is_node else None
     tls = config.tls
     paths = (".", program, file, config.node.data_dir, config.auth.tokens, tls.certificate, tls.key, tls.ca)
     in_home = any((folder / path).is_relative_to(home) for path in paths for home in HOMES)
+    # On SIGTERM the process drains: it finishes its requests in flight. systemd must not kill it before that ends.
     drain_s = config.limits.drain_timeout_s
     if not is_node:
         drain_s += config.gateway.drain_delay_s
@@ -30,29 +31,30 @@ def unit(config: Config, role: Role, program: str, file: str, folder: Path, user
         drain_s += config.gateway.drain_delay_s + config.limits.drain_timeout_s
     values = {
         "who": f"{who} of cluster {config.cluster.name}",
-        "command": f"{word(program)} {'serve' if is_node else 'gateway'} {word(file)}",
+        "command": f"{systemd_quote(program)} {'serve' if is_node else 'gateway'} {systemd_quote(file)}",
         "folder": str(folder).replace("%", "%%"),
         "user": user,
         "stop_s": round(drain_s) + CLOSE_S_MAX,
         "home": "read-only" if in_home else "yes",
-        "writable": "" if data is None else writable(data, user),
+        "writable": "" if data_dir is None else writable(data_dir, user),
     }
     return UNIT.format_map(values)
 
 
-def word(text: str) -> str:
+def systemd_quote(text: str) -> str:
     """Quote one word of a command, so that systemd neither splits nor expands it."""
     text = text.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%").replace("$", "$$")
     return f'"{text}"' if any(letter in text for letter in " ;'\"\\") else text
 
 
-def writable(data: Path, user: str) -> str:
+def writable(data_dir: Path, user: str) -> str:
     """Return the lines of the unit that let the node write to its data directory."""
-    if data.is_relative_to(STATE) and data.parent != STATE:
-        name = data.relative_to(STATE).parts[0]
-        return f"StateDirectory={word(name)}\nStateDirectoryMode=0700\n"
-    path = word(str(data)).replace("$$", "$")
-    install = shell_command(f"install -d -o {shell_word(user)} -m 700", data)
+    # For /var/lib/bank/n1, systemd creates /var/lib/bank. In all other cases the operator must create the directory.
+    if data_dir.is_relative_to(STATE_ROOT) and data_dir.parent != STATE_ROOT:
+        name = data_dir.relative_to(STATE_ROOT).parts[0]
+        return f"StateDirectory={systemd_quote(name)}\nStateDirectoryMode=0700\n"
+    path = systemd_quote(str(data_dir)).replace("$$", "$")  # systemd expands `$` only in commands.
+    install = shell_command(f"install -d -o {shell_word(user)} -m 700", data_dir)
     return f"# It must exist: {install}\nReadWritePaths={path}\n"
 
 
