@@ -3,6 +3,9 @@
 A cluster has a *settlement account* for each other cluster and currency. A payment goes from the payer to a settlement
 account in the source cluster, and from a settlement account to the payee in the target cluster. The second transfer is
 the *credit* (steps.py).
+
+The first transfer starts as a hold, which reserves the payer's money until the credit is decided. An *exponent* is a
+currency's number of decimal places. Both clusters must agree on it, because amounts are in minor units.
 """
 
 import re
@@ -58,7 +61,7 @@ class Payment:
     @classmethod
     def of_hold(cls, hold: Hold, cluster: str) -> Self | None:
         """Return the payment that placed a hold for a settlement account, or None if something else placed it."""
-        row = hold.rows[0]
+        row = hold.rows[0]  # the history row that placed the hold
         peer, currency = parse_settlement_account(hold.target)
         target = row.labels.get("to", "")
         placed = row.held or 0  # The hold's `amount` also has what another caller added with an extension.
@@ -67,6 +70,7 @@ class Payment:
             payment.validate()
         except InvalidArgument:
             return None
+        # The hold of a payment has exactly these labels, and never expires.
         return payment if row.labels == payment.labels and hold.expires_ns is None else None
 
     def to_dict(self) -> dict[str, str]:
@@ -77,7 +81,7 @@ class Payment:
     @classmethod
     def from_dict(cls, fields: Mapping[str, str]) -> Self:
         """Undo `to_dict`."""
-        return cls(amount=int(fields["amount"]), **{name: one for name, one in fields.items() if name != "amount"})
+        return cls(amount=int(fields["amount"]), **{name: value for name, value in fields.items() if name != "amount"})
 
     def validate(self) -> None:
         """Raise InvalidArgument or TypeError now, so that no step is invalid after money has been reserved."""
@@ -118,7 +122,7 @@ class Clusters:
         self.banks = dict(banks)
         self._prefixes = dict(prefixes)
         self._lengths = sorted({len(prefix) for prefix in prefixes}, reverse=True)
-        self._exponents: dict[tuple[str, str, str], int] = {}
+        self._exponents: dict[tuple[str, str, str], int] = {}  # a cache, by the two clusters and the currency
 
     def cluster_of(self, account: str) -> str:
         """Return the name of an account's cluster. Raises InvalidArgument (NO_CLUSTER) if no prefix fits."""
@@ -192,6 +196,7 @@ def parse_settlement_account(account: str) -> tuple[str, str]:
 
 
 def _same_exponent(currency: str, exponents: Mapping[str, int]) -> int:
+    """Return the exponent that all these clusters use. Raises InvalidArgument if they differ."""
     if len(set(exponents.values())) > 1:
         found = ", ".join(f"{exponent} in {name}" for name, exponent in exponents.items())
         message = f"the exponent of {currency} is {found}, so an amount would change its worth (use another code)"

@@ -1,9 +1,11 @@
 """Run many payments of one route in a single Temporal workflow, called a *group*.
 
-A *route* is a source cluster, a target cluster and a currency.
+This is the worker's side, and groups.py is the caller's side. A *route* is a source cluster, a target cluster and a
+currency.
 
-The steps are those of a single payment, and they are idempotent (steps.py). So a payment needs
-no lock if it is in two groups, or also has its own workflow.
+Each payment takes the usual steps (steps.py): a hold in the source cluster, the *credit* to the payee in the target
+cluster, and then a capture or a release of the hold. The steps are idempotent. So a payment needs no lock if it is in
+two groups, or also has its own workflow.
 
 A group is tried until at least one of its payments ends. It then completes, so that no outcome waits for a stuck
 payment, and leaves the rest to a new group. The rest stays together: after an outage, a workflow for each payment would
@@ -36,7 +38,8 @@ from bankd.temporal.steps import HOLD_CHANGED, Outcome, is_set_up, run_step, set
 T = TypeVar("T")
 # The items come from `Payment.to_dict`. With an exact type, the SDK would check each field, at 4 ms per group.
 Group = list[Any]
-Outcomes = list[Outcome | None]  # None: the payment goes on in the group `rest_id`
+# One item for each payment of a group. None means that the payment continues in a child group (see `rest_id`).
+Outcomes = list[Outcome | None]
 
 # Each is the name of a workflow, and of its activity.
 GROUP: Final = "bankd.group"
@@ -49,7 +52,8 @@ LATER_TRY_S: Final = 30.0
 # start attempts late, and discarding their results would only add load.
 TIMEOUT_FACTOR: Final = 2
 RETRY: Final = RetryPolicy(initial_interval=timedelta(seconds=4), maximum_interval=timedelta(seconds=15))
-FIRST_TASK_EVENTS: Final = 3  # A longer history means that the first try may have run twice.
+# The length of a workflow's event history during its first task. If it is longer, the first try may have run twice.
+FIRST_TASK_EVENTS: Final = 3
 # The concurrency limit per worker and route. Without it, all payments of a burst would time out together.
 PAYMENTS_AT_ONCE: Final = 200
 # The limit of concurrent groups during an outage. Each group places a hold to test whether a cluster is back.
@@ -71,12 +75,17 @@ async def despite_cancellation(work: Coroutine[Any, Any, T]) -> T:
 
 
 def rest_id(group_id: str, count: int) -> str:
-    """Return the id of the group that takes over `count` payments. Each such group is smaller than the last."""
+    """Return the id of the child group that takes over `count` unfinished payments.
+
+    For example, "g" is followed by "g+7" and then by "g+2". The ids are unique, because each child is smaller.
+    """
     return f"{group_id.partition('+')[0]}+{count}"
 
 
 @workflow.defn(name=GROUP, sandboxed=False)
 class GroupWorkflow:
+    """Tries a group until some payment ends, and starts a child workflow for the unfinished payments."""
+
     @workflow.run
     async def run(self, payments: Group) -> Outcomes:
         return await despite_cancellation(self._pay(payments))
@@ -91,7 +100,7 @@ class GroupWorkflow:
                 retry_policy=RetryPolicy(maximum_attempts=1),
             )
         except FailureError:
-            outcomes = await _repeat(GROUP, payments, LATER_TRY_S)
+            outcomes = await _retry_activity(GROUP, payments, LATER_TRY_S)
         info = workflow.info()
         if info.get_current_history_length() > FIRST_TASK_EVENTS or info.parent:
             # An earlier attempt of this same call may have paid. The caller must not see that as a duplicate.
@@ -112,10 +121,10 @@ class RouteCheckWorkflow:
 
     @workflow.run
     async def run(self, route: list[str]) -> bool:
-        return bool(await _repeat(ROUTE_CHECK, *route))
+        return bool(await _retry_activity(ROUTE_CHECK, *route))
 
 
-async def _repeat(name: str, *arguments: object) -> Any:
+async def _retry_activity(name: str, *arguments: object) -> Any:
     """Run an activity until it succeeds. Its attempts add no events to the history."""
     timeout = timedelta(seconds=LATER_TRY_S * TIMEOUT_FACTOR)
     return await workflow.execute_activity(name, args=arguments, start_to_close_timeout=timeout, retry_policy=RETRY)
@@ -133,6 +142,7 @@ class _OldestFirstSemaphore:
         self._changed = asyncio.Event()
 
     async def acquire(self, size: int, since: datetime, has_outage: Callable[[], bool]) -> None:
+        """Wait until `size` more payments fit, and no waiting group was scheduled before `since`."""
         self._waiting_since.append(since)
         try:
             while not self._has_room(size, has_outage()) or since > min(self._waiting_since):
@@ -159,8 +169,8 @@ class _OldestFirstSemaphore:
 @attrs.define
 class _RouteState:
     semaphore: _OldestFirstSemaphore = attrs.field(factory=_OldestFirstSemaphore)
-    outage: str = ""  # why a cluster has failed, until a payment is paid again
-    backlog_until_s: float = 0.0  # on the monotonic clock
+    outage: str = ""  # the error of the current outage, or "" if there is none; a successful payment clears it
+    backlog_until_s: float = 0.0  # `has_backlog` is true until this time on the monotonic clock
 
 
 class GroupActivities:
@@ -218,6 +228,7 @@ class GroupActivities:
             if not ended:
                 raise _try_later(message)
         for payment, outcome in ended.items():
+            # HOLD_CHANGED means that another client changed the hold, so the two ledgers need a manual repair.
             if outcome.get("error", {}).get("reason") == HOLD_CHANGED:
                 await self._start_alone(payment)  # The caller may be gone, so an operator must see a failed workflow.
         return [ended.get(payment) for payment in payments]
@@ -225,7 +236,10 @@ class GroupActivities:
     async def _try_all(
         self, payments: list[Payment], route: _RouteState, deadline: float
     ) -> dict[Payment, Outcome | Exception]:
-        """During an outage, try one payment at a time, so that the others do not put money on hold in vain."""
+        """Try the payments concurrently, and return the result of each payment that was tried.
+
+        During an outage, try one payment at a time, so that the others do not put money on hold in vain.
+        """
         tried = {}
         rest = list(payments)
         while rest and route.outage:
@@ -238,6 +252,7 @@ class GroupActivities:
         return tried | dict(zip(rest, results, strict=True))
 
     async def _try(self, payment: Payment, route: _RouteState, deadline: float) -> Outcome | Exception:
+        """Run one payment, and update `route.outage`. Return its final outcome, or an exception if it needs a retry."""
         try:
             async with asyncio.timeout_at(deadline):
                 outcome = await settle(lambda step: run_step(self._clusters, step, payment))

@@ -3,9 +3,9 @@
 A *group* is one Temporal workflow for many payments of the same *route*: source cluster, target cluster and currency
 (group_worker.py).
 
-No payment enters a group until the settlement accounts of its route are known to exist. Before that, a call may raise
-InvalidArgument, which promises that the payment's id stays unused. A pending group with the same payment would break
-that promise as soon as the settlement accounts were opened.
+No payment enters a group until the settlement accounts of its route (the accounts that the two clusters keep for each
+other) are known to exist. Before that, a call may raise InvalidArgument, which promises that the payment's id stays
+unused. A pending group with the same payment would break that promise as soon as the settlement accounts were opened.
 """
 
 import asyncio
@@ -33,8 +33,8 @@ GROUP_PAYMENTS_MAX: Final = 100  # A payment has less than 5 KB of JSON, and Tem
 WAITING_MAX: Final = 20_000  # payments of a route that have not ended: three minutes at 100 a second
 # A group starts when the previous group has ended, or after a batching delay. The delay doubles while groups are slow,
 # so an outage produces a few full groups instead of many small ones.
-GATHER_S_MIN: Final = 0.25
-GATHER_S_MAX: Final = 4.0
+BATCH_DELAY_S_MIN: Final = 0.25
+BATCH_DELAY_S_MAX: Final = 4.0
 OWN_CHECK_S: Final = 1.0  # how long a caller tries to read the settlement accounts before it asks a worker
 WATCH_S: Final = 3.0  # the interval between checks that a worker is polling
 PAUSE_S: Final = 0.5  # before a caller asks Temporal again
@@ -50,25 +50,25 @@ class _Waiting:
     """An unfinished payment. All calls for an identical payment share this entry, and it outlives their timeouts."""
 
     ended: asyncio.Event = attrs.field(factory=asyncio.Event)
-    group_id: str = ""
-    result: Outcome | Exception | None = None  # None: its group was terminated, or has failed
+    group_id: str = ""  # the workflow id of its group, or "" until it is sent
+    result: Outcome | Exception | None = None  # None after `ended` is set: the group was terminated or has failed
 
 
 class Route:
-    """The grouped payments from one cluster to another, in one currency."""
+    """The grouped payments from one cluster to another, in one currency. `Payments` keeps one for each route."""
 
     def __init__(self, temporal: Client, task_queue: str, clusters: Clusters, names: tuple[str, str, str]) -> None:
         self._temporal = temporal
         self._task_queue = task_queue
         self._clusters = clusters
-        self._names = names
+        self._names = names  # source cluster, target cluster, currency
         self._check_id = self._new_id(ROUTE_CHECK)
-        self._check: asyncio.Task[bool] | None = None
+        self._check: asyncio.Task[bool] | None = None  # checks that the settlement accounts exist
         self._waiting: dict[Payment, _Waiting] = {}
-        self._unsent: deque[Payment] = deque()
-        self._gather_s = GATHER_S_MIN
-        self._sender: asyncio.Task[None] | None = None
-        self._watcher: asyncio.Task[None] | None = None
+        self._unsent: deque[Payment] = deque()  # the waiting payments that are in no group yet
+        self._batch_delay_s = BATCH_DELAY_S_MIN
+        self._sender: asyncio.Task[None] | None = None  # runs `_send_all`
+        self._watcher: asyncio.Task[None] | None = None  # runs `_watch_workers`
         self._tasks: set[asyncio.Task[Any]] = set()
         self._temporal_error = ""
         self._lacks_workers = False
@@ -95,7 +95,7 @@ class Route:
             is_first = False
 
     def explain(self, payment: Payment) -> tuple[str, str]:
-        """Return the id of the workflow that a payment waits for, if there is one, and advice."""
+        """For the error of a timeout, return the id of the workflow that a payment waits for (or ""), and advice."""
         waiting = self._waiting.get(payment)
         workflow_id = self._check_id if waiting is None else waiting.group_id
         advice = [self._temporal_error]
@@ -134,14 +134,18 @@ class Route:
         return waiting
 
     async def _send_all(self) -> None:
+        """Start groups until no payment is unsent. When the queue is empty, pause so that the next batch can form."""
         while self._unsent:
             group = [self._unsent.popleft() for _ in range(min(len(self._unsent), GROUP_PAYMENTS_MAX))]
             running = self._spawn(self._run_group(self._new_id(GROUP), group))
             if not self._unsent:
-                await asyncio.wait([running], timeout=self._gather_s)
-                self._gather_s = GATHER_S_MIN if running.done() else min(2 * self._gather_s, GATHER_S_MAX)
+                await asyncio.wait([running], timeout=self._batch_delay_s)
+                self._batch_delay_s = (
+                    BATCH_DELAY_S_MIN if running.done() else min(2 * self._batch_delay_s, BATCH_DELAY_S_MAX)
+                )
 
     async def _run_group(self, group_id: str, group: list[Payment]) -> None:
+        """Run the workflow of a group, and wake the calls whose payments have ended or must be sent again."""
         for payment in group:
             self._waiting[payment].group_id = group_id
         results: dict[Payment, Outcome | Exception | None] = dict.fromkeys(group)
@@ -149,6 +153,7 @@ class Route:
             outcomes = await self._execute(GROUP, group_id, [payment.to_dict() for payment in group])
             results = {payment: outcome for payment, outcome in zip(group, outcomes, strict=True) if outcome}
             if rest := [payment for payment in group if payment not in results]:
+                # The workflow has already started a child group with this id, so this only waits for its result.
                 self._spawn(self._run_group(rest_id(group_id, len(rest)), rest))
         except WorkflowFailureError:  # The calls that still wait send their payments again.
             await asyncio.sleep(PAUSE_S)

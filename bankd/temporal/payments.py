@@ -3,6 +3,11 @@
 Temporal forgets a workflow some time after its end, and the ledgers forget nothing. So a repeated payment is a new run
 of its workflow, and the ledgers answer each step with its recorded outcome. Temporal only repeats each step until it
 has an outcome.
+
+The steps (steps.py) are a *hold* on the payer's money in the source cluster, the *credit* to the payee in the target
+cluster, and then a capture or a release of the hold. The money passes through the *settlement accounts* that the
+clusters keep for each other. A *route* is a source cluster, a target cluster and a currency. A *group* is one workflow
+for many payments of a route (groups.py).
 """
 
 import asyncio
@@ -119,11 +124,14 @@ class Payments:
           Overloaded: 20,000 grouped payments of this direction and currency wait already. Call again later.
           BankError: another caller has captured or released its hold against the credit (reason "HOLD_CHANGED").
         """
-        source, target, timeout_s = text("source", source), text("target", target), seconds("timeout_s", timeout_s)
-        memo, reference = text("memo", memo), text("reference", reference)
-        names = self._clusters.cluster_of(source), self._clusters.cluster_of(target)
+        source = text("source", source)
+        target = text("target", target)
+        timeout_s = seconds("timeout_s", timeout_s)
+        memo = text("memo", memo)
+        reference = text("reference", reference)
+        cluster_names = self._clusters.cluster_of(source), self._clusters.cluster_of(target)
         payment = Payment(
-            text("tx_id", tx_id), source, target, money("amount", amount), currency, *names, memo, reference
+            text("tx_id", tx_id), source, target, money("amount", amount), currency, *cluster_names, memo, reference
         )
         payment.validate()
         if payment.source_cluster == payment.target_cluster:
@@ -139,8 +147,8 @@ class Payments:
             )
         outcome = await self._wait_outcome(payment, timeout_s)
         if error := outcome.get("error"):
-            ids = error["metadata"] | {"client_tx_id": payment.tx_id}
-            raise to_error(Refusal(Code[error["code"]], error["reason"], error["message"], metadata=ids))
+            metadata = error["metadata"] | {"client_tx_id": payment.tx_id}
+            raise to_error(Refusal(Code[error["code"]], error["reason"], error["message"], metadata=metadata))
         return Transfer(
             payment.tx_id,
             source,
@@ -201,11 +209,13 @@ class Payments:
         """Start a workflow for each payment that has an open hold in the cluster `name`, unless one is running."""
         bank = self._clusters.banks[name]
         try:
+            # `incoming` is the money that open holds have reserved for an account.
             for account in [one async for one in self._clusters.iter_settlements(name) if one.incoming]:
                 hold_ids = [listed.id async for listed in bank.iter_holds(account.account, read=LINEARIZABLE)]
                 if groups.has_backlog((name, *parse_settlement_account(account.account))):
                     hold_ids = random.sample(hold_ids, min(len(hold_ids), RESUMED_IN_BACKLOG_MAX))
                 for hold_id in hold_ids:
+                    # Resume a hold only if it is still open, pays into this account, and was placed by a payment.
                     hold = await bank.get_hold(hold_id)
                     if (
                         hold
@@ -218,6 +228,7 @@ class Payments:
             log.warning("cannot resume the payments of cluster %s, and will try again: %s", name, error)
 
     async def _start(self, payment: Payment) -> WorkflowHandle[Any, Outcome]:
+        """Start the payment's own workflow, or return the handle of the run that is in progress."""
         return await self._temporal.start_workflow(
             WORKFLOW,
             payment.to_dict(),
@@ -231,7 +242,7 @@ class Payments:
         """Pay in a group, or else start or join the payment's own workflow until a run of it has an outcome."""
         route = self._route(payment) if self._is_grouped else None
         advice = ""
-        is_first = True
+        is_first_attempt = True
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 if route is not None:
@@ -245,21 +256,21 @@ class Payments:
                     try:
                         outcome = await (await self._start(payment)).result()
                         # After a retry, this call's own earlier run may have paid, which is not a duplicate.
-                        return outcome if is_first else outcome | {"repeated": False}
+                        return outcome if is_first_attempt else outcome | {"repeated": False}
                     except WorkflowFailureError as error:
                         if isinstance(error.cause, ApplicationError) and error.cause.type == HOLD_CHANGED:
-                            return dict(error.cause.details[0])
+                            return dict(error.cause.details[0])  # the outcome that PaymentWorkflow attached
                     except RPCError as error:
                         advice = f"Temporal's last error was: {error}"
-                    is_first = False
+                    is_first_attempt = False
                     await asyncio.sleep(PAUSE_S)
         workflow_id, advice = (self._workflow_id(payment), advice) if route is None else route.explain(payment)
         advice = advice or advise_describing(workflow_id)
         message = (
             f"payment {payment.tx_id} has not ended within {timeout_s:g} s; send it again with the same id ({advice})"
         )
-        ids = {"client_tx_id": payment.tx_id, "workflow_id": workflow_id}
-        raise OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", message, retryable=True, metadata=ids))
+        metadata = {"client_tx_id": payment.tx_id, "workflow_id": workflow_id}
+        raise OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", message, retryable=True, metadata=metadata))
 
     def _route(self, payment: Payment) -> Route:
         if (names := route_of(payment)) not in self._routes:

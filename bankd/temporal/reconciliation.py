@@ -153,7 +153,7 @@ async def _candidates(clusters: Clusters, name: str, peer: str, account: Account
     bank = clusters.banks[name]
     credit_suffix = credit_id("", peer)
     candidates = {(name, peer, hold.id) async for hold in bank.iter_holds(account.account, read=LINEARIZABLE)}
-    after: str | int = account.index
+    after: str | int = account.index  # first the log index of the balance, then the cursor of each page
     while True:
         page = await bank.list_changes(account.account, after=after, limit=1000, read=LINEARIZABLE)
         for row in (change.transfer for change in page.changes if change.transfer):
@@ -192,5 +192,6 @@ async def _look_up(
             credited = payment.amount if credit.index <= indexes[target] else 0
             # What another caller has released will never arrive, so it is not in transit.
             lost = max(payment.amount - hold.held - hold.captured, 0)
+            # The credit lowers the sum of the two balances, and a capture raises it. This amount cancels out both.
             in_transit = credited - sum(row.amount for row in captures) - lost
     return in_transit, UnderWay(payment, step, hold.created_at) if hold.held else None

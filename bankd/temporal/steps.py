@@ -14,10 +14,13 @@ coordinator only keeps the steps going.
 A step returns an outcome that is final, or raises and must then be repeated. An id conflict at the target, a missing
 permission and a lost response all leave open whether the credit took effect, so none of them leads to a release.
 
-The capture is forced, because the source may be frozen by then. A refused capture is tried again as `ID#capture-2`, and
-so on. If another caller releases the hold before the credit, a refusal is recorded under the credit's id, and the
-payment ends with HoldNotOpen. A released payment also ends with HoldNotOpen if an unrelated transfer has used the
-credit's id.
+The capture is forced (`force=True`), because the source account may be frozen by then. A refused capture is tried again
+as `ID#capture-2`, and so on. If another caller releases the hold before the credit, a refusal is recorded under the
+credit's id, and the payment ends with HoldNotOpen. A released payment also ends with HoldNotOpen if an unrelated
+transfer has used the credit's id.
+
+Each cluster has a *settlement account* that stands for the other cluster (clusters.py). The *coordinator* is a Temporal
+workflow (payments.py, group_worker.py), which calls `settle` and `run_step`.
 """
 
 from collections.abc import Awaitable, Callable
@@ -37,10 +40,13 @@ from bankd.errors import (
 )
 from bankd.temporal.clusters import Clusters, Payment, credit_id, settlement_account
 
+# The reason of the error if another caller has changed the hold, so that the captured amount differs from the credit.
 HOLD_CHANGED: Final = "HOLD_CHANGED"
 
 Step = Literal["hold", "credit", "capture", "release"]
-Outcome = dict[str, Any]  # It is JSON, and has an "error" if the payment has failed.
+# The result of a step or of a payment, as JSON. A failure has the key "error". Otherwise the hold step gives "exponent"
+# and "repeated", and the last step gives "index" and "time_ns".
+Outcome = dict[str, Any]
 
 
 async def settle(run: Callable[[Step], Awaitable[Outcome]]) -> Outcome:
@@ -116,7 +122,7 @@ async def _credit(clusters: Clusters, payment: Payment) -> Outcome:
     settlement = settlement_account(payment.source_cluster, payment.currency)
     # A repeated hold returns its recorded outcome even after a release. Only a read shows that the money is still held.
     hold = await _get_hold(clusters.banks[payment.source_cluster], payment)
-    if hold.released and await _block(bank, settlement, tx_id):
+    if hold.released and await _block_credit(bank, settlement, tx_id):
         message = f"the hold of payment {payment.tx_id} was released before the credit, so nothing was paid"
         return _failed(HoldNotOpen(_refusal("HOLD_NOT_OPEN", message, payment)))
     leg = legs.transfer(settlement, payment.target, payment.amount, currency=payment.currency)
@@ -127,7 +133,7 @@ async def _credit(clusters: Clusters, payment: Payment) -> Outcome:
     return {}
 
 
-async def _block(bank: BankClient, settlement: str, tx_id: str) -> bool:
+async def _block_credit(bank: BankClient, settlement: str, tx_id: str) -> bool:
     """Record a refusal under the credit's id, so that a delayed credit cannot take effect.
 
     Return whether the credit is blocked. If the id is already used by a leg from the settlement account, that leg may
@@ -155,7 +161,7 @@ async def _end_hold(bank: BankClient, step: Step, payment: Payment) -> Outcome:
     hold = await _get_hold(bank, payment)
     if hold.held:
         # A hold ends once, so attempts under different ids cannot both take effect.
-        await _attempt(bank, step, payment, await _unused_attempt(bank, step, payment), None)
+        await _attempt(bank, step, payment, await _next_attempt_number(bank, step, payment), None)
         hold = await _get_hold(bank, payment)
     if step == "capture" and hold.captured < payment.amount:
         what = f"its target was paid, but {payment.amount - hold.captured} of its hold was released"
@@ -174,6 +180,7 @@ async def _end_hold(bank: BankClient, step: Step, payment: Payment) -> Outcome:
 
 
 async def _attempt(bank: BankClient, step: Step, payment: Payment, number: int, amount: int | None) -> Transfer:
+    """Submit attempt `number` of the capture or the release. The amount None means all that is still held."""
     source, currency = payment.source, payment.currency
     target = settlement_account(payment.target_cluster, currency)
     if step == "capture":  # The source may be frozen by now, and the target has the money already.
@@ -183,8 +190,9 @@ async def _attempt(bank: BankClient, step: Step, payment: Payment, number: int, 
     return (await _submit(bank, leg, _attempt_id(step, payment, number), payment)).legs[0]
 
 
-async def _unused_attempt(bank: BankClient, step: Step, payment: Payment) -> int:
+async def _next_attempt_number(bank: BankClient, step: Step, payment: Payment) -> int:
     """Find the next attempt's number by bisection. Only the ledger knows it after a workflow was started again."""
+    # Attempts are numbered without gaps. Double the number until an id is unused, and then bisect.
     used, unused = 1, None
     while unused != used + 1:
         number = 2 * used if unused is None else (used + unused) // 2
