@@ -1,4 +1,4 @@
-"""Banks for the tests of applications (docs/guide/testing.md).
+"""In-memory banks for testing applications that use the client (docs/guide/testing.md).
 
 pytest imports this at every start, so the names below are loaded only when they are asked for.
 """

@@ -33,12 +33,12 @@ __tracebackhide__ = True  # pytest leaves this module out of the traceback of a 
 
 T = TypeVar("T")
 
-HOST: Final = "c1"  # `FaultSequence` knows a client by this name.
+HOST: Final = "c1"  # the client's host name in the simulated network; `FaultSequence` aims faults at this name
 
 
 @attrs.define(eq=False)
 class SteppingDriver:
-    """The `Driver` of a test's client.
+    """The `Driver` (transport layer) of a test's client. It advances the world in steps until each call is done.
 
     With `blocks`, its coroutines never suspend, which a blocking client requires. With `is_direct`, the first try of a
     call bypasses the simulated network, and usually needs no step of the world.
@@ -47,10 +47,10 @@ class SteppingDriver:
     _cluster: Cluster
     _options: ClientOptions
     _blocks: bool
-    _faults: FaultPlan | None = None
-    _is_watch: bool = False
+    _faults: FaultPlan | None = None  # None: no faults are injected into this driver's calls
+    _is_watch: bool = False  # Its calls are long polls, which sleep between steps so that other callers can run.
     _is_direct: bool = False
-    _inner: AioDriver = attrs.field(init=False)
+    _inner: AioDriver = attrs.field(init=False)  # the real driver, which runs in the world's thread
     _is_open: bool = attrs.field(init=False, default=False)
     _opening: trio.Lock = attrs.field(init=False, factory=trio.Lock)
     _ids_lock: threading.Lock = attrs.field(init=False, factory=threading.Lock)
@@ -74,6 +74,7 @@ class SteppingDriver:
         return SteppingDriver(self._cluster, self._options.pinned_to(address, retry, any_bank=any_bank), self._blocks)
 
     def another(self) -> "SteppingDriver":
+        """Return a driver with its own connection, which the client uses to watch for changes."""
         return SteppingDriver(self._cluster, self._options, self._blocks, is_watch=True)
 
     def now(self) -> float:
@@ -94,6 +95,8 @@ class SteppingDriver:
         await self._in_world(partial(trio.sleep, seconds))
 
     async def run(self, call: ClientCall[T], timeout_s: float) -> T:
+        # A direct try ends the call if it succeeds, or if a read is refused permanently. In all other cases the real
+        # driver sends the call, because it handles the retries and the errors of writes.
         answer = self._ask_node(call, timeout_s) if self._is_direct else None
         if not isinstance(answer, Refusal | None):
             return call.result_of(answer)
@@ -120,9 +123,12 @@ class SteppingDriver:
     def _ask_node(self, call: ClientCall[Any], timeout_s: float) -> object:
         """Submit a call directly to the only node, bypassing the simulated network.
 
-        Return the result of `DirectCall.wait`. None means that the caller must send the call over the network.
+        Return the node's response or its `Refusal`. None means that the caller must send the call over the network.
         """
-        cluster, nodes = self._cluster, self._cluster.world.running()
+        cluster = self._cluster
+        nodes = self._cluster.world.running()
+        # Use the network if the node is down or tracing is on (`spans`), if the call needs a socket or must be adapted
+        # to the node's features (`for_node`), or if its timeout is shorter than one step.
         if not nodes or nodes[0].spans or needs_connection(call) or call.for_node or timeout_s < STEP_S:
             return None
         deadline_s = self.now() + timeout_s

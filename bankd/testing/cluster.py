@@ -1,4 +1,9 @@
-"""Start the nodes of one test, and keep their wall clock, which moves only when the test moves it."""
+"""Start the nodes of one test, and keep their wall clock, which moves only when the test moves it.
+
+The nodes are real, but run on a simulated network and simulated disks (in_process/world.py). There are two clocks. The
+simulation's monotonic clock drives timeouts and elections. The wall clock here gives the ledger its timestamps, and
+decides when holds expire. A test moves it through `bank.clock`.
+"""
 
 import logging
 from datetime import UTC, date, datetime, timedelta
@@ -36,17 +41,18 @@ class Cluster:
         self.seed = seed  # decides the clients' ids and retry pauses, and the faults
         self.world = World(Settings(nodes=nodes, latency_s_max=0.0, disk=AT_ONCE))
         self.options = ClientOptions([address_of(node_id) for node_id in self.world.node_ids], clock_ns=self._clock_ns)
-        self.disturbed = trio.Lock()  # It is held while a fault lasts, and while the clock moves.
-        self._now_ns = moment("start", self.now)
+        self.disruption_lock = trio.Lock()  # It is held while a fault lasts, and while the clock moves.
+        self._now_ns = moment("start", self.now)  # the nodes' wall clock, in nanoseconds since the epoch
         self._clients = 0
         for host in self.world.hosts.values():
             host.wall_ns = self._clock_ns
-            host.inline = nodes == 1
+            host.inline = nodes == 1  # A single node writes small log entries in its event loop, without a thread.
         self.stepper = Stepper(self.world)
 
     def new_driver(self, host: str, options: ClientOptions | None = None) -> AioDriver:
         """Return the driver of a new client on that host. It is not open yet."""
         self._clients += 1
+        # Each client gets its own random stream: the test's seed in the high bits, and its number in the low bits.
         environment = client_environment(self.world.network, Process(host), self.seed << 32 | self._clients)
         return AioDriver(options or self.options, attrs.evolve(environment, clock_ns=self._clock_ns))
 
@@ -60,10 +66,11 @@ class Cluster:
         await self.wait_settled()
 
     async def move_clock(self, time: datetime) -> None:
-        async with self.disturbed:
-            # Each entry is a nanosecond later than the one before. Unless the clock catches up with the log first, a
-            # hold that was made for a day would not be due after the clock has advanced by a day.
-            # Keep the nanoseconds by which the log is ahead of the time that the test sees.
+        """Advance the wall clock to `time`, and wait until the holds that are then due have expired."""
+        async with self.disruption_lock:
+            # Each log entry is stamped at least a nanosecond after the previous one, so the log runs slightly ahead of
+            # a clock that stands still. Carry that lead over to the new time. Otherwise a hold that was made for one
+            # day would not be due after the test has advanced the clock by one day.
             log_ns = max(node.replica.ledger.last_time_ns for node in self.world.running())
             lead_ns = max(log_ns, self._now_ns) - moment("time", self.now)
             self.now = max(self.now, time)
@@ -71,7 +78,7 @@ class Cluster:
             await self.wait_settled()
 
     async def wait_settled(self) -> None:
-        """Wait until a leader serves, all nodes know it, and no hold is due."""
+        """Wait until a leader serves at the newest cluster version, all nodes know it, and no hold is due to expire."""
         for node in self.world.running():
             node.loop.wake()
         await self.world.wait_until(self._is_settled, within_s=60.0)

@@ -2,6 +2,10 @@
 
 A fault belongs to one call: it begins before the call is sent, and the cluster has recovered when the call returns. So
 a test needs no timing of its own, and can look at the bank right after the call.
+
+There are two sources of faults. A *named* fault, such as `lose_answer`, has a method of `FaultPlan` and a known
+outcome. `at_random` also draws from `FaultSequence`, which has general faults such as partitions and power losses. The
+*world* is the simulated cluster, which runs in its own thread (stepper.py).
 """
 
 from collections import deque
@@ -33,16 +37,18 @@ VICTIM: Final = "victim"
 COMMIT_S: Final = 0.05  # ample time for a commit, because the network and the disks take no time here
 FAULT_S_MAX: Final = 60.0  # Without this limit, a call without a timeout would never return.
 HIT_PPM: Final = 500_000  # the share of calls that get a fault under `at_random`, in parts per million
-NAMED_PPM: Final = 700_000  # the share of random faults that come from DRAWN; the rest come from `FaultSequence`
+NAMED_PPM: Final = 700_000  # the share of random faults that are named ones; the rest come from `FaultSequence`
 HITS_IN_A_ROW_MAX: Final = 2  # so that a program which tries three times always succeeds
 # A fault of `FaultSequence` begins up to this long before the call, so that some calls meet the election after it.
 HEAD_START_MS_MAX: Final = 1500
 # A lost answer is drawn twice as often, because it finds the most bugs.
-DRAWN: Final = ("lose_answer", "lose_answer", "lose_request", "kill_leader", "lose_quorum", "overload")
+NAMED_FAULTS: Final = ("lose_answer", "lose_answer", "lose_request", "kill_leader", "lose_quorum", "overload")
 
 
 @attrs.define
 class _Planned:
+    """A named fault that waits for its calls. `after` and `times` count down (see `FaultPlan`)."""
+
     name: str
     times: int
     after: int
@@ -129,19 +135,21 @@ class FaultPlan:
         """Return what to do in the place of `send`. The drivers call this for each call, in the caller's thread."""
         self._calls += 1
         if (name := self._next_planned(is_write)) is not None:
-            return partial(self._hit, self._calls, name, partial(self._with_named, name, send))
+            return partial(self._run_and_log, self._calls, name, partial(self._with_named, name, send))
         if not (self._is_random and self._hits_in_a_row < HITS_IN_A_ROW_MAX and self._stream.chance(HIT_PPM)):
             self._hits_in_a_row = 0
             return send
         self._hits_in_a_row += 1
         if self._stream.chance(NAMED_PPM):
-            name = self._stream.pick(DRAWN)
-            return partial(self._hit, self._calls, name, partial(self._with_named, name, send))
-        kind, head_start_s = self._sequence.draw(), self._stream.below(HEAD_START_MS_MAX) / 1000
+            name = self._stream.pick(NAMED_FAULTS)
+            return partial(self._run_and_log, self._calls, name, partial(self._with_named, name, send))
+        kind = self._sequence.draw()
+        head_start_s = self._stream.below(HEAD_START_MS_MAX) / 1000
         name = kind.__name__.lstrip("_")
-        return partial(self._hit, self._calls, name, partial(self._with_drawn, kind, head_start_s, send))
+        return partial(self._run_and_log, self._calls, name, partial(self._with_drawn, kind, head_start_s, send))
 
     def _next_planned(self, is_write: bool) -> str | None:
+        """Count a call against the first planned fault. Return the fault's name if it hits this call, or else None."""
         if not self._planned or not (is_write or self._planned[0].reads):
             return None
         planned = self._planned[0]
@@ -156,13 +164,13 @@ class FaultPlan:
 
     # The world's thread
 
-    async def _hit(self, number: int, name: str, send: Send[T], driver: AioDriver) -> T:
+    async def _run_and_log(self, number: int, name: str, send: Send[T], driver: AioDriver) -> T:
         """Make a call under a fault, and log its outcome. The lock lets only one fault run at a time."""
-        async with self._cluster.disturbed:
+        async with self._cluster.disruption_lock:
             outcome = "cancelled"
             try:
                 result = await send(driver)
-                outcome = _ending_of(result)
+                outcome = _outcome_of(result)
                 return result
             except Exception as error:
                 outcome = type(error).__name__
@@ -177,7 +185,7 @@ class FaultPlan:
         async with self._cluster.new_driver(VICTIM) as driver:
             # Without a connection nothing would be sent, and the client would know that the call had no effect.
             await driver.run(calls.get_balance(OPENING_ACCOUNT, LINEARIZABLE), FAULT_S_MAX)
-            return await self._during(partial(self._inject, name, faults), recover, partial(send, driver))
+            return await self._call_during_fault(partial(self._inject, name, faults), recover, partial(send, driver))
 
     async def _with_drawn(
         self, kind: Callable[[], Awaitable[None]], head_start_s: float, send: Send[T], driver: AioDriver
@@ -189,9 +197,9 @@ class FaultPlan:
             await self._sequence.inject(kind)
             await trio.sleep_forever()
 
-        return await self._during(inject, self._sequence.end_all, partial(send, driver))
+        return await self._call_during_fault(inject, self._sequence.end_all, partial(send, driver))
 
-    async def _during(
+    async def _call_during_fault(
         self,
         inject: Callable[..., Awaitable[None]],
         recover: Callable[[], Awaitable[None]],
@@ -216,6 +224,7 @@ class FaultPlan:
         return result
 
     async def _inject(self, name: str, faults: Faults, task_status: trio.TaskStatus[None]) -> None:
+        """Start a named fault, and keep it up until this task is cancelled or FAULT_S_MAX has passed."""
         world = self._cluster.world
         leader = await world.wait_leader()
         match name:
@@ -230,6 +239,7 @@ class FaultPlan:
                 faults.overload(*world.node_ids)
         task_status.started()
         if name == "kill_leader":
+            # Let the leader commit while its response is held back. Then discard that response, so the client retries.
             await trio.sleep(COMMIT_S)
             await faults.kill(leader)
             faults.drop(VICTIM)
@@ -242,7 +252,7 @@ class FaultPlan:
         await faults.end_all()
 
 
-def _ending_of(result: object) -> str:
+def _outcome_of(result: object) -> str:
     """Return the outcome of a call for the log: the name of its first error, or "answered".
 
     A transfer, a transaction or a batch has its error in its result, and the client's method raises it later.

@@ -1,4 +1,8 @@
-"""Start the bank of one test, hand out its clients, and end it. This needs no test framework."""
+"""Start the in-memory bank of one test, create its clients, and shut it down. This needs no test framework.
+
+The public `open_*_bank` functions and the pytest fixtures (setup.py) both use `Session`. A *faulty* bank lets the test
+inject faults, such as a lost response or a killed leader, into its calls (faults.py).
+"""
 
 import os
 from collections.abc import Callable
@@ -22,7 +26,7 @@ from bankd.testing.faults import FaultPlan
 
 __tracebackhide__ = True  # pytest leaves this module out of the traceback of a test's error.
 
-C = TypeVar("C")
+C = TypeVar("C")  # the type of the client
 
 SEED_VARIABLE: Final = "BANKD_SEED"
 LINES_MAX: Final = 20  # lines of the faults' log that the report of a failure shows
@@ -96,6 +100,7 @@ class Session:
 
 
 def _seed(given: object) -> int:
+    """Return the seed from BANKD_SEED if that is set, or else `given`, or else a random one."""
     if text := os.environ.get(SEED_VARIABLE):
         if not text.isdecimal():
             raise SeedInvalid(f"{SEED_VARIABLE} must be a whole number, such as 42, not {text!r}")
@@ -109,7 +114,7 @@ class Opening(Generic[C]):
     def __init__(self, client: Callable[[Session], C], *, is_faulty: bool, start: date | str, seed: int | None) -> None:
         self._new_session = partial(Session, is_faulty=is_faulty, start=start, seed=seed)
         self._client = client
-        self._entered: list[Session] = []
+        self._entered: list[Session] = []  # a stack, because each nested `with` opens another bank
 
     if not TYPE_CHECKING:  # A type checker would otherwise accept every attribute.
 

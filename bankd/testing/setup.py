@@ -1,4 +1,8 @@
-"""Open the bank of a test for pytest's fixtures, with the arguments of its marker."""
+"""Adapt a `Session` (the in-memory bank of one test) to pytest, for the fixtures in plugin.py.
+
+This passes on the arguments of `@pytest.mark.bank`, and turns usage errors into test failures without a traceback. A
+*faulty* fixture lets the test inject faults into its calls.
+"""
 
 import os
 from typing import Any, Final
@@ -15,18 +19,21 @@ except CannotEmbed as error:
 
 from bankd.testing.clients import FaultyBank, MemoryBank, SyncFaultyBank, SyncMemoryBank
 
-FAULTY: Final = frozenset({"faulty_bank", "async_faulty_bank"})
+FAULTY_FIXTURES: Final = frozenset({"faulty_bank", "async_faulty_bank"})
 
 
 class Setup:
     """One bank for all fixtures of a test. It has three nodes if one of the fixtures is faulty, and otherwise one."""
 
     def __init__(self, request: pytest.FixtureRequest) -> None:
-        self._is_faulty = not FAULTY.isdisjoint({request.fixturename, *request.fixturenames})
+        self._is_faulty = not FAULTY_FIXTURES.isdisjoint({request.fixturename, *request.fixturenames})
+        # Build the command that reruns this test from the directory where pytest was started. A failure prints it.
         file = os.path.relpath(request.node.path, request.config.invocation_params.dir)
         test = f"{file}::{request.node.nodeid.partition('::')[2]}"
         try:
-            session = Session(is_faulty=self._is_faulty, command=f"pytest {shell_word(test)}", **_marked(request.node))
+            session = Session(
+                is_faulty=self._is_faulty, command=f"pytest {shell_word(test)}", **_marker_arguments(request.node)
+            )
         except SeedInvalid as error:
             raise pytest.fail.Exception(str(error), pytrace=False) from None
         self._session = session.__enter__()
@@ -59,7 +66,7 @@ class Setup:
         return self._session
 
 
-def _marked(test: pytest.Item) -> dict[str, Any]:
+def _marker_arguments(test: pytest.Item) -> dict[str, Any]:
     """Return the arguments of the test's markers. Those of the function win over those of its class or module."""
     arguments: dict[str, Any] = {}
     for marker in test.iter_markers("bank"):

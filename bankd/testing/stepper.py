@@ -58,12 +58,13 @@ class Stepper:
     def __init__(self, world: World) -> None:
         self.clock = MockClock(autojump_threshold=0)
         self._world = world
-        self._process = os.getpid()
+        self._pid = os.getpid()
         self._submitted: list[Job[Any]] = []
         self._cancelled: list[Job[Any]] = []
-        self._resumed = SimpleQueue[Callable[[], None] | None]()  # None ends a pause.
-        self._paused = threading.Event()
-        self._step_scope = trio.CancelScope()
+        # The world's thread reads this queue while it is paused. It calls each function, and None starts the next step.
+        self._inbox = SimpleQueue[Callable[[], None] | None]()
+        self._paused = threading.Event()  # set while the world is between two steps, and after it has ended
+        self._step_scope = trio.CancelScope()  # Cancelling it ends the current step early.
         self._is_closing = self._has_ended = False
         self._failure: BaseException | None = None
         self._scheduler = Scheduler(world.settings.seed)
@@ -73,8 +74,8 @@ class Stepper:
     def run(self, function: Callable[[], Awaitable[T]], *, is_idle: bool = False) -> T:
         """Run the function in the world, and return its result.
 
-        `is_idle` is for a job that waits for other callers, such as a watch. It sleeps between steps, to leave them the
-        CPU.
+        `is_idle` is for a job that waits for other callers, such as a long poll for changes. It sleeps between steps,
+        to leave them the CPU.
         """
         job = self._submit(function)
         try:
@@ -104,14 +105,14 @@ class Stepper:
 
         Return False, and call nothing, if the world has ended, or has other work to do first.
         """
-        if self._process != os.getpid():
+        if self._pid != os.getpid():
             return False
         done: SimpleQueue[None] = SimpleQueue()
         with _one_world_at_a_time:
             if not self._paused.is_set() or self._has_ended or self._submitted or self._cancelled:
                 return False
-            self._resumed.put(function)
-            self._resumed.put(partial(done.put, None))
+            self._inbox.put(function)
+            self._inbox.put(partial(done.put, None))
             done.get()
         return True
 
@@ -123,17 +124,18 @@ class Stepper:
         """End the world and its thread."""
         with _one_world_at_a_time:
             self._is_closing = True
-            self._resume()
+            self._run_one_step()
         self._scheduler.thread.join()
-        self._check()
+        self._raise_if_failed()
 
     def _submit(self, function: Callable[[], Awaitable[T]]) -> Job[T]:
-        if self._process != os.getpid():
+        if self._pid != os.getpid():
             raise RuntimeError("the bank of a test cannot be used in a forked child (use threads, or `bankd serve`)")
         self._submitted.append(job := Job(function))
         return job
 
     def _abandon(self, job: Job[T]) -> None:
+        """Have the next step cancel a job whose caller has stopped waiting for it."""
         if not job.is_done:
             self._cancelled.append(job)
 
@@ -141,21 +143,22 @@ class Stepper:
         """Let the world run until any job is done, or for STEP_S. Return whether this job is done."""
         with _one_world_at_a_time:
             if not job.is_done:
-                self._resume()
-                self._check()
+                self._run_one_step()
+                self._raise_if_failed()
                 if self._has_ended:
                     raise closed_error(None, "")
         return job.is_done
 
-    def _resume(self) -> None:
+    def _run_one_step(self) -> None:
+        """Wake the world's thread, and block until it pauses again. The caller holds `_one_world_at_a_time`."""
         with self._scheduler.installed():
             self._paused.wait()  # The thread may be starting, or Ctrl-C has ended the wait for its last step.
             if not self._has_ended:
                 self._paused.clear()
-                self._resumed.put(None)
+                self._inbox.put(None)
                 self._paused.wait()
 
-    def _check(self) -> None:
+    def _raise_if_failed(self) -> None:
         if self._failure is not None:
             raise RuntimeError("a node has failed (this is a bug in bank-cluster; please report it)") from self._failure
 
@@ -174,7 +177,7 @@ class Stepper:
     def _pause(self) -> None:
         """Block the whole event loop, and with it the world's clock."""
         self._paused.set()
-        while (work := self._resumed.get()) is not None:
+        while (work := self._inbox.get()) is not None:
             work()
 
     async def _serve(self) -> None:

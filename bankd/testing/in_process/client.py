@@ -1,4 +1,7 @@
-"""Connect the real client to the simulated network of a `World` (world.py)."""
+"""Connect the real client to the simulated network of a `World` (world.py).
+
+The client's driver uses anyio streams, and the simulated connections raise trio's exceptions, so this translates them.
+"""
 
 import trio
 from anyio import BrokenResourceError, ClosedResourceError, EndOfStream
@@ -44,12 +47,14 @@ class WireStream(ByteStream):
 
 
 def client_environment(network: Network, process: Process, seed: int) -> Environment:
+    """Return the connect function, the seeded randomness and the wall clock for a client that runs in `process`."""
     stream = Stream(seed, f"client {process.name}")
 
     async def connect(host: str, port: int) -> WireStream:
         return WireStream(await network.connect(f"{host}:{port}", process=process))
 
     def random_bytes(count: int) -> bytes:
+        # Draw 8 bytes at a time. `-(-count // 8)` divides and rounds up.
         return b"".join(stream.u64().to_bytes(8, "little") for _ in range(-(-count // 8)))[:count]
 
     return Environment(connect, random_bytes, lambda: EPOCH_NS + int(trio.current_time() * 1e9))

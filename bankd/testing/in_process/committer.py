@@ -1,8 +1,8 @@
-"""Write a node's log in the event loop, in the time that its simulated disk takes.
+"""Write a simulated node's write-ahead log from the event loop, with the delays of its simulated disk.
 
-`LoopCommitter` imitates `GroupCommit` without threads. Writes that arrive during a commit join the next group, each
-write and sync takes time, and a new segment starts the preallocation of the next. A power loss between a write and its
-sync can lose any part of the write (`SimDisk`).
+`LoopCommitter` replaces `GroupCommit`, the writer threads of a real node, so that a run is deterministic. Writes that
+arrive during a commit join the next group, each write and sync takes time, and a new segment starts the preallocation
+of the next. A power loss between a write and its sync can lose any part of the write (`SimDisk`).
 
 The steps behave like those of a thread. A stopped process takes no steps. A process with a blocked event loop still
 takes them, and gets the results later.
@@ -28,6 +28,12 @@ NS_PER_S = 1e9
 
 
 class LoopCommitter:
+    """Commits each group of Raft's writes (`Persist`) in three steps: `_write`, `_sync` and `_report`.
+
+    Operations on `SimDisk` return at once, and only add up the time that they would take. `take_elapsed` returns and
+    resets that sum, and a timer then delays the next step by it.
+    """
+
     def __init__(
         self,
         wal: Wal,
@@ -54,7 +60,7 @@ class LoopCommitter:
         self._stuck = False  # A sync is blocked, because the disk hangs.
         self._ended = False  # closed, killed or failed, so no further step runs
         self.failed = False  # The disk failed while this process was using it.
-        self._filled_for = 0  # the last segment for which the preallocation of a successor has started
+        self._preallocated_for = 0  # the last segment for which the preallocation of a successor has started
         disk.take_elapsed()  # Discard the disk time of the start-up.
 
     def hang(self) -> None:
@@ -66,7 +72,7 @@ class LoopCommitter:
         self._hangs = False
         if self._stuck:
             self._stuck = False
-            self._then(self._sync)
+            self._schedule(self._sync)
 
     def abandon(self) -> None:
         """Take no further step, because the process was killed."""
@@ -75,6 +81,7 @@ class LoopCommitter:
     # Methods that the node calls
 
     def commit_now(self, persist: Persist, wait_s_max: float) -> float | None:
+        """Try to write and sync inline. Return the seconds that took, or None if the caller must `submit` instead."""
         if not self._inline or self._group or self._ended or not self._wal.has_room(_size(persist)):
             return None
         if self._hangs:
@@ -94,7 +101,7 @@ class LoopCommitter:
 
     def submit(self, persist: Persist) -> None:
         self._waiting.append(persist)
-        self._begin()
+        self._start_group()
 
     def close(self) -> None:
         """Write and sync what was submitted, unless the disk hangs or has failed. Then close the log."""
@@ -108,16 +115,16 @@ class LoopCommitter:
 
     # The steps of the simulated writer thread
 
-    def _begin(self) -> None:
+    def _start_group(self) -> None:
         if self._waiting and not self._group:
             self._group, self._waiting = self._waiting, []
             self._group_began_s = trio.current_time()
-            self._take(self._write)
+            self._run_step(self._write)
 
     def _write(self) -> None:
         if writes := _writes(self._group):
             self._wal.write(writes)
-        self._then(self._sync, self._sync_s)
+        self._schedule(self._sync, self._sync_s)
 
     def _sync(self) -> None:
         """Finish a sync. Until then, a power loss can lose the write.
@@ -131,32 +138,33 @@ class LoopCommitter:
             return
         self._wal.sync()
         if self._disk.sync_added_ns:
-            self._then(self._report)
+            self._schedule(self._report)
             return
         self._sync_s = self._disk.take_elapsed() / NS_PER_S
         self._report()
 
     def _report(self) -> None:
+        """Tell the node that the group is durable, and start the next group."""
         group, self._group = self._group, []
         duration_s = trio.current_time() - self._group_began_s if _writes(group) else 0.0
         self.process.in_loop(self._on_durable, group[-1].write_seq, duration_s)
-        if self._wal.sequence != self._filled_for:
-            self._filled_for = self._wal.sequence
-            self._fill(self._wal.preallocate_next())
-        self._begin()
+        if self._wal.sequence != self._preallocated_for:
+            self._preallocated_for = self._wal.sequence
+            self._preallocate(self._wal.preallocate_next())
+        self._start_group()
 
-    def _fill(self, steps: Iterator[object]) -> None:
+    def _preallocate(self, steps: Iterator[object]) -> None:
         """Fill the next segment with zeros step by step, as the second thread of `GroupCommit` does."""
         # `self` is only a sentinel for the end of the iterator.
         if next(steps, self) is not self:
-            self._then(lambda: self._fill(steps))
+            self._schedule(lambda: self._preallocate(steps))
 
-    def _then(self, step: Callable[[], None], more_s: float = 0.0) -> None:
+    def _schedule(self, step: Callable[[], None], more_s: float = 0.0) -> None:
         """Run `step` after the time that the last disk operations take, plus `more_s`."""
         elapsed_s = self._disk.take_elapsed() / NS_PER_S + more_s
-        self._timers.after(elapsed_s, lambda: self.process.in_thread(self._take, step))
+        self._timers.after(elapsed_s, lambda: self.process.in_thread(self._run_step, step))
 
-    def _take(self, step: Callable[[], None]) -> None:
+    def _run_step(self, step: Callable[[], None]) -> None:
         """Run one step of the writer thread, and report a disk failure to the node."""
         if self._ended:
             return
@@ -172,4 +180,5 @@ def _writes(group: list[Persist]) -> list[Write]:
 
 
 def _size(persist: Persist) -> int:
+    """Return the size of the data that `persist` writes to the log. `(None, ())` is an empty write."""
     return data_size([log_write(persist) or (None, ())])

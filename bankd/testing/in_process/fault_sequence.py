@@ -1,6 +1,9 @@
-"""Inject random faults one after another.
+"""Inject random faults into a simulated cluster (`World`), one after another.
 
 A seeded random `Stream` chooses each kind, victim and duration. Probabilities are in parts per million.
+
+Each *kind* of fault is a private method here, which usually starts the fault, waits, and ends it. The names of these
+methods appear in traces and in the fault log of `FaultPlan`. "c1" and "c2" are the hosts of clients.
 """
 
 from collections.abc import Awaitable, Callable
@@ -12,14 +15,14 @@ from bankd.testing.in_process.faults import Faults
 from bankd.testing.in_process.world import World
 from bankd.types import NodeId
 
-LASTS_MS_MAX = 5_000
-GAP_MS_MAX = 1_500
-BYTES_MAX = 4_000
-DELAY_MS_MAX = 400
-SLOW_MS_MAX = 300
-JUMP_MS_MAX = 10_000
-FLAPS = 4
-OPERATIONS = ("sync", "pwrite")
+DURATION_MS_MAX = 5_000
+GAP_MS_MAX = 1_500  # between two faults
+BYTES_MAX = 4_000  # bytes that pass before a connection is cut or a bit is flipped
+DELAY_MS_MAX = 400  # added network latency
+SLOW_MS_MAX = 300  # added to each disk operation
+JUMP_MS_MAX = 10_000  # of a wall clock, in either direction
+FLAPS = 4  # how often `_flap` and `_harm_bytes` repeat their fault
+OPERATIONS = ("sync", "pwrite")  # the disk operations that may fail
 
 
 class FaultSequence:
@@ -67,22 +70,22 @@ class FaultSequence:
     async def _split(self) -> None:
         group = self._stream.shuffled(self._world.node_ids)[: self._stream.between(1, len(self._world.node_ids) // 2)]
         self._faults.partition(group)
-        await self._last()
+        await self._wait_fault_duration()
         self._faults.heal()
 
     async def _isolate_leader(self) -> None:
         if leaders := self._world.leaders():
             self._faults.partition(leaders[0])
-            await self._last()
+            await self._wait_fault_duration()
             self._faults.heal()
 
     async def _one_way(self) -> None:
         if self._stream.chance(500_000):
-            self._faults.partition_one_way(self._node())
+            self._faults.partition_one_way(self._random_node())
         else:
-            receiver = self._node()
+            receiver = self._random_node()
             self._faults.partition_one_way([node for node in self._world.node_ids if node != receiver], receiver)
-        await self._last()
+        await self._wait_fault_duration()
         self._faults.heal()
 
     async def _bridge(self) -> None:
@@ -90,17 +93,18 @@ class FaultSequence:
         _, *rest = self._stream.shuffled(self._world.node_ids)
         half = len(rest) // 2
         self._faults.partition(rest[:half], rest[half:])
-        await self._last()
+        await self._wait_fault_duration()
         self._faults.heal()
 
     async def _clog(self) -> None:
-        self._faults.stall(self._node())
-        await self._last()
+        """Hold back all data that one node sends to the other nodes."""
+        self._faults.stall(self._random_node())
+        await self._wait_fault_duration()
         self._faults.unstall()
 
     async def _delay(self) -> None:
-        self._faults.delay(self._node(), by_s=self._stream.below(DELAY_MS_MAX) / 1000)
-        await self._last()
+        self._faults.delay(self._random_node(), by_s=self._stream.below(DELAY_MS_MAX) / 1000)
+        await self._wait_fault_duration()
         self._faults.end_delays()
 
     async def _flap(self) -> None:
@@ -113,6 +117,7 @@ class FaultSequence:
             await trio.sleep(self._stream.below(1000) / 1000)
 
     async def _harm_bytes(self) -> None:
+        """Cut connections in the middle of their data, or flip a bit in that data."""
         for _ in range(FLAPS):
             one, other = self._stream.shuffled([*self._world.node_ids, "c1", "c2"])[:2]
             harm = self._faults.cut if self._stream.chance(500_000) else self._faults.flip
@@ -120,43 +125,44 @@ class FaultSequence:
             await trio.sleep(self._stream.below(500) / 1000)
 
     async def _lose_client(self) -> None:
-        self._faults.partition(self._stream.pick(("c1", "c2")), self._node())
-        await self._last()
+        self._faults.partition(self._stream.pick(("c1", "c2")), self._random_node())
+        await self._wait_fault_duration()
         self._faults.heal()
 
     # Processes
 
     async def _kill(self) -> None:
-        victim = self._node()
+        victim = self._random_node()
         await self._faults.kill(victim)
-        await self._last()
+        await self._wait_fault_duration()
         await self._world.start(victim)
 
     async def _power_loss(self) -> None:
-        victim = self._node()
+        victim = self._random_node()
         await self._faults.lose_power(victim)
-        await self._last()
+        await self._wait_fault_duration()
         await self._world.start(victim)
 
     async def _blackout(self) -> None:
+        """Cut the power of all nodes at once, and restart them."""
         await self._faults.lose_power(*self._world.node_ids)
         await trio.sleep(self._stream.below(1000) / 1000)
         await self._world.start()
 
     async def _freeze(self) -> None:
-        self._faults.freeze(self._node())
-        await self._last()
+        self._faults.freeze(self._random_node())
+        await self._wait_fault_duration()
         await self._faults.thaw()
 
     async def _busy(self) -> None:
-        self._faults.keep_busy(self._node())
-        await self._last()
+        self._faults.keep_busy(self._random_node())
+        await self._wait_fault_duration()
         await self._faults.thaw()
 
     async def _terminate(self) -> None:
-        host = self._world.hosts[self._node()]
+        host = self._world.hosts[self._random_node()]
         if host.running:
-            with trio.move_on_after(LASTS_MS_MAX / 1000):
+            with trio.move_on_after(DURATION_MS_MAX / 1000):
                 await host.shut_down()
             await trio.sleep(self._stream.below(1000) / 1000)
             if host.down:
@@ -165,37 +171,37 @@ class FaultSequence:
     # Disks and clocks
 
     async def _hang_disk(self) -> None:
-        if (node := self._node()) and self._world.hosts[node].running:
+        if (node := self._random_node()) and self._world.hosts[node].running:
             self._faults.hang_disk(node)
-            await self._last()
+            await self._wait_fault_duration()
             await self._faults.release_disk()
 
     async def _slow_disk(self) -> None:
-        node = self._node()
+        node = self._random_node()
         self._faults.slow_disk(node, by_s=self._stream.below(SLOW_MS_MAX) / 1000)
-        await self._last()
+        await self._wait_fault_duration()
         self._faults.slow_disk(node, by_s=0.0)
 
     async def _fail_disk(self) -> None:
-        node = self._node()
+        node = self._random_node()
         self._faults.fail_disk(node, self._stream.pick(OPERATIONS))
-        await self._last()
+        await self._wait_fault_duration()
         await self._world.start(node)
 
     async def _fill_disk(self) -> None:
-        node = self._node()
+        node = self._random_node()
         self._faults.fill_disk(node, noticed=self._stream.chance(700_000))
-        await self._last()
+        await self._wait_fault_duration()
         self._faults.empty_disk(node)
         await self._world.start(node)
 
     async def _jump_clock(self) -> None:
         jump_ms = self._stream.between(-JUMP_MS_MAX, JUMP_MS_MAX)
-        self._world.hosts[self._node()].wall_offset_ns += jump_ms * 1_000_000
+        self._world.hosts[self._random_node()].wall_offset_ns += jump_ms * 1_000_000
 
-    def _node(self) -> NodeId:
+    def _random_node(self) -> NodeId:
         return self._stream.pick(self._world.node_ids)
 
-    async def _last(self) -> None:
+    async def _wait_fault_duration(self) -> None:
         """Let the current fault last for a random time."""
-        await trio.sleep(self._stream.below(LASTS_MS_MAX) / 1000)
+        await trio.sleep(self._stream.below(DURATION_MS_MAX) / 1000)

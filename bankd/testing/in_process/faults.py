@@ -18,18 +18,20 @@ from bankd.testing.in_process.world import World
 from bankd.types import NodeId
 from bankd.wire.methods import Method
 
-END_S_MAX = 1.0  # the time within which a process must exit after its disk has failed
+EXIT_S_MAX = 1.0  # the time within which a process must exit after its disk has failed
 
 Group = Sequence[str] | str
 
 
 class Faults:
+    """Injects faults, and remembers them so that it can end them. A `Path` is one direction between two hosts."""
+
     def __init__(self, world: World) -> None:
         self._world = world
         self._blocked: list[Path] = []
         self._stalled: list[Path] = []
         self._delayed: list[Path] = []
-        self._standing: list[NodeId] = []  # nodes that `freeze` or `keep_busy` has suspended
+        self._suspended: list[NodeId] = []  # nodes that `freeze` or `keep_busy` has suspended
         self._hanging: list[NodeId] = []
         self._taken_slots: list[tuple[CallLimiter, str]] = []
         self._failing: list[NodeId] = []  # nodes given to `fail_disk`, whose failure may still be pending
@@ -39,7 +41,7 @@ class Faults:
     def partition(self, group: Group, others: Group = ()) -> None:
         """Block all traffic between the groups in both directions, without closing any connection."""
         self.partition_one_way(group, others)
-        self.partition_one_way(self._rest(group, others), group)
+        self.partition_one_way(self._other_side(group, others), group)
 
     def partition_one_way(self, senders: Group, receivers: Group = ()) -> None:
         """Block all traffic from the senders to the receivers."""
@@ -82,7 +84,7 @@ class Faults:
     def drop(self, group: Group, others: Group = ()) -> None:
         """Break every connection between the groups."""
         for one in _names(group):
-            for other in self._rest(group, others):
+            for other in self._other_side(group, others):
                 self._world.network.reset(one, other)
 
     def cut(self, sender: str, receiver: str, *, after_bytes: int) -> None:
@@ -101,7 +103,10 @@ class Faults:
             await self._world.hosts[node_id].kill()
 
     async def lose_power(self, *node_ids: NodeId) -> None:
-        """Cut the power of these nodes' machines at the same moment."""
+        """Cut the power of these nodes' machines at the same moment.
+
+        All processes are stopped before the first `await`, so that no node runs on while another is already down.
+        """
         for node_id in node_ids:
             self._world.hosts[node_id].process.kill()
         for node_id in node_ids:
@@ -111,17 +116,17 @@ class Faults:
         """Stop these nodes, as SIGSTOP does."""
         for node_id in node_ids:
             self._world.hosts[node_id].process.stop()
-            self._standing.append(node_id)
+            self._suspended.append(node_id)
 
     def keep_busy(self, *node_ids: NodeId) -> None:
         """Block the event loops of these nodes. Their disk threads keep running."""
         for node_id in node_ids:
             self._world.hosts[node_id].process.block()
-            self._standing.append(node_id)
+            self._suspended.append(node_id)
 
     async def thaw(self) -> None:
         """End `freeze` and `keep_busy` for all nodes."""
-        suspended, self._standing = self._standing, []
+        suspended, self._suspended = self._suspended, []
         for node_id in suspended:
             await self._world.hosts[node_id].process.resume()
 
@@ -131,6 +136,7 @@ class Faults:
             for limiter in map(
                 self._world.node(node_id).limiter_for, (Method.TRANSFER, Method.GET_BALANCE, Method.DRY_RUN)
             ):
+                # One caller may take only a share of the slots, so invent a new caller for each slot.
                 while limiter.check(caller := f"other {len(self._taken_slots)}") is None:
                     limiter.take(caller)
                     self._taken_slots.append((limiter, caller))
@@ -184,7 +190,7 @@ class Faults:
     # Ending all faults
 
     async def end_all(self) -> None:
-        """End every fault, and start every node that is down and not lost."""
+        """End every fault, and start every node that is down, except those in `World.lost`."""
         self.heal()
         self.unstall()
         self.end_delays()
@@ -204,19 +210,19 @@ class Faults:
                 await self._world.start(node_id)
 
     async def _assert_exit_after_disk_failure(self) -> None:
-        """Assert that every process whose disk has failed exits within END_S_MAX (D2)."""
+        """Assert that every process whose disk has failed exits within EXIT_S_MAX, as guarantee D2 requires."""
         for node_id, host in self._world.hosts.items():
             if host.runs_on_a_failed_disk:
-                with trio.move_on_after(END_S_MAX):
+                with trio.move_on_after(EXIT_S_MAX):
                     await host.stopped.wait()
             assert not host.runs_on_a_failed_disk, f"D2: {node_id} runs on, and its disk failed"
 
     def _paths(self, senders: Group, receivers: Group) -> list[Path]:
         network = self._world.network
-        receiver_names = self._rest(senders, receivers)
+        receiver_names = self._other_side(senders, receivers)
         return [network.path(sender, receiver) for sender in _names(senders) for receiver in receiver_names]
 
-    def _rest(self, group: Group, others: Group) -> Sequence[str]:
+    def _other_side(self, group: Group, others: Group) -> Sequence[str]:
         """Return `others`, or if that is empty, all nodes outside `group`."""
         return _names(others) or [node_id for node_id in self._world.node_ids if node_id not in _names(group)]
 

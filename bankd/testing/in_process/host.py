@@ -1,6 +1,11 @@
 """A simulated machine: its disk, and the node's process if one is running.
 
-The process runs the real `serve`, in an `Environment` with a simulated network and a simulated disk.
+The process runs `serve`, the main function of a real node, in an `Environment` with a simulated network and a simulated
+disk.
+
+The *world* (world.py) is the whole simulation. Killing a process does not cancel its tasks, because that would run
+their cleanup code. The scheduler just stops running them (scheduler.py), and they unwind only when the world ends. So
+the code here checks `process is self.process`, to keep an old process from changing the state of its successor.
 """
 
 from collections.abc import Awaitable, Callable
@@ -26,12 +31,12 @@ from bankd.testing.in_process.committer import NS_PER_S, LoopCommitter
 from bankd.testing.in_process.network import MemoryPoller, Network
 from bankd.testing.in_process.scheduler import Process
 
-EPOCH_NS = 1_700_000_000_000_000_000
+EPOCH_NS = 1_700_000_000_000_000_000  # the wall clock when the simulation starts
 FREE_BYTES = 2**40
 MEMORY = Memory(used_bytes=2**26, left_bytes=2**32)
 
 
-class SideLoop:
+class SimulatedWorkerThread:
     """Replaces a worker thread: runs each call in the event loop, and waits as long as the disk takes."""
 
     def __init__(self, disk: SimDisk) -> None:
@@ -68,7 +73,7 @@ class Host:
         self.config = config
         self.name = config.node.id
         self.disk = SimDisk(Stream(seed, f"disk {self.name}"), disk_odds)
-        self.node: Node | None = None
+        self.node: Node | None = None  # None unless the node is serving
         self.down = True  # no process runs
         self.process = Process(self.name)
         self.shutdown = trio.Event()
@@ -157,10 +162,10 @@ class Host:
         data[600] ^= 1
         self.disk.restore({**files, path: bytes(data)})
 
-    def clear_away(self) -> None:
+    def tear_down(self) -> None:
         """Cancel every process that ever ran on this host, killed ones included, because the world ends."""
         for process, scope in self._scopes:
-            process.clear_away()
+            process.tear_down()
             scope.cancel()
 
     async def _end(self) -> None:
@@ -205,7 +210,7 @@ class Host:
             disk=self.disk,
             read_disk=self._read_disk,
             commit=partial(self._commit, process),
-            worker_thread=partial(SideLoop, self.disk),
+            worker_thread=partial(SimulatedWorkerThread, self.disk),
             close=partial(self._close, process),
             read_resources=self._read_resources,
             wall_ns=self.wall_ns,

@@ -32,6 +32,7 @@ SEGMENT_BYTES = 8 * 1024  # larger than real packets, which keeps the number of 
 BACKLOG = 128
 LATENCY_S_MAX = 0.002  # the limit of a path's base delay; a single chunk takes up to three times the base delay
 
+# Control packets. They travel in order with the data, so an item in flight is either bytes or one of these strings.
 _FIN = "fin"
 _RESET = "reset"
 
@@ -63,17 +64,17 @@ class Path:
 
     def __init__(self, name: str, stream: Stream, latency_s_max: float) -> None:
         self.name = name
-        self.added_s = 0.0
+        self.added_s = 0.0  # extra latency from a fault
         self.blocked = 0  # the number of partitions that block this path
         self.stalled = 0  # the number of stalls, which allow new connections but hold back all data
         self.cut_after: int | None = None  # the connection breaks after this many more bytes
         self.flip_after: int | None = None  # a bit is flipped after this many more bytes
-        self.opened = ParkingLot()
+        self.opened = ParkingLot()  # connection attempts that wait for a partition to end
         self._stream = stream
-        self._delay_us = int(stream.between(0, 1_000_000) * latency_s_max)
+        self._delay_us = int(stream.between(0, 1_000_000) * latency_s_max)  # the base delay, drawn once
 
     @property
-    def holds(self) -> bool:
+    def holds_data_back(self) -> bool:
         return self.blocked > 0 or self.stalled > 0
 
     def delay_s(self) -> float:
@@ -95,10 +96,10 @@ class End(Transport):
         self._network = network
         self._arrived = bytearray()
         self._ended = False  # No more data will arrive.
-        self._broken = False
-        self._closed = False
-        self._under_way: deque[tuple[float, bytes | str]] = deque()
-        self._last_due = 0.0
+        self._broken = False  # The connection was reset.
+        self._closed = False  # This end's own process has closed it.
+        self._in_flight: deque[tuple[float, bytes | str]] = deque()  # sent items, each with its arrival time
+        self._last_due = 0.0  # the arrival time of the last item sent, which later items must not overtake
         self._unread = 0  # bytes sent and not yet read by the peer
         self._reader = ParkingLot()
         self._writer = ParkingLot()
@@ -108,9 +109,11 @@ class End(Transport):
     # Methods that the program calls
 
     def receive_now(self, bytes_max: int) -> bytes | None:
-        return self._take(bytes_max) if self.is_ready and self._check() else None
+        """Read without blocking. Return None if nothing has arrived, and b"" at the end of the stream."""
+        return self._consume(bytes_max) if self.is_ready and self._check_open() else None
 
     def send_now(self, data: bytes) -> int:
+        """Send without blocking, and return how many bytes fitted into the send window."""
         if self._closed or self._broken:
             return 0
         size = min(len(data), max(WINDOW_BYTES - self._unread, 0))
@@ -132,7 +135,7 @@ class End(Transport):
         try:
             await checkpoint()
             rest = memoryview(data)
-            while self._check() and rest:
+            while self._check_open() and rest:
                 room = WINDOW_BYTES - self._unread
                 if room > 0:
                     self._unread += min(room, len(rest))
@@ -145,19 +148,19 @@ class End(Transport):
 
     async def wait_send_all_might_not_block(self) -> None:
         await checkpoint()
-        while self._check() and self._unread >= WINDOW_BYTES:
+        while self._check_open() and self._unread >= WINDOW_BYTES:
             await self._writer.park()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         if self._arrived or self._ended:
             await checkpoint()
-        while self._check() and not self._arrived:
+        while self._check_open() and not self._arrived:
             if self._ended:
                 return b""
             await self._reader.park()
-        return self._take(len(self._arrived) if max_bytes is None else max_bytes)
+        return self._consume(len(self._arrived) if max_bytes is None else max_bytes)
 
-    def _take(self, size: int) -> bytes:
+    def _consume(self, size: int) -> bytes:
         data = bytes(self._arrived[:size])
         del self._arrived[:size]
         self.peer._credit(len(data))
@@ -180,11 +183,11 @@ class End(Transport):
         self._arrived.clear()
         self._wake()
 
-    def break_off_behind(self) -> None:
+    def end_after_buffered_data(self) -> None:
         """End the connection, but let this end read the data that has arrived."""
         self._ended = True
 
-    def _check(self) -> bool:
+    def _check_open(self) -> bool:
         """Raise if this end is closed or reset. Otherwise return True, for use in a condition."""
         if self._closed:
             raise trio.ClosedResourceError("this end was closed")
@@ -217,22 +220,22 @@ class End(Transport):
     def _schedule(self, item: bytes | str, sent_at: float) -> None:
         due = max(sent_at + self.path.delay_s(), self._last_due)
         self._last_due = due
-        self._under_way.append((due, item))
+        self._in_flight.append((due, item))
         self._network.timers.after(due - trio.current_time(), self.deliver_due)
 
     def deliver_due(self) -> None:
         """Deliver what has arrived by now, unless the path holds it back."""
         now = trio.current_time()
-        while self._under_way and self._under_way[0][0] <= now and not self.path.holds:
-            self._deliver(self._under_way.popleft()[1])
+        while self._in_flight and self._in_flight[0][0] <= now and not self.path.holds_data_back:
+            self._deliver(self._in_flight.popleft()[1])
 
     def release(self) -> None:
         """Send the data that was held back again, now that the path is open."""
-        if self._under_way:
+        if self._in_flight:
             delay_s = self.path.delay_s()
             resend_due = trio.current_time() + delay_s
-            self._under_way = deque((max(due, resend_due), item) for due, item in self._under_way)
-            self._last_due = self._under_way[-1][0]
+            self._in_flight = deque((max(due, resend_due), item) for due, item in self._in_flight)
+            self._last_due = self._in_flight[-1][0]
             self._network.timers.after(delay_s, self.deliver_due)
 
     def _deliver(self, item: bytes | str) -> None:
@@ -250,7 +253,7 @@ class End(Transport):
         peer._wake()
 
     def _deliver_bytes(self, peer: "End", piece: bytes) -> None:
-        piece, survives = self._harm(piece)
+        piece, survives = self._apply_byte_faults(piece)
         self._network.trace.note(self.path.name, len(piece), crc32(piece))
         if peer._closed:
             peer._dispatch(_RESET)  # the kernel's answer to bytes for a closed socket
@@ -258,21 +261,24 @@ class End(Transport):
             peer._arrived += piece
         if not survives:
             self.break_off()
-            peer.break_off_behind()
+            peer.end_after_buffered_data()
 
-    def _harm(self, piece: bytes) -> tuple[bytes, bool]:
+    def _apply_byte_faults(self, piece: bytes) -> tuple[bytes, bool]:
         """Apply the path's `flip_after` and `cut_after`. Return the bytes to deliver, and whether the wire survives."""
-        path, size = self.path, len(piece)
+        path = self.path
+        size = len(piece)
         if path.flip_after is not None:
             if path.flip_after < size:
                 harmed = bytearray(piece)
                 harmed[path.flip_after] ^= 0x10
-                piece, path.flip_after = bytes(harmed), None
+                piece = bytes(harmed)
+                path.flip_after = None
             else:
                 path.flip_after -= size
         if path.cut_after is not None:
             if path.cut_after < size:
-                piece, path.cut_after = piece[: path.cut_after], None
+                piece = piece[: path.cut_after]
+                path.cut_after = None
                 return piece, False
             path.cut_after -= size
         return piece, True
@@ -322,7 +328,7 @@ class MemoryPoller:
 
 
 class Listener(trio.abc.Listener[Transport]):
-    """Accepts what `Network.connect` hands in."""
+    """A listening socket. `Network.connect` queues new connections here."""
 
     def __init__(self, network: "Network", process: Process, address: str) -> None:
         self.process = process
@@ -330,7 +336,7 @@ class Listener(trio.abc.Listener[Transport]):
         self._address = address
         self._send, self._receive = trio.open_memory_channel[End](BACKLOG)
 
-    def hand_in(self, end: End) -> None:
+    def enqueue(self, end: End) -> None:
         self._send.send_nowait(end)
 
     async def accept(self) -> Transport:
@@ -357,10 +363,10 @@ class Network:
         self._seed = seed
         self._latency_s_max = latency_s_max
         self._paths: dict[tuple[str, str], Path] = {}
-        self._ends: dict[End, None] = {}
-        self._refusing: set[str] = set()
+        self._ends: dict[End, None] = {}  # a set with a deterministic order
+        self._refusing: set[str] = set()  # the hosts that `cut` has disconnected
         self._walls: set[frozenset[str]] = set()  # the pairs of hosts that `wall_off` has separated
-        self._off: set[str] = set()
+        self._powered_off: set[str] = set()
 
     def path(self, sender: str, receiver: str) -> Path:
         """The direction from one host to another."""
@@ -376,7 +382,7 @@ class Network:
         return [bottleneck for bottleneck in (first and first.outgoing, last and last.incoming) if bottleneck]
 
     def is_on(self, host: str) -> bool:
-        return host not in self._off
+        return host not in self._powered_off
 
     def dials_by(self, host: str) -> int:
         """Return how many connection attempts this host has made."""
@@ -396,7 +402,7 @@ class Network:
         outbound, inbound = self.path(process.name, peer_host(address)), self.path(peer_host(address), process.name)
         self.dials[outbound.name] += 1
         await _travel(outbound)
-        if peer_host(address) in self._off:
+        if peer_host(address) in self._powered_off:
             await trio.sleep_forever()
         await _travel(inbound)
         listener = self.listeners.get(address)
@@ -405,7 +411,7 @@ class Network:
         ours, theirs = End(self, process, outbound), End(self, listener.process, inbound)
         ours.peer, theirs.peer = theirs, ours
         try:
-            listener.hand_in(theirs)
+            listener.enqueue(theirs)
         except trio.WouldBlock:
             raise ConnectionRefusedError(f"too many connections wait at {address}") from None
         self._ends |= {ours: None, theirs: None}
@@ -456,13 +462,13 @@ class Network:
 
     def power_lost(self, process: Process) -> None:
         """Turn off the machine of this process. Its peers see no connection close."""
-        self._off.add(process.name)
+        self._powered_off.add(process.name)
         self._close_listeners(process)
         for end in self._ends_where(lambda end: end.process is process):
             end.gone = True
 
     def power_back(self, host: str) -> None:
-        self._off.discard(host)
+        self._powered_off.discard(host)
 
     def _is_refused(self, one: str, other: str) -> bool:
         return bool({one, other} & self._refusing) or {one, other} in self._walls
@@ -470,9 +476,10 @@ class Network:
     def _close_listeners(self, process: Process) -> None:
         self.listeners = {address: one for address, one in self.listeners.items() if one.process is not process}
 
-    def _ends_where(self, holds: Callable[[End], bool]) -> list[End]:
+    def _ends_where(self, predicate: Callable[[End], bool]) -> list[End]:
+        """Return the ends that match `predicate`. This also forgets the wires that both sides have closed."""
         self._ends = {end: None for end in self._ends if not (end._closed and end.peer._closed)}
-        return [end for end in self._ends if holds(end)]
+        return [end for end in self._ends if predicate(end)]
 
 
 def make_pair() -> list[End]:

@@ -1,10 +1,10 @@
-"""Choose the order of trio's tasks from a seed, and keep the tasks of stopped processes from running.
+"""Make trio's task order depend only on a seed, and simulate stopped processes, for a simulated cluster (a *world*).
 
 trio shuffles the tasks of each pass of its scheduler. In its deterministic mode, it first sorts them by age, and then
-calls its random generator. `Scheduler` replaces that generator with a seeded stream, so the same seed gives the same
-run.
+calls `shuffle` on its random generator. `Scheduler` replaces that generator with a seeded stream, so the same seed
+gives the same run.
 
-The same call simulates SIGSTOP: the tasks of a stopped process are removed from the batch, and put back later. Nothing
+`shuffle` also simulates SIGSTOP: the tasks of a stopped process are removed from the batch, and put back later. Nothing
 else about these tasks changes. Their timers keep running, data that is sent to them waits, and no `finally` block runs.
 A killed process is one that is never resumed, and whose connections the kernel closes (network.py).
 
@@ -37,7 +37,7 @@ class Process:
         self.alive = True
         self._stopped = False
         self._busy = False
-        self._later: list[Callable[[], None]] = []  # callbacks that are deferred until `resume`
+        self._deferred: list[Callable[[], None]] = []  # callbacks that are deferred until `resume`
 
     @property
     def loop_runs(self) -> bool:
@@ -53,17 +53,19 @@ class Process:
 
     def in_loop(self, callback: Callable[..., object], *arguments: object) -> None:
         """Call `callback` as soon as the process's event loop runs, or never if the process dies first."""
-        self._call(self.loop_runs, lambda: self.in_loop(callback, *arguments), callback, *arguments)
+        self._call_or_defer(self.loop_runs, lambda: self.in_loop(callback, *arguments), callback, *arguments)
 
     def in_thread(self, callback: Callable[..., object], *arguments: object) -> None:
         """Call `callback` as soon as the process's threads run. A blocked event loop does not delay it."""
-        self._call(self.threads_run, lambda: self.in_thread(callback, *arguments), callback, *arguments)
+        self._call_or_defer(self.threads_run, lambda: self.in_thread(callback, *arguments), callback, *arguments)
 
-    def _call(self, runs: bool, again: Callable[[], None], callback: Callable[..., object], *arguments: object) -> None:
-        if runs:
+    def _call_or_defer(
+        self, can_run: bool, retry: Callable[[], None], callback: Callable[..., object], *arguments: object
+    ) -> None:
+        if can_run:
             callback(*arguments)
         elif self.alive:
-            self._later.append(again)
+            self._deferred.append(retry)
 
     def stop(self) -> None:
         """Stop the process, as SIGSTOP does."""
@@ -76,17 +78,17 @@ class Process:
     async def resume(self) -> None:
         """End `stop` and `block`, and run the deferred callbacks."""
         self._stopped = self._busy = False
-        later, self._later = self._later, []
-        for again in later:
-            again()
+        deferred, self._deferred = self._deferred, []
+        for retry in deferred:
+            retry()
         await trio.lowlevel.checkpoint()  # Give the process's tasks a pass before the clock jumps.
 
     def kill(self) -> None:
         """Kill the process, as SIGKILL does."""
         self.alive = False
-        self._later.clear()
+        self._deferred.clear()
 
-    def clear_away(self) -> None:
+    def tear_down(self) -> None:
         """Let the tasks of a killed process run again, so that they can unwind when the world ends."""
         self.alive = True
         self._stopped = self._busy = False
@@ -99,7 +101,7 @@ class Scheduler(random.Random):
         super().__init__(seed)
         self._trio_variables = _trio_variables()
         self._stream = Stream(seed, "scheduler")
-        self._held: dict[Process, list[trio.lowlevel.Task]] = {}
+        self._held: dict[Process, list[trio.lowlevel.Task]] = {}  # runnable tasks whose process is not running
         self.thread = threading.current_thread()  # the thread that runs the world
 
     def shuffle(self, x: MutableSequence[Any]) -> None:
@@ -108,10 +110,11 @@ class Scheduler(random.Random):
             return
         for process in [process for process in self._held if process.loop_runs]:
             x.extend(self._held.pop(process))
-        ready = [task for task in x if not self._holds(task)]
+        ready = [task for task in x if not self._hold_if_stopped(task)]
         x[:] = self._stream.shuffled(ready) if len(ready) > 1 else ready
 
-    def _holds(self, task: trio.lowlevel.Task) -> bool:
+    def _hold_if_stopped(self, task: trio.lowlevel.Task) -> bool:
+        """Set the task aside if the event loop of its process is not running. Return whether it was set aside."""
         process = task.context.get(_CURRENT)
         if process is None or process.loop_runs:
             return False

@@ -11,14 +11,14 @@ from math import ceil, inf
 
 import trio
 
-MOMENTS_PER_S = 4096  # the resolution of timers; a power of two, so that sums of times are exact floats
+TICKS_PER_S = 4096  # the resolution of timers; a power of two, so that sums of times are exact floats
 
 
 class Timers:
     def __init__(self) -> None:
-        self._due: list[tuple[float, int, Callable[..., object]]] = []
+        self._due: list[tuple[float, int, Callable[..., object]]] = []  # a heap of (time, sequence number, callback)
         self._count = 0
-        self._sleep = trio.CancelScope()
+        self._sleep = trio.CancelScope()  # `run` sleeps in this scope, so an earlier deadline wakes it earlier.
 
     def after(self, delay_s: float, callback: Callable[..., object]) -> None:
         """Call `callback` after `delay_s`, rounded up by at most 0.25 ms. Without a delay, call it immediately."""
@@ -26,7 +26,7 @@ class Timers:
             callback()
             return
         self._count += 1
-        at = ceil((trio.current_time() + delay_s) * MOMENTS_PER_S) / MOMENTS_PER_S
+        at = ceil((trio.current_time() + delay_s) * TICKS_PER_S) / TICKS_PER_S
         heappush(self._due, (at, self._count, callback))
         if at < self._sleep.deadline:
             self._sleep.deadline = at

@@ -29,15 +29,15 @@ from bankd.testing.in_process.timers import Timers
 from bankd.testing.in_process.trace import Trace
 from bankd.types import NodeId
 
-CLUSTER = "test"
+CLUSTER = "test"  # the cluster's name
 SEGMENT_BYTES = 64 * 1024
-NEVER = 1_000_000_000
+NEVER = 1_000_000_000  # a number of log entries that no test reaches
 HEARTBEAT_S = 0.1
 ELECTION_TIMEOUT_S = 1.0
-PATIENCE_S = 10 * ELECTION_TIMEOUT_S  # Commits must resume within this time (V1).
+PATIENCE_S = 10 * ELECTION_TIMEOUT_S  # the default timeout; guarantee V1 says that commits resume within this time
 
 LIMITS = LimitsSection(max_in_flight=1000, drain_timeout_s=5.0)
-AT_ONCE = DiskOdds(write_ns_max=0, sync_ns_max=0)
+AT_ONCE = DiskOdds(write_ns_max=0, sync_ns_max=0)  # a disk without latency
 
 
 @attrs.frozen
@@ -51,7 +51,7 @@ class Settings:
     seed: int = 0
     nodes: int = 3
     latency_s_max: float = LATENCY_S_MAX
-    disk: DiskOdds = attrs.field(factory=DiskOdds)
+    disk: DiskOdds = attrs.field(factory=DiskOdds)  # the random behaviour of the disks, such as their latency
     limits: LimitsSection = LIMITS
     clock_rates: Mapping[NodeId, float] = attrs.field(factory=dict)
     snapshot_every: int = NEVER  # log entries
@@ -126,10 +126,10 @@ class World:
                         return node_id
                 await self.pause()
 
-    async def wait_until(self, holds: Callable[[], object], *, within_s: float = PATIENCE_S) -> None:
-        """Poll until `holds` returns true. Raises trio.TooSlowError after `within_s`."""
+    async def wait_until(self, condition: Callable[[], object], *, within_s: float = PATIENCE_S) -> None:
+        """Poll until `condition` returns true. Raises trio.TooSlowError after `within_s`."""
         with trio.fail_after(within_s):
-            while not holds():
+            while not condition():
                 await self.pause()
 
     async def pause(self) -> None:
@@ -147,7 +147,7 @@ class World:
                 yield
             finally:
                 for host in (*self.hosts.values(), *self.joiners.values()):
-                    host.clear_away()
+                    host.tear_down()
                 self._nursery.cancel_scope.cancel()
 
 
