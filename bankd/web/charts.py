@@ -1,6 +1,8 @@
 """Select the part of the chart of accounts that a caller may see.
 
-The nodes never store the chart, so they cannot hide it. Its classes may be named after the tenants.
+The chart groups accounts into *classes*, the lines of a financial report. A *tenant* is a caller that may read only
+some accounts. A class such as "Liabilities:Acme" could reveal one tenant's name to another. The nodes never see the
+chart's file, so the web server must filter it.
 """
 
 from datetime import date
@@ -10,7 +12,7 @@ from bankd.books import Chart
 from bankd.books.reading import read_balance_sheet
 from bankd.client import BankClient
 
-_AFTER_ALL: Final = date(2200, 1, 1)  # Every account is opened before this day.
+_FAR_FUTURE: Final = date(2200, 1, 1)  # Every account is opened before this day.
 
 
 async def visible_chart(bank: BankClient, chart: Chart, *, timeout_s: float | None = None) -> Chart:
@@ -18,9 +20,11 @@ async def visible_chart(bank: BankClient, chart: Chart, *, timeout_s: float | No
 
     Each account of the tenant keeps its class, so the figures are those of the whole chart.
     """
-    is_tenant = not (await bank.cluster.node_status()).digest  # A node hides the digest only from tenants.
+    # A node's status has a digest of the whole ledger, which the node hides only from tenants.
+    is_tenant = not (await bank.cluster.node_status()).digest
     if not is_tenant:
         return chart
-    latest = await read_balance_sheet(bank, chart, None, until=_AFTER_ALL, by="time", timeout_s=timeout_s)
+    # The node reports only the classes in which this caller can read an account.
+    latest = await read_balance_sheet(bank, chart, None, until=_FAR_FUTURE, by="time", timeout_s=timeout_s)
     visible_classes = {line.name for line in latest.turnover.groups}
     return Chart({name: patterns for name, patterns in chart.classes.items() if name in visible_classes})

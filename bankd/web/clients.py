@@ -7,8 +7,10 @@ Anyone can send invented tokens. So only TRIES_AT_ONCE new tokens are verified a
 only after a node has accepted its token.
 
 A bank that answers without a token would give everything to everyone who reaches this server, and it may accept any
-token, too. So before a token is first used for more than `anonymous` allows, this server checks that a node refuses a
-call that has no token.
+token, too. So before a token is first used for more than the setting `anonymous` allows everyone (nothing, "read" or
+"write"), this server checks that a node refuses a call that has no token.
+
+The bank may also be embedded, in a *folder* or in memory. Such a bank has no tokens, so all requests share one client.
 """
 
 import os
@@ -80,7 +82,7 @@ class _Pool:
     without_token: _Caller | None = None
     opening: anyio.Lock = attrs.field(factory=anyio.Lock)
     tries: anyio.Semaphore = attrs.field(factory=lambda: anyio.Semaphore(TRIES_AT_ONCE))
-    waiting: int = 0
+    waiting: int = 0  # requests that wait for their token to be verified
 
     def pop_unused(self) -> _Caller | None:
         """Remove and return the least recently used caller that has no request now."""
@@ -95,7 +97,7 @@ class Clients:
         if anonymous not in (None, "read", "write"):
             raise ValueError(f'anonymous must be None, "read" or "write", not {anonymous!r}')
         self._anonymous = anonymous
-        self._node = None
+        self._node = None  # the embedded node, or None if the bank is given by a URL
         if is_url(where):
             options = parse_url(os.fspath(where), **options)
         if given := [name for name in ("certificate", "key", "token") if options.get(name)]:
@@ -122,13 +124,15 @@ class Clients:
         """
         pool = self._pool()
         if not token or self._node is not None:
-            token, caller = Token(""), pool.without_token or await self._open(pool)
+            token = Token("")
+            caller = pool.without_token or await self._open_without_token(pool)
         else:
             caller = pool.callers.get(token.text) or await self._connect(pool, token)
             # Move the caller to the end, as the most recently used.
             pool.callers[token.text] = pool.callers.pop(token.text)
         caller.users += 1
         try:
+            # A request that exceeds anonymous access needs a token, and a bank that really enforces tokens.
             if not (caller.is_checked or self._anonymous == "write" or (self._anonymous == "read" and not writes)):
                 if not await self.needs_token():
                     raise NotAllowed(WRITES_NOT_ALLOWED if self._anonymous else BANK_UNPROTECTED)
@@ -147,7 +151,7 @@ class Clients:
         """Ask a node whether it refuses a call without a token. Raises BankError if no node answers."""
         pool = self._pool()
         try:
-            await (pool.without_token or await self._open(pool)).client.cluster.node_status()
+            await (pool.without_token or await self._open_without_token(pool)).client.cluster.node_status()
         except NotAllowed as error:
             if error.code is Code.UNAUTHENTICATED:
                 return True
@@ -158,7 +162,7 @@ class Clients:
         """Close the clients, and release the folder. The next request opens them again, as after a restart."""
         pool = self._pool()
         self._pools.set(_Pool())
-        self._template = unbound(self._template)
+        self._template = unbound(self._template)  # Forget the cluster id, so that a restored bank is accepted.
         for caller in [*pool.callers.values(), *filter(None, [pool.without_token])]:
             await caller.client.aclose()
         if self._node is not None:
@@ -170,7 +174,7 @@ class Clients:
             self._pools.set(pool := _Pool())
         return pool
 
-    async def _open(self, pool: _Pool) -> _Caller:
+    async def _open_without_token(self, pool: _Pool) -> _Caller:
         """Open the folder if there is one, and the client without a token."""
         async with pool.opening:
             if pool.without_token is None:
@@ -193,11 +197,11 @@ class Clients:
         pool.waiting += 1
         try:
             async with pool.tries:
-                return pool.callers.get(token.text) or await self._try(pool, token)
+                return pool.callers.get(token.text) or await self._verify_and_add(pool, token)
         finally:
             pool.waiting -= 1
 
-    async def _try(self, pool: _Pool, token: Token) -> _Caller:
+    async def _verify_and_add(self, pool: _Pool, token: Token) -> _Caller:
         """Verify a token with a node, and add its client to the pool. If the pool is full, evict an idle client."""
         try:
             client = with_token(self._template, token)
@@ -216,7 +220,7 @@ class Clients:
             await client.aclose()
             raise
         await client.aclose()  # Another request with this token was faster.
-        return pool.callers.get(token.text) or await self._try(pool, token)
+        return pool.callers.get(token.text) or await self._verify_and_add(pool, token)
 
 
 def _node_of(where: FilePath, anonymous: Anonymous, options: dict[str, Any], create: bool) -> "ManagedNode":

@@ -1,9 +1,9 @@
 """Check the `Host`, the origin and the size of every request, and add the security headers to every response.
 
-bankd/base/text/hosts.py explains why `Host` matters. No response has a CORS header, so a browser lets no other site
-read it. But another site could still start reports, and learn from the status or the latency of a response whether an
-account exists or when it is paid. So a request that a browser marks as cross-origin is refused, unless it is a
-top-level navigation.
+The check of `Host` prevents DNS rebinding (bankd/base/text/hosts.py). No response has a CORS header, so a browser lets
+no other site read it. But another site could still start reports, and learn from the status or the latency of a
+response whether an account exists or when it is paid. So a request that a browser marks as cross-origin is refused,
+unless it is a top-level navigation.
 """
 
 from collections.abc import Collection
@@ -102,7 +102,11 @@ class Guard:
             for name, value in scope["headers"]:
                 if name == b"host" and not (self._allows_all or self._is_allowed(value.decode("latin-1"))):
                     return await problem(BankError(_HOST_NOT_ALLOWED))(scope, receive, send_with_headers)
-                if name == b"sec-fetch-site" and value not in (b"same-origin", b"none") and not _opens_window(scope):
+                if (
+                    name == b"sec-fetch-site"
+                    and value not in (b"same-origin", b"none")
+                    and not _is_top_level_navigation(scope)
+                ):
                     return await problem(BankError(_OTHER_SITE))(scope, receive, send_with_headers)
                 if name == b"content-length" and value.isdigit() and int(value[:20]) > BODY_BYTES_MAX:
                     raise _TooLarge
@@ -117,6 +121,6 @@ class Guard:
                 await problem(invalid("BODY_TOO_LARGE", message), 413)(scope, receive, send_with_headers)
 
 
-def _opens_window(scope: Scope) -> bool:
+def _is_top_level_navigation(scope: Scope) -> bool:
     """Whether the request is a top-level navigation: the user follows a link or submits a form."""
     return Headers(scope=scope).get("sec-fetch-dest") == "document"

@@ -22,6 +22,8 @@ from bankd.errors import Code, Overloaded, Refusal
 
 @attrs.define
 class _Use:
+    """The state of one `Places` in one event loop: each caller's places, and an event for the next release."""
+
     taken: Counter[BankClient] = attrs.field(factory=Counter)
     freed: anyio.Event = attrs.field(factory=anyio.Event)
 
@@ -31,7 +33,7 @@ class Places:
 
     def __init__(self, requests: str, count: int) -> None:
         self.count = count
-        self._requests = requests
+        self._requests = requests  # the kind of request, such as "reports", for the error message
         self._uses = RunVar[_Use](requests)
 
     @asynccontextmanager
@@ -73,7 +75,7 @@ async def while_connected(receive: Receive) -> AsyncIterator[None]:
     """Cancel the block when the caller closes its connection. This discards what is left of the request's body.
 
     Raises:
-      ClientDisconnect: the block was cancelled. The guard then ends the request without an answer.
+      ClientDisconnect: the block was cancelled. The middleware in guard.py then ends the request without a response.
     """
 
     async def wait_gone() -> None:

@@ -43,14 +43,16 @@ _BY_CODE: Final = {
     Code.UNAVAILABLE: 503,
     Code.DEADLINE_EXCEEDED: 504,
 }
-REPEATABLE: Final = frozenset({429, 503, 504})
+RETRYABLE_STATUSES: Final = frozenset({429, 503, 504})
 
 
 def status_of(error: BankError) -> int:
     for kind, status in _BY_CLASS:
         if isinstance(error, kind):
             return status
-    if error.reason == "WRONG_CLUSTER":  # The request is right, and works once this server has been restarted.
+    # The nodes belong to another cluster than the one this server is pinned to, as after a restore. The request itself
+    # is valid, and works once this server has been restarted.
+    if error.reason == "WRONG_CLUSTER":
         return 503
     return _BY_CODE.get(error.code, 500)
 
@@ -61,12 +63,15 @@ def invalid(reason: str, message: str) -> BankError:
 
 
 def problem(error: BankError, status: int | None = None, more: Mapping[str, object] | None = None) -> Response:
-    """Return the answer for an error. It has no `type`, so its `title` names the status (RFC 9457, 4.2.1)."""
+    """Return the answer for an error. It has no `type`, so its `title` names the status (RFC 9457, 4.2.1).
+
+    `status` overrides the error's usual status, and `more` adds fields to the document.
+    """
     status = status or status_of(error)
     fields = {"title": HTTPStatus(status).phrase, "status": status, "detail": str(error), "reason": error.reason}
-    fields |= {"retryable": status in REPEATABLE, "metadata": dict(error.metadata), **(more or {})}
+    fields |= {"retryable": status in RETRYABLE_STATUSES, "metadata": dict(error.metadata), **(more or {})}
     headers = {"www-authenticate": "Bearer"} if status == 401 else {}
-    if status in REPEATABLE:
+    if status in RETRYABLE_STATUSES:
         headers["retry-after"] = str(max(ceil(error.refusal.retry_after_ms / 1000), 1))
     # In ASCII, because a message may repeat what the caller sent, even half of a surrogate pair.
     return Response(f"{json.dumps(fields, separators=(',', ':'))}\n", status, headers, PROBLEM_JSON)

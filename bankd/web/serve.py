@@ -26,7 +26,7 @@ from bankd.web.problems import problem
 
 ARGUMENTS_VARIABLE: Final = "_BANKD_WEB_ARGUMENTS"
 HEAD_BYTES_MAX: Final = 64 * 1024  # of a request's line and headers
-STOP_S_MAX: Final = 3  # for requests that are under way; a long poll would take 30
+STOP_S_MAX: Final = 3  # how long a shutdown waits for requests in flight; a long poll could take 30 s
 KEEP_ALIVE_S: Final = 75  # Load balancers keep idle connections for 60 s, and must be the ones that close them.
 POLL_S: Final = 0.02
 
@@ -79,6 +79,7 @@ def serve(
 
 
 def app_of_worker() -> ASGIApp:
+    """Build the application in a worker process. uvicorn calls this factory by its name."""
     if (parent := multiprocessing.parent_process()) is not None:
         Thread(target=_end_with, args=(parent,), daemon=True).start()
     for name in ("uvicorn.error", "asyncio"):
@@ -90,7 +91,9 @@ def app_of_worker() -> ASGIApp:
 
     async def answer_even_if_stopped(scope: Scope, receive: Receive, send: Send) -> None:
         """Answer even if the request is cancelled at shutdown. uvicorn would answer 500, which callers do not retry."""
-        if scope["type"] == "lifespan":  # uvicorn has set its handlers by now. A second Ctrl-C would abort its stop.
+        # uvicorn has installed its signal handlers by the time of the lifespan call. Replace the one for SIGINT,
+        # because a second Ctrl-C would abort the graceful shutdown.
+        if scope["type"] == "lifespan":
             _treat_as_sigterm("SIGINT")
             return await app(scope, receive, send)
         response_started = False

@@ -1,6 +1,9 @@
 """Rewrite the advice in error messages for HTTP callers.
 
 Errors of the Python client suggest Python calls and arguments. An HTTP caller needs routes and JSON fields instead.
+
+`in_http_terms` replaces fixed phrases. An ambiguous refund needs more: the client's `Adviser` composes a corrected call
+for the error message. `refund_advice` repeats that with `BodyAdviser`, which writes JSON bodies.
 """
 
 import json
@@ -16,6 +19,7 @@ from bankd.client.rules.refunds.advice import Adviser, select_or_advise, several
 from bankd.client.rules.refunds.selection import Refund
 from bankd.errors import BankError
 
+# The reasons of the errors whose message may suggest another refund.
 _REFUND_REASONS: Final = frozenset({"SEVERAL_TARGETS", "PRICE_UNCLEAR", "PART_NOT_SEPARABLE", "PERMISSION_DENIED"})
 # The fixed phrases of the client and the node that name an argument which HTTP spells differently.
 _PHRASES: Final = {
@@ -53,13 +57,13 @@ class BodyAdviser(Adviser):
         if isinstance(refund.payer, Prefix):
             fields["payer"] = {"prefix": refund.payer.prefix}
         needs_payer = refund.amount is not None and refund.payer is None
-        return _send(fields) + (', and as "payer" the account that gets the amount' if needs_payer else "")
+        return _suggest_body(fields) + (', and as "payer" the account that gets the amount' if needs_payer else "")
 
     def call_for_leg(self, leg: Transfer, amount: int, labels: Mapping[str, str]) -> str:
         fields = {"original": leg.tx_id, "amount": str(amount)}
         if labels:
-            return _send({**fields, "labels": labels}) + ", and merge your own labels into these"
-        return _send(fields)
+            return _suggest_body({**fields, "labels": labels}) + ", and merge your own labels into these"
+        return _suggest_body(fields)
 
     def reminder(self) -> str:
         return '; keep your route, Idempotency-Key, "force", "value_date", "memo", "reference" and "labels"'
@@ -81,6 +85,7 @@ async def refund_advice(bank: BankClient, arguments: Mapping[str, Any]) -> Async
                 raise several_targets(part, adviser) from None
         raise
     except ValueError:
+        # The client raises ValueError if the options need an amount and none is given. Reword only that case.
         if (adviser := await _adviser(bank, arguments)) and adviser.given.lacks_amount:
             raise adviser.given.missing_amount(adviser.on_missing_amount(adviser.given)) from None
         raise
@@ -98,5 +103,5 @@ async def _adviser(bank: BankClient, arguments: Mapping[str, Any]) -> BodyAdvise
     return None
 
 
-def _send(fields: Mapping[str, object]) -> str:
+def _suggest_body(fields: Mapping[str, object]) -> str:
     return f"send {json.dumps(fields, ensure_ascii=False)}"

@@ -1,7 +1,13 @@
 """Define the request bodies of the operations.
 
 The fields have the names of the Python client's arguments. Only their types are checked here: the client and the nodes
-have the rules. A field may be absent, but never null, because a null amount must not mean "all".
+have the rules. A field may be absent, but never null: an absent amount often means "all that is left", and an
+accidental null must not.
+
+Classes with a leading underscore are groups of shared fields. A *leg* is one step of a transaction. A *spend* pays one
+target from several sources, and a *waterfall* pays several targets in order from one source. A *reservation* is a spend
+that only places holds, and a *settlement* captures them. Class docstrings and the texts in `about` are published in the
+OpenAPI document.
 """
 
 from datetime import date, timedelta
@@ -24,7 +30,7 @@ from bankd.types import (
 from bankd.web.api.fields import DIGITS, TIME, Id, about, number, parse_amount, parse_time, parse_whole, parsed_by
 
 
-def _end(value: object) -> date | int | Never:
+def _parse_spend_until(value: object) -> date | int | Never:
     """Parse the value of `spend_until`."""
     if value == "none":
         return NEVER
@@ -36,7 +42,7 @@ def _end(value: object) -> date | int | Never:
     return end
 
 
-def _lifetime(value: object) -> timedelta:
+def _parse_lifetime(value: object) -> timedelta:
     if not 0 < (lifetime_ms := parse_whole(value)) <= EXPIRES_IN_MS_MAX:
         raise ValueError(f"must be 1 to {EXPIRES_IN_MS_MAX}")
     return timedelta(milliseconds=lifetime_ms)
@@ -66,6 +72,7 @@ def _items(least: int, most: int, description: str) -> Any:
 
 
 def _check_total_legs(transactions: object) -> object:
+    """Limit the legs of a whole dry run. This runs before pydantic's validation, so the input may have any shape."""
     if isinstance(transactions, list):
         lists = [one.get("legs") for one in transactions if isinstance(one, dict)]
         if (count := sum(len(legs) for legs in lists if isinstance(legs, list))) > LEGS_MAX:
@@ -91,7 +98,7 @@ Cap = Annotated[int, *_money("The most minor units that this part may move. The 
 SpendUntil = Annotated[
     date | int | Never,
     *parsed_by(
-        _end,
+        _parse_spend_until,
         'From then on its money cannot be spent: a time in RFC 3339, a day (its start in UTC), or "none".',
         type="string",
     ),
@@ -125,7 +132,7 @@ class NewTransfer(_Payment, total=False):
 
 
 class _Lifetime(_Body, total=False):
-    expires_in_ms: Annotated[timedelta, *number(_lifetime, "By default 7 days.")]
+    expires_in_ms: Annotated[timedelta, *number(_parse_lifetime, "By default 7 days.")]
     never_expires: bool
 
 
@@ -140,6 +147,7 @@ class AtMost(_Body):
     at_most: Cap
 
 
+# A source of a spend or a target of a waterfall: an account id, or an account with a cap.
 Part = Annotated[
     Annotated[Id, Tag("id")] | Annotated[AtMost, Tag("capped")],
     Discriminator(lambda part: "capped" if isinstance(part, dict) else "id"),
@@ -191,7 +199,7 @@ class NewSettlement(_Notes, total=False):
 class _Extension(_Notes, total=False):
     hold: Required[Id]
     amount: Annotated[int, *_money("Minor units to add.")]
-    expires_in_ms: Annotated[timedelta, *number(_lifetime, "How long the hold lasts at least, from now on.")]
+    expires_in_ms: Annotated[timedelta, *number(_parse_lifetime, "How long the hold lasts at least, from now on.")]
     never_expires: bool
 
 

@@ -1,4 +1,7 @@
-"""Parse and describe the kinds of fields that both bodies and queries have: ids, numbers and times."""
+"""Parse and describe the kinds of fields that both bodies and queries have: ids, numbers and times.
+
+The helpers return pydantic annotations. A tuple is unpacked, as in `Annotated[int, *number(parse_amount, "...")]`.
+"""
 
 import re
 from datetime import date, datetime
@@ -10,10 +13,12 @@ from bankd.client.toolkit.arguments import moment
 from bankd.types import TIME_NS_MAX
 
 DIGITS: Final = "^-?[0-9]{1,20}$"
+# A day, optionally with an RFC 3339 time of day (`clock`). `part` is the fraction of a second.
 TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(?P<clock>[Tt]\d\d:\d\d:\d\d(?:\.(?P<part>\d{1,9}))?(?:[Zz]|[+-]\d\d:\d\d))?")
 
 
 def parse_whole(value: object, what: str = "a whole number") -> int:
+    """Parse a JSON integer or a string of digits, but not a boolean. `what` describes the value in the error."""
     if type(value) is int or (isinstance(value, str) and re.fullmatch(DIGITS, value)):
         return int(value)
     raise ValueError(f"must be {what}")
@@ -24,7 +29,10 @@ def parse_amount(value: object) -> int:
 
 
 def parse_time(value: str) -> date | int:
-    """Return a date, or nanoseconds, which a datetime would round."""
+    """Parse a day into a date, or a time into nanoseconds since the epoch. A datetime would lose the nanoseconds.
+
+    A time in 1970 or earlier is returned as a datetime, and the client converts it.
+    """
     if (match := TIME.fullmatch(value)) is None:
         raise ValueError("must be a day such as 2026-11-30, or a time such as 2026-11-30T09:00:00Z (write + as %2B)")
     if not match["clock"]:
@@ -49,6 +57,7 @@ def number(validator: Any, description: str, pattern: str = DIGITS) -> Any:
 
 
 def about(description: str, **schema: Any) -> Any:
+    """Return the annotation that gives a field its OpenAPI description, and further JSON Schema keywords."""
     return Field(description=description, json_schema_extra=schema or None)
 
 

@@ -1,4 +1,7 @@
-"""Make the OpenAPI document of the operations, and a page that shows it.
+"""Build the OpenAPI document from the routes in operations.py, and serve it as JSON and as an HTML page.
+
+An operation's `given` is the type of its query or body, and its `answer` the type of its response. A *problem* is an
+error response (RFC 9457).
 
 The page is rendered on the server, and has no script. So it needs no other host, and no exception from the content
 security policy.
@@ -78,20 +81,23 @@ def _reference(kind: type) -> Schema:
     return {"$ref": f"#/components/schemas/{kind.__name__}"}
 
 
-def _parameter(name: str, place: str, schema: Schema, required: bool, example: object = None) -> Schema:
+def _parameter(name: str, location: str, schema: Schema, required: bool, example: object = None) -> Schema:
     schema = dict(schema)
     if name in ("statuses", "kinds"):  # Answers have these as plain texts, because a later version may add values.
         schema["items"] = {"anyOf": [schema["items"], {"type": "string"}]}
     optional_fields = {"description": schema.pop("description", None), "example": example}
     optional_fields = {key: value for key, value in optional_fields.items() if value is not None}
-    return {"name": name, "in": place, "required": required, "schema": schema, **optional_fields}
+    return {"name": name, "in": location, "required": required, "schema": schema, **optional_fields}
 
 
-def _describe(operation: Operation, schemas: Schema, id_place: str = "path") -> Schema:
+def _describe(operation: Operation, schemas: Schema, id_location: str = "path") -> Schema:
+    """Return the OpenAPI description of one operation. `id_location` says where its id goes: "path" or "query"."""
     name = operation.function.__name__
-    example, given = EXAMPLES[name], schemas[operation.given.__name__]
+    example = EXAMPLES[name]
+    given = schemas[operation.given.__name__]
     summary, _, description = (getdoc(operation.function) or "").partition("\n\n")
     answer = {"description": "It took effect, now or before." if operation.writes else "The answer."}
+    # The error statuses that only some operations can return. All others are listed for every operation.
     is_possible = {
         402: operation.writes or operation.answer is RefundPlan,
         413: operation.has_body,
@@ -99,7 +105,7 @@ def _describe(operation: Operation, schemas: Schema, id_place: str = "path") -> 
     }
     statuses = [status for status in _PROBLEMS if is_possible.get(status, True)]
     described: Schema = {
-        "operationId": name if id_place == "path" else f"{name}_by_query",
+        "operationId": name if id_location == "path" else f"{name}_by_query",
         "tags": ["bank"],
         "summary": summary.removesuffix("."),
         "description": description,
@@ -111,7 +117,7 @@ def _describe(operation: Operation, schemas: Schema, id_place: str = "path") -> 
     }
     text = {"type": "string", "minLength": 1}
     if operation.takes_id:
-        described["parameters"].append(_parameter("id", id_place, text, True, example["id"]))
+        described["parameters"].append(_parameter("id", id_location, text, True, example["id"]))
     if operation.writes:
         key = {
             **text,
@@ -133,7 +139,8 @@ def _describe(operation: Operation, schemas: Schema, id_place: str = "path") -> 
 
 def _add_query_form(paths: Schema, operation: Operation, schemas: Schema) -> None:
     """Describe the form with `?id=`. If a list has the same path, one operation must describe both."""
-    form, method = _describe(operation, schemas, "query"), operation.method.lower()
+    form = _describe(operation, schemas, "query")
+    method = operation.method.lower()
     shared = paths[operation.path.removesuffix("/{id}")].setdefault(method, form)
     if shared is not form:
         description = f"Return this one {operation.answer.__name__} in place of a page. Give no other parameter."
@@ -157,6 +164,7 @@ def document() -> Schema:
         # response type into a union, and code that uses a generated client would no longer compile.
         if operation.takes_id and operation.function is not get_transfer:
             _add_query_form(paths, operation, schemas)
+    # The fields of a query are listed as parameters, so its type is left out of the components.
     queries = {one.given.__name__ for one in OPERATIONS if not one.has_body}
     problem = {PROBLEM_JSON: {"schema": _reference(Problem)}}
     responses = {str(status): {"description": text, "content": problem} for status, text in _PROBLEMS.items()}

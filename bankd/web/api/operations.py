@@ -1,8 +1,8 @@
 """Define the operations of the API. Each stands for one method of the Python client.
 
 A function gets the caller's client and the validated query or body, as `given`. A write also gets the idempotency
-`key`, and a route with {id} gets the `id`. A report gets the `chart`. The name and the docstring of a function appear
-in the OpenAPI document.
+`key`, and a route with {id} gets the `id`. A report gets the `chart` of accounts, or None if the server has none. The
+name and the docstring of a function appear in the OpenAPI document.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -123,6 +123,7 @@ def _with_cap(part: str | bodies.AtMost) -> str | AtMost:
 
 
 def _with_sources(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Like `_arguments`, for a body that names the paying accounts either by `sources` or by `prefix`."""
     arguments = _arguments(given)
     if ("sources" in arguments) == ("prefix" in arguments):
         raise ValueError("give either sources or prefix")
@@ -132,6 +133,7 @@ def _with_sources(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _leg(number: int, given: Mapping[str, Any]) -> Leg:
+    """Build a leg with the function in `legs` that its `kind` names. `number` counts from 1, and is for errors."""
     try:
         arguments = _arguments(given)
         make: Callable[..., Leg] = getattr(legs, arguments.pop("kind", "transfer"))
@@ -166,8 +168,8 @@ async def _report_arguments(bank: BankClient, given: queries.ReportQuery, chart:
     if chart is None:
         message = "this report needs a chart of accounts (start `bankd web` with --chart FILE)"
         raise BankError(Refusal(Code.NOT_FOUND, "CHART_NOT_FOUND", message))
-    visible = await visible_chart(bank, chart, timeout_s=HISTORY_S)
-    return {"chart": visible, "month": None, "timeout_s": HISTORY_S, **given}
+    callers_chart = await visible_chart(bank, chart, timeout_s=HISTORY_S)
+    return {"chart": callers_chart, "month": None, "timeout_s": HISTORY_S, **given}
 
 
 @_operation("POST /v1/accounts", answers.Account)
@@ -325,7 +327,9 @@ async def plan_refund(bank: BankClient, given: bodies.NewRefundPlan) -> object:
 
     try:
         return await plan()
-    except NotAllowed as denial:  # Only the bank knows the prefix that the caller's ids must have.
+    except NotAllowed as denial:
+        # A token may be restricted to ids with a prefix, which only the denial reveals. If the denied id was generated
+        # and not chosen by the caller, retry with an id that has this prefix.
         if "tx_id" in given or not (prefix := denial.metadata.get("id_prefix")):
             raise
     arguments["tx_id"] = f"{prefix}{uuid4()}"
@@ -354,7 +358,7 @@ async def create_reversal(bank: BankClient, given: bodies.NewReversal, key: str)
             reversal = await bank.reverse_transaction(**arguments, tx_id=key)
         row, parts = header_of(reversal), list(reversal.legs)
     answer: Json = {**row.to_dict(), "parts": [part.to_dict() for part in parts]}
-    if len(sums := add_up(parts)) == 1:
+    if len(sums := add_up(parts)) == 1:  # A total exists only if all parts have one currency.
         answer["total"] = str(sums[0].total)
     return answer
 
@@ -399,6 +403,7 @@ async def create_capture(bank: BankClient, given: bodies.NewCapture, key: str) -
     after the capture. Then read `/v1/holds/{id}`.
     """
     capture = await bank.capture(**given, tx_id=key)
+    # `beyond` is the part of the amount that the hold did not cover. If there is one, nothing was left to release.
     released = 0 if capture.beyond else capture.released
     if released is None:  # A node's response to a write may lack this amount, so read it back.
         with suppress(BankError):  # The money has moved, so the answer must not be an error.

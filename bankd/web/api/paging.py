@@ -20,6 +20,7 @@ _CHECKSUM_BYTES: Final = 4
 # The parameters that say where a page starts. A caller's loop may resend the values of its first page, so the values in
 # the cursor take precedence.
 _POSITION: Final = frozenset({"after", "at_index", "page_token"})
+# The parameters that a caller may change from page to page. All other parameters must match the cursor.
 _MAY_CHANGE: Final = frozenset({"limit", "wait_s"})
 
 
@@ -51,6 +52,7 @@ def resumed(path: str, query: Query) -> Query:
 
 
 def _position_after(page: object) -> dict[str, object] | None:
+    """Return the query parameters that select the following page, or None after the last page."""
     match page:
         case AccountsPage() | Turnover() if page.next_after:
             return {"after": page.next_after, "at_index": page.index}  # All pages show the same moment.
@@ -65,9 +67,10 @@ def _position_after(page: object) -> dict[str, object] | None:
 
 def _decode(path: str, token: str) -> dict[str, list[str]]:
     try:
+        # Restore the padding that `next_of` stripped.
         decoded = b64decode(token + "=" * (-len(token) % 4), "-_", validate=True)
     except ValueError:
-        decoded = b""
+        decoded = b""  # This fails the checksum below.
     checksum, next_query = decoded[:_CHECKSUM_BYTES], decoded[_CHECKSUM_BYTES:]
     if checksum != _checksum(path, next_query):
         raise invalid(

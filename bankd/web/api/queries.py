@@ -2,6 +2,10 @@
 
 They have the names of the Python client's arguments. Their values arrive as texts, or as lists of texts for a parameter
 that may be repeated.
+
+Each class is the query of routes in operations.py. pydantic validates requests against it, and the texts in `about` and
+`parsed_by` become descriptions in the OpenAPI document. All classes inherit from `NoQuery`, which rejects unknown
+parameters.
 """
 
 from datetime import date
@@ -17,31 +21,33 @@ from bankd.web.api.fields import Id, about, number, parse_amount, parse_time, pa
 WAIT_S_MAX: Final = 30  # A node waits no longer.
 ROWS_MAX: Final = 1000  # of a page
 
-_RECORDED: Final = [status.name for status in TransferStatus if status is not TransferStatus.UNKNOWN]
-_TEXTS: Final = {"type": "string"}
+_RECORDED_STATUSES: Final = [status.name for status in TransferStatus if status is not TransferStatus.UNKNOWN]
+_STRING_SCHEMA: Final = {"type": "string"}
 
 
-def _limit(value: object) -> int:
+def _parse_limit(value: object) -> int:
     if not 0 < (rows := parse_whole(value)) <= ROWS_MAX:
         raise ValueError(f"must be 1 to {ROWS_MAX}")
     return rows
 
 
-def _labels(pairs: list[str]) -> dict[str, str]:
-    labels = dict(pair.partition("=")[::2] for pair in pairs)
+def _parse_labels(pairs: list[str]) -> dict[str, str]:
+    labels = dict(pair.partition("=")[::2] for pair in pairs)  # [::2] keeps the key and the value, and drops the "=".
     if len(labels) < len(pairs) or not all(labels.values()):
         raise ValueError("must be KEY=VALUE, once for each key")
     return labels
 
 
-def _statuses(names: list[str]) -> list[TransferStatus]:
-    if not set(names) <= set(_RECORDED):
-        raise ValueError(f"must be one of {', '.join(_RECORDED)}")
+def _parse_statuses(names: list[str]) -> list[TransferStatus]:
+    if not set(names) <= set(_RECORDED_STATUSES):
+        raise ValueError(f"must be one of {', '.join(_RECORDED_STATUSES)}")
     return [TransferStatus[name] for name in names]
 
 
 Time = Annotated[date | int, *parsed_by(parse_time, "A day such as 2026-11-30, or a time in RFC 3339.", type="string")]
-Limit = Annotated[int, *parsed_by(_limit, "The most rows of a page.", type="integer", minimum=1, maximum=ROWS_MAX)]
+Limit = Annotated[
+    int, *parsed_by(_parse_limit, "The most rows of a page.", type="integer", minimum=1, maximum=ROWS_MAX)
+]
 Index = Annotated[int, *number(parse_whole, "A log index, such as the `index` of an earlier answer.")]
 Units = Annotated[int, *number(parse_amount, "Minor units.")]
 After = Annotated[str, about("Begin after this id. To read the following page, use `next`.")]
@@ -54,7 +60,9 @@ ValueDay = Annotated[
     ),
 ]
 Prefix = Annotated[str, about("Only accounts whose ids begin with this text.")]
-LabelPairs = Annotated[dict[str, str], *parsed_by(_labels, "KEY=VALUE. All must match.", type="array", items=_TEXTS)]
+LabelPairs = Annotated[
+    dict[str, str], *parsed_by(_parse_labels, "KEY=VALUE. All must match.", type="array", items=_STRING_SCHEMA)
+]
 Kinds = Annotated[list[LegKind], about("Rows of these kinds, in place of transfers and captures.")]
 Zone = Annotated[str, about("The time zone in which days begin, such as Europe/Zurich. By default UTC.")]
 By = Annotated[Literal["time", "value-date"], about("Whether a transfer counts on its value date.")]
@@ -94,7 +102,9 @@ class TransfersQuery(NoQuery, total=False):
     until_index: Index
     statuses: Annotated[
         list[TransferStatus],
-        *parsed_by(_statuses, "Only these outcomes.", type="array", items={**_TEXTS, "enum": _RECORDED}),
+        *parsed_by(
+            _parse_statuses, "Only these outcomes.", type="array", items={**_STRING_SCHEMA, "enum": _RECORDED_STATUSES}
+        ),
     ]
     kinds: Kinds
     text: Annotated[str, about("A part of the memo or of the reference, in upper or lower case.")]

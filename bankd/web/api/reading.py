@@ -18,9 +18,11 @@ FAULTS_SHOWN_MAX: Final = 5
 PARAMETERS_MAX: Final = 100
 FIELDS_MAX: Final = 100  # of one object; each wrong field would take a kilobyte while it is validated
 
+# An idempotency key is printable ASCII, in which "%" may only start an escape such as %25.
 KEY_PATTERN: Final = "^(?:[ -$&-~]|%[0-9A-Fa-f]{2})+$"
 
 _KEY: Final = re.compile(KEY_PATTERN.encode())
+# Our wording for pydantic's error types.
 _FAULTS: Final = {
     "missing": "is missing",
     "extra_forbidden": "is not known here",
@@ -68,6 +70,7 @@ def read_body(body: bytes) -> object:
 
 
 def _to_object(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    """Build a JSON object for the decoder. Refuse duplicate fields, of which `json` would silently keep the last."""
     if len(pairs) > FIELDS_MAX:
         raise invalid(
             "FIELD_INVALID", f"an object in the body has {len(pairs):,} fields, and the limit is {FIELDS_MAX}"
@@ -90,16 +93,17 @@ def checked(adapter: TypeAdapter[Any], given: object) -> Any:
         raise invalid("FIELD_INVALID", "; ".join(map(_explain, faults[:FAULTS_SHOWN_MAX]))) from None
 
 
-def _in_words(place: tuple[int | str, ...]) -> list[str]:
+def _in_words(location: tuple[int | str, ...]) -> list[str]:
     """Turn the location of a pydantic error into words such as `leg 2`. Items are counted from 1."""
-    match place:
+    match location:
         case ("transactions", int(number), *rest):
             return [f"transaction {number + 1}", *_in_words(tuple(rest))]
+        # These items are tagged unions, so pydantic puts the tag after the index. The message leaves the tag out.
         case ("legs" | "sources" | "targets" as items, int(number), _kind, *rest):
             return [f"{items[:-1]} {number + 1}", *_in_words(tuple(rest))]
         case ("legs", int(number)):  # Its kind is unknown.
             return [f"leg {number + 1}"]
-    return [f"{part!s:.64}" for part in place]
+    return [f"{part!s:.64}" for part in location]
 
 
 def _explain(fault: ErrorDetails) -> str:

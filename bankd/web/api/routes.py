@@ -2,6 +2,9 @@
 
 These are plain ASGI endpoints. FastAPI's own request parsing would accept unknown parameters and repeated fields, and
 would parse a body before the caller is known.
+
+operations.py defines the operations. A *problem* is an error response (RFC 9457), and a *row* is one record of the
+ledger's history, such as a transfer.
 """
 
 import json
@@ -41,6 +44,7 @@ _encode: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).enc
 
 
 def add_routes(app: Starlette) -> None:
+    """Add an endpoint for each path, the API's documentation, and a catch-all that answers 404 below /v1."""
     for base in dict.fromkeys(operation.path.removesuffix("/{id}") for operation in OPERATIONS):
         endpoint = _Endpoint([one for one in OPERATIONS if one.path.removesuffix("/{id}") == base])
         app.router.routes.append(Route(base, endpoint))
@@ -54,7 +58,7 @@ class _Endpoint:
     """The operations of one path, with and without an id. The id is in the path, or in the query."""
 
     operations: list[Operation]
-    _adapters: dict[type, TypeAdapter[Any]] = attrs.field(factory=dict)
+    _adapters: dict[type, TypeAdapter[Any]] = attrs.field(factory=dict)  # pydantic's validators, built at first use
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
@@ -86,6 +90,7 @@ class _Endpoint:
             try:
                 body = await self._call(operation, request, query, bank, arguments)
             except BankError as error:
+                # A refusal by the ledger (402) or a conflict (409) gets extra fields, which may need the client.
                 if status_of(error) not in (402, 409):
                     raise
                 return problem(in_http_terms(error), more=await _recorded_refusal(bank, error, arguments.get("key")))
@@ -97,12 +102,13 @@ class _Endpoint:
         """Run the operation, and return the body of its answer."""
         if operation.is_list:
             query = resumed(operation.path, query)
-        given = await self._read_given(operation, request, query)
-        places = operation.places
+        given = await self._parse_input(operation, request, query)
+        limiter = operation.places
         try:
-            if places is None or (places is LONG_POLLS and not given.get("wait_s")):
+            # Slow operations have a concurrency limit. A poll that does not wait is fast, and is exempt.
+            if limiter is None or (limiter is LONG_POLLS and not given.get("wait_s")):
                 return _to_json(operation, query, await operation.function(bank, given, **arguments))
-            async with places.take(bank), while_connected(request.receive):
+            async with limiter.take(bank), while_connected(request.receive):
                 result = await operation.function(bank, given, **arguments)
                 # A page is quick to encode. A whole report would block the event loop, so a thread encodes it.
                 if operation.is_list:
@@ -111,7 +117,8 @@ class _Endpoint:
         except ValueError as error:  # The client has refused an argument, and has sent nothing.
             raise invalid("FIELD_INVALID", str(error)) from None
 
-    async def _read_given(self, operation: Operation, request: Request, query: Query) -> Any:
+    async def _parse_input(self, operation: Operation, request: Request, query: Query) -> Any:
+        """Return the validated body of the request, or for a GET its validated query."""
         if operation.given not in self._adapters:
             self._adapters[operation.given] = TypeAdapter(operation.given)
         if not operation.has_body:
@@ -122,6 +129,7 @@ class _Endpoint:
         return checked(self._adapters[operation.given], read_body(await request.body()))
 
     def _no_operation(self, request: Request, method: str, *, has_id: bool) -> Response:
+        """Return the error if no operation matches: a wrong path or method, or a missing or extra id."""
         if not self.operations:
             message = f"there is no route {request.scope['path']:.200} (/v1/docs lists all routes)"
             return problem(BankError(Refusal(Code.NOT_FOUND, "ROUTE_NOT_FOUND", message)))
@@ -184,7 +192,7 @@ def _complete_balances(part: Any, result: object) -> None:
 
 
 def _complete_rows(part: object) -> None:
-    """Add `ok`, `source` and `target` to each row in a part of an answer. `to_dict` lacks them, as exports do."""
+    """Add `ok`, `source` and `target` to each row in a part of an answer. `to_dict` does not include them."""
     if isinstance(part, list):
         for item in part:
             _complete_rows(item)

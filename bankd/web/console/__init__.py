@@ -2,6 +2,9 @@
 
 All pages lie directly below the application's root and link to each other by relative URLs, so they work below
 any path. An id is always in the query, because a browser would rewrite an id such as `..` in a path.
+
+Each `Page` in PAGES joins a title, a function that reads the page's data, and the Jinja template that shows that data.
+A page without a template is a CSV download.
 """
 
 from functools import partial

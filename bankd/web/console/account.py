@@ -1,4 +1,4 @@
-"""The page of an account, and the list of the changes of its settings.
+"""The console's page of one account, and its page with the changes of that account's settings.
 
 Only the read of the account is linearizable. The later reads ask for at least the log index of that response, so they
 see every earlier write, too, without another round trip to the quorum.
@@ -20,11 +20,13 @@ from bankd.web.console.payment import opening_of
 from bankd.web.console.payment_list import find_payments
 from bankd.web.console.pictures import balance_chart
 
-FEW: Final = 5
-DAYS_BACK: Final = {"month": range(31), "year": range(0, 365, 28)}  # Each point of a chart may take a call.
+PREVIEW_ROWS: Final = 5  # how many holds and changes of settings the account's page shows
+# The points of the balance chart for each `span` in the URL, in days before today. Each point may take a call.
+DAYS_BACK: Final = {"month": range(31), "year": range(0, 365, 28)}
 
 
 async def account(visit: Visit) -> Values:
+    """Return the values for account.html: a page of payments, a balance chart, open holds, and recent changes."""
     assert visit.account is not None
     bank = visit.bank
     shown_account = visit.account
@@ -36,13 +38,16 @@ async def account(visit: Visit) -> Values:
         until_index = visit.whole("at_index") or until_index
     conditions |= {"until_index": until_index, "at_least": shown_account.index}
     activity = await find_payments(bank, conditions, visit.text("page"), account=visit.id())
+    # By default the chart has a point for each listed payment. A filtered list has gaps, so its chart is by day.
     if days := DAYS_BACK.get(visit.text("span") or ("month" if is_filtered else "")):
         points = await _balances_by_day(bank, shown_account, days)
     else:
         points = _balances_of_rows(shown_account, activity)
     holds = None
     if shown_account.held or shown_account.incoming:
-        holds = await find_holds(bank, shown_account.account, limit=FEW, share=0.25, at_least=shown_account.index)
+        holds = await find_holds(
+            bank, shown_account.account, limit=PREVIEW_ROWS, time_share=0.25, at_least=shown_account.index
+        )
     new_state = "open" if shown_account.state is AccountState.FROZEN else "frozen"
     return {
         "account": shown_account,
@@ -54,7 +59,7 @@ async def account(visit: Visit) -> Values:
         "chart": balance_chart(points),
         "is_by_day": bool(days),
         "holds": holds,
-        "changes": await _find_changes(bank, shown_account, "", FEW, 0),
+        "changes": await _find_changes(bank, shown_account, "", PREVIEW_ROWS, 0),
     }
 
 
@@ -64,10 +69,15 @@ async def settings(visit: Visit) -> Values:
     return {"account": visit.account, "changes": changes}
 
 
-async def _find_changes(bank: BankClient, account: Account, start: str, limit: int, share: float) -> Found[Transfer]:
+async def _find_changes(
+    bank: BankClient, account: Account, start: str, limit: int, time_share: float
+) -> Found[Transfer]:
     """Return the rows that opened the account or changed its settings, the newest first.
 
     The account knows the index of its last change, so the node skips all payments since.
+
+    `start` is a page token, or "". `time_share` is the fraction of the page's search time to use, and 0 allows one
+    call.
     """
 
     async def read(token: str, count: int) -> tuple[Sequence[Transfer], str]:
@@ -82,13 +92,15 @@ async def _find_changes(bank: BankClient, account: Account, start: str, limit: i
             at_least=account.index,
             timeout_s=HISTORY_S,
         )
+        # A later OPEN row with `exist_ok` changes nothing, so keep only the one that created the account.
         changes = [row for row in page.transfers if row.kind is LegKind.UPDATE or row.index == account.created_index]
         return [row for row in changes if row.ok], page.next_page_token
 
-    return await fill(read, start, limit, share)
+    return await fill(read, start, limit, time_share)
 
 
 def _balances_of_rows(account: Account, activity: Found[Payment]) -> Sequence[tuple[str, int]]:
+    """Return (time, balance) after each listed payment, oldest first. The last page adds the opening balance."""
     points = [
         (notation.moment(payment.time_ns), payment.balance)
         for payment in reversed(activity.rows)
@@ -99,11 +111,12 @@ def _balances_of_rows(account: Account, activity: Found[Payment]) -> Sequence[tu
 
 async def _balances_by_day(bank: BankClient, account: Account, days_back: range) -> Sequence[tuple[str, int]]:
     """Return the balance at the end of days up to today. It is 0 before the account was opened."""
-    today, opened = notation.today(), to_datetime(account.created_ns).date()
+    today = notation.today()
+    opened = to_datetime(account.created_ns).date()
     points = []
     balance = 0
-    # The loop goes back in time. The account has no rows between this day and the day last read, so those days need no
-    # call.
+    # The loop goes back in time. Each call finds the newest row up to a day, and `same_since` becomes the day of that
+    # row. The balance is unchanged from `same_since` on, so only earlier days need another call.
     same_since = date.max
     for day in [today - timedelta(days=back) for back in days_back]:
         if opened <= day < same_since:

@@ -1,4 +1,8 @@
-"""Read an amount as a customer writes it. A search moves no money, so it tries each meaning that the text may have."""
+"""Parse an amount that a user types into the console's search, such as "49,90 €" or "1.250 dollars".
+
+A search moves no money, so an ambiguous text is searched with each meaning that it may have. A *sign* here is a
+currency symbol or code, and not a plus or a minus.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -14,8 +18,9 @@ from bankd.client.rules.lines import amounts_in
 from bankd.types import Currency
 
 _SIGNS_BY_NAME: Final = {"euro": "€", "dollar": "$", "pound": "£", "yen": "¥", "franc": "Fr", "rupee": "Rs"}
-_NAME: Final = re.compile(rf"({'|'.join(_SIGNS_BY_NAME)})s?\b", re.IGNORECASE)
-_WORDS: Final = ("Aud", "Cad", "Cop", "Php", "Ron", "Rub", "Try")  # In capitals, these are currency codes.
+_CURRENCY_NAME: Final = re.compile(rf"({'|'.join(_SIGNS_BY_NAME)})s?\b", re.IGNORECASE)
+# Names and ordinary words that would be currency codes in capitals.
+_CODE_LOOKALIKES: Final = ("Aud", "Cad", "Cop", "Php", "Ron", "Rub", "Try")
 _NO_CENTS: Final = re.compile(r"(?<=[0-9])[.,][-–]+(?![0-9])")  # as in 49,- €
 _THOUSANDS: Final = re.compile(r"([1-9][0-9]{0,2})[.,]([0-9]{3})")
 
@@ -31,8 +36,9 @@ class Amount:
         Raise ValueError if the text is not an amount in any of these currencies. A plus or a minus is ignored.
         """
         plain = _NO_CENTS.sub("", " ".join(text.split()))  # Pasted amounts often have no-break spaces.
+        # Turn a name such as "euros" into its symbol, unless the text has one of the bank's own currency codes.
         if not any(one.code in plain.upper().split() for one in currencies):
-            plain = _NAME.sub(lambda name: _SIGNS_BY_NAME[name[1].lower()], plain)
+            plain = _CURRENCY_NAME.sub(lambda name: _SIGNS_BY_NAME[name[1].lower()], plain)
         number, signs = split_signs(plain.lstrip("+-−– "))
         candidates = [one for one in currencies if all(is_sign_of(sign, one.code) for sign in signs)]
         if not candidates and all(is_known_sign(sign) or is_known_sign(sign.upper()) for sign in signs):
@@ -56,9 +62,9 @@ class Amount:
 
 def names_currency(word: str, currencies: Sequence[Currency]) -> bool:
     """Whether a word stands for one of these currencies, or for a well-known one. `Ron` is a name, and not RON."""
-    is_code = word not in _WORDS and is_known_sign(word.upper())
-    is_known = is_code or is_known_sign(word) or _NAME.fullmatch(word) is not None
-    return is_known or any(is_sign_of(word, one.code) for one in currencies)
+    is_code = word not in _CODE_LOOKALIKES and is_known_sign(word.upper())
+    is_known = is_code or is_known_sign(word) or _CURRENCY_NAME.fullmatch(word) is not None
+    return is_known or any(is_sign_of(word, currency.code) for currency in currencies)
 
 
 def _minor_units(number: str, exponent: int) -> set[int]:

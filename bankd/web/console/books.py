@@ -1,7 +1,11 @@
-"""The books: totals, turnover, the balance sheet and the income statement, as pages and as CSV files.
+"""The console's accounting reports, as pages and as CSV files: totals, turnover, balance sheet and income statement.
 
 A figure of a report links to the turnover of its accounts, and each of these to its statement. The links name the log
 index, so the figures on all three pages agree while payments go on.
+
+The *turnover* is each account's opening balance, debits, credits and closing balance in a period. The *chart* of
+accounts groups accounts into *classes*, such as "Income:Fees". Each public function takes a request (`Visit`), and
+returns the values for its template or a download.
 """
 
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
@@ -22,13 +26,13 @@ from bankd.client.toolkit.answers import late_openings_warning
 from bankd.types import OPENING_ACCOUNT
 from bankd.web.charts import visible_chart
 from bankd.web.console import notation
-from bankd.web.console.days import Days, name_moment
+from bankd.web.console.days import Days, as_of_text
 from bankd.web.console.downloads import LINES_MAX, csv_file
-from bankd.web.console.finding import SIFTED, fill, first_of
+from bankd.web.console.finding import SCAN_BATCH_ROWS, fill, truncate_page
 from bankd.web.console.page import HISTORY_S, NotFound, Values, Visit
 from bankd.web.places import REPORTS
 
-LINES: Final = 50
+LINES_PER_PAGE: Final = 50
 
 # The report lines that also include accounts of other sections than the one in their name.
 _SECTIONS: Final = {
@@ -41,18 +45,21 @@ _SECTIONS: Final = {
 
 async def totals(visit: Visit) -> Values:
     sums, held = await _read_totals(visit)
-    figures = [(one, figure) for one in sums for figure in (one.positive, one.balance, held.get(one.currency.code))]
-    places = notation.places_of((figure or 0, one.currency.exponent) for one, figure in figures)
-    return {"sums": sums, "held": held, "places": places}
+    figures = [
+        (total, figure) for total in sums for figure in (total.positive, total.balance, held.get(total.currency.code))
+    ]
+    decimal_places = notation.places_of((figure or 0, total.currency.exponent) for total, figure in figures)
+    return {"sums": sums, "held": held, "places": decimal_places}
 
 
 async def totals_file(visit: Visit) -> Response:
     sums, held = await _read_totals(visit)
     records: list[Sequence[object]] = [("currency", "accounts", "above_0", "below_0", "held", "sum")]
-    for one in sums:
-        code, positive = one.currency.code, one.positive or 0
-        figures = positive, one.balance - positive, held.get(code, 0), one.balance
-        records.append((code, one.accounts, *(format_money(figure, one.currency.exponent) for figure in figures)))
+    for total in sums:
+        code = total.currency.code
+        positive = total.positive or 0
+        figures = positive, total.balance - positive, held.get(code, 0), total.balance
+        records.append((code, total.accounts, *(format_money(figure, total.currency.exponent) for figure in figures)))
     return await csv_file("totals", records)
 
 
@@ -73,16 +80,17 @@ async def turnover(visit: Visit) -> Values:
     code = visit.text("currency")
     groups, group = await _selection(visit)
     read = partial(visit.bank.turnover, prefix=visit.text("prefix"), groups=groups, **days.options)
+    # This first read gets the sums, and fixes the log index at which `read_lines` then reads the accounts.
     summary = await read(limit=None if groups else 1)
 
     async def read_lines(after: str, count: int) -> tuple[Sequence[TurnoverLine], str]:
-        page = await read(group=group, after=after, limit=SIFTED if code else count, at_index=summary.index)
-        return first_of(_in_currency(page.accounts, code), count, page.next_after, lambda line: line.name)
+        page = await read(group=group, after=after, limit=SCAN_BATCH_ROWS if code else count, at_index=summary.index)
+        return truncate_page(_in_currency(page.accounts, code), count, page.next_after, lambda line: line.name)
 
     sums = (
         summary.totals if group is None else [one for one in (*summary.groups, *summary.unmatched) if one.name == group]
     )
-    found = await fill(read_lines, visit.text("page"), LINES)
+    found = await fill(read_lines, visit.text("page"), LINES_PER_PAGE)
     sums = sorted(_in_currency(sums, code), key=_is_unused)
     # A bank that uses only named currencies still has the account of the opening balances in its default currency.
     default = visit.currencies[0].code
@@ -90,7 +98,7 @@ async def turnover(visit: Visit) -> Values:
     if shown and shown != sums:
         sums = shown
         found = attrs.evolve(found, rows=[line for line in found.rows if line.name != OPENING_ACCOUNT])
-    moment = await name_moment(visit, days.at_index)
+    moment = await as_of_text(visit, days.at_index)
     warnings = [late_openings_warning(summary.late_openings)]
     return {"days": days, "moment": moment, "warnings": warnings, "turnover": summary, "sums": sums, "found": found}
 
@@ -121,6 +129,7 @@ def _turnover_records(lines: Sequence[TurnoverLine]) -> Iterator[Sequence[object
 
 
 def _in_currency(lines: Sequence[TurnoverLine], code: str) -> list[TurnoverLine]:
+    """Filter lines by the URL's `currency`: "" keeps all, and "default" means a default currency without a code."""
     return [line for line in lines if code in ("", line.currency or "default")]
 
 
@@ -140,6 +149,10 @@ async def income_statement(visit: Visit, *, as_file: bool = False) -> Values | R
 async def _report(
     visit: Visit, reading: Awaitable[Report], days: Days, before: Days | None, *, as_file: bool
 ) -> Values | Response:
+    """Await a report, and return it as a file or as template values. `before` is the period it is compared with.
+
+    If the currency is ambiguous, the page offers a choice of currencies instead.
+    """
     try:
         report = await reading
     except CurrencyNeeded as needed:
@@ -161,7 +174,7 @@ async def _report_file(report: Report, days: Days) -> Response:
 
 async def _report_values(visit: Visit, report: Report, days: Days, before: Days | None) -> Values:
     warnings = [unmapped_warning(report.turnover), *opening_warnings(report)]
-    moment = await name_moment(visit, days.at_index)
+    moment = await as_of_text(visit, days.at_index)
     return {
         "report": report,
         "days": days,
@@ -189,6 +202,9 @@ async def _selection(visit: Visit) -> tuple[Mapping[str, Sequence[str]] | None, 
     """Return the arguments `groups` and `group` for the client's `turnover`.
 
     The query parameter `class` selects the accounts of one class. `below` also selects those of its subclasses.
+
+    `groups` maps names to account patterns, and `group` names the group whose accounts are listed. The group "" has the
+    accounts that match no pattern. `(None, None)` selects all accounts.
     """
     name = visit.text("class") or visit.text("below")
     if not name:
@@ -196,6 +212,8 @@ async def _selection(visit: Visit) -> tuple[Mapping[str, Sequence[str]] | None, 
     groups = (await _chart(visit)).groups
     if name == UNMAPPED or (visit.text("class") and name in groups):
         return groups, "" if name == UNMAPPED else name
+    # Merge the selected classes into one group. The other patterns must stay, as "others": the most specific pattern
+    # decides an account's group, so without them a broad pattern would take accounts of other classes.
     prefixes = tuple(f"{section}:" for section in _SECTIONS.get(name, (name,)))
     merged: dict[str, list[str]] = {name: [], "others": []}
     for class_name, patterns in groups.items():

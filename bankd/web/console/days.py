@@ -1,4 +1,4 @@
-"""The period of a report, as given in the URL, and the day in the text of a search."""
+"""Parse dates for the console: the period of a report from its URL, and a day such as "last Tuesday" from a search."""
 
 import re
 from contextlib import suppress
@@ -30,18 +30,22 @@ class Days:
     """The days from `first` to `last`, both included. By default they are the present month.
 
     A period without an end has `date.max` as its last day, so that forms and links can name it.
+
+    `at_index` is the log index as of which the report is read, or None for the latest state.
     """
 
     first: date
     last: date
     timezone: str
-    by: Literal["time", "value-date"]
+    by: Literal["time", "value-date"]  # dates a payment by when it was recorded, or by its value date
     at_index: int | None
 
     @classmethod
     def of(cls, visit: Visit) -> Self:
+        """Parse the query parameters `from`, `to`, `timezone`, `by` and `at_index`. Raises ValueError."""
         zone = visit.text("timezone").strip() or "UTC"
         last = read_day(visit, "to", is_end=True)
+        # Without "from", start on the 1st of the month of "to", or of the current month if "to" names no end.
         in_first_month = datetime.now(time_zone(zone)).date() if last is None or last == date.max else last
         first = read_day(visit, "from") or in_first_month.replace(day=1)
         last = last or next_month(first) - _DAY
@@ -66,7 +70,8 @@ class Days:
 
     def query(self, at_index: int | None = None) -> dict[str, object]:
         """Return the query of another page about these days. With `at_index`, that page has the same figures."""
-        zone, by = "" if self.timezone == "UTC" else self.timezone, "time" if self.by == "time" else ""
+        zone = "" if self.timezone == "UTC" else self.timezone
+        by = "time" if self.by == "time" else ""
         return {"from": self.first, "to": self.last, "timezone": zone, "by": by, "at_index": at_index}
 
     def month_before(self) -> Self:
@@ -85,7 +90,7 @@ class Days:
         return attrs.evolve(self, first=day.replace(day=1), last=next_month(day) - _DAY)
 
 
-async def name_moment(visit: Visit, at_index: int | None) -> str:
+async def as_of_text(visit: Visit, at_index: int | None) -> str:
     """Return the time that a report is as of: now, or that of the last payment up to its log index."""
     if at_index is None:
         return moment_utc(time_ns())
@@ -120,10 +125,12 @@ def split_day(text: str, today: date) -> tuple[str, date | None]:
     """Take the day out of a text such as `49.90 last Tuesday`. Return the rest, and the day if there is one."""
     if (named := _NAMED_DAY.search(text)) is None:
         return text, None
-    rest, word = f"{text[: named.start()]} {text[named.end() :]}".strip(), named["day"].lower()
+    rest = f"{text[: named.start()]} {text[named.end() :]}".strip()
+    word = named["day"].lower()
     if word in _DAYS_BACK:
         return rest, today - _DAYS_BACK[word] * _DAY
     if word in _WEEKDAYS:
+        # Go back to the most recent such weekday. On a Tuesday, "Tuesday" is today, and "last Tuesday" is a week ago.
         latest = today - _DAY if named["last"] else today
         return rest, latest - (latest.weekday() - _WEEKDAYS.index(word)) % 7 * _DAY
     with suppress(ValueError):

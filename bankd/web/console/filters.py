@@ -1,4 +1,8 @@
-"""Parse the filters of a list of payments from the query of its URL."""
+"""Parse the filters of a list of payments from the query of its URL.
+
+The console's lists and its search share these filters. The result is keyword arguments for the client's
+`list_payments`.
+"""
 
 from datetime import date, timedelta
 from typing import Final
@@ -9,7 +13,7 @@ from bankd.web.console.days import check_order, read_day
 from bankd.web.console.page import Visit
 
 WORDS_BYTES_MAX: Final = 256  # No memo is longer.
-OUTCOMES: Final = tuple(KINDS_BY_STATE)
+OUTCOMES: Final = tuple(KINDS_BY_STATE)  # the payment states that the parameter `show` accepts
 _PUNCTUATION: Final = "\"'“”„,.;!?"  # around a word that is pasted from a ticket
 
 
@@ -18,9 +22,12 @@ def read_filter(visit: Visit) -> PaymentConditions:
 
     An invalid filter raises ValueError, because showing an empty list would suggest that no such payment exists.
     """
-    first, last = read_day(visit, "from"), read_day(visit, "to", is_end=True) or date.max
+    first = read_day(visit, "from")
+    last = read_day(visit, "to", is_end=True) or date.max
     check_order(first or date.min, last)
-    outcome, typed_amount, words = visit.text("show"), visit.text("amount").strip(), visit.text("words")
+    outcome = visit.text("show")
+    typed_amount = visit.text("amount").strip()
+    words = visit.text("words")
     if outcome and outcome not in OUTCOMES:
         raise ValueError(f"the outcome must be one of: {', '.join(OUTCOMES)}")
     if len(words.encode()) > WORDS_BYTES_MAX:
@@ -41,6 +48,7 @@ def read_filter(visit: Visit) -> PaymentConditions:
 
 
 def read_label(text: str) -> dict[str, str] | None:
+    """Parse "name=value" into a filter with one label. Return None for an empty text."""
     key, _, value = (part.strip() for part in text.partition("="))
     if text and not (key and value):
         raise ValueError("write a label as name=value")

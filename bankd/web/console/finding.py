@@ -1,7 +1,10 @@
-"""Fill one page of a list, within a time limit.
+"""Fill one page of a list in the web console, such as accounts or holds, within a time limit.
 
 A node ends a scan when it has read many rows, even if none of them matched. So the console repeats the call until the
 page is full or the time is up, and returns a cursor for the next page.
+
+A web page may show several lists. Each gets a `time_share`, which is its fraction of SEARCH_S. `start` is the cursor at
+which a list continues, or "" for its first page. A *tenant* is a caller that may read only some prefixes of ids.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -18,8 +21,8 @@ from bankd.client.toolkit.reads import NodeReads, PaymentReader
 from bankd.errors import InvalidArgument, NotAllowed
 from bankd.types import AtLeast, LogIndex
 
-ROWS: Final = 25
-SIFTED: Final = 1000  # rows per call when the console itself filters them; a node returns no more
+ROWS: Final = 25  # on one page
+SCAN_BATCH_ROWS: Final = 1000  # rows per call when the console itself filters them; a node returns no more
 SEARCH_S: Final = 0.4  # for one page; the rest of a second is for the last call and the rendering
 
 T = TypeVar("T")
@@ -29,34 +32,35 @@ T = TypeVar("T")
 class Found(Generic[T]):
     """One page of search results.
 
-    `next` is the cursor of the next page, or "" at the end. `is_cut` is true if time ran out before the page was full.
+    `next` is the cursor of the next page, or "" at the end. `timed_out` is true if time ran out before the page was
+    full.
     """
 
     rows: Sequence[T]
     next: str
-    is_cut: bool
+    timed_out: bool
     within: str = ""  # the prefix to which a tenant's list was narrowed
     reached_ns: int = 0  # the time of the last row that a list of payments has read
     index: int = 0  # the log index up to which a list of payments goes
 
 
 async def fill(
-    read: Callable[[str, int], Awaitable[tuple[Sequence[T], str]]], start: str, limit: int, share: float = 1
+    read: Callable[[str, int], Awaitable[tuple[Sequence[T], str]]], start: str, limit: int, time_share: float = 1
 ) -> Found[T]:
-    """Call `read` until the page is full, or this `share` of SEARCH_S has passed.
+    """Call `read` until the page is full, or this `time_share` of SEARCH_S has passed.
 
     `read` takes a position and the number of missing rows. It returns at most that many rows, and the next position.
     """
-    deadline = anyio.current_time() + SEARCH_S * share
+    deadline = anyio.current_time() + SEARCH_S * time_share
     rows: list[T] = []
     while True:
         more, start = await read(start, limit - len(rows))
         rows += more
         if not start or len(rows) >= limit or anyio.current_time() >= deadline:
-            return Found(rows, start, is_cut=bool(start) and len(rows) < limit)
+            return Found(rows, start, timed_out=bool(start) and len(rows) < limit)
 
 
-def first_of(rows: Sequence[T], count: int, next_after: str, key: Callable[[T], str]) -> tuple[Sequence[T], str]:
+def truncate_page(rows: Sequence[T], count: int, next_after: str, key: Callable[[T], str]) -> tuple[Sequence[T], str]:
     """Shorten a page that is sorted by key. Return it, and the key after which the next page begins."""
     return rows[:count], key(rows[count - 1]) if len(rows) > count else next_after
 
@@ -70,21 +74,26 @@ async def find_accounts(
     keep: Callable[[Account], bool] | None = None,
     start: str = "",
     limit: int = ROWS,
-    share: float = 1,
+    time_share: float = 1,
 ) -> Found[Account]:
+    """Return a page of accounts in the order of their ids. The console applies `keep`, and the node the rest."""
+
     async def read(after: str, count: int) -> tuple[Sequence[Account], str]:
-        asked = SIFTED if keep else count
+        asked = SCAN_BATCH_ROWS if keep else count
         page = await bank.list_accounts(
             after=after, limit=asked, prefix=prefix, labels=labels, system=True, expires_before=expires_before
         )
         rows = [*filter(keep, page.accounts)]
-        return first_of(rows, count, page.next_after if page.more else "", lambda one: one.account)
+        return truncate_page(rows, count, page.next_after if page.more else "", lambda one: one.account)
 
-    return await fill(read, start, limit, share)
+    return await fill(read, start, limit, time_share)
 
 
 def has_name(account: Account, name: str) -> bool:
-    """Whether a part of the id begins with this name, in any case. A name that ends with a colon is a whole part."""
+    """Whether a colon-separated part of the id begins with `name`, ignoring case.
+
+    "ann" matches `wallet:ann` and `wallet:anna`. With a final colon, "ann:" matches only `wallet:ann`.
+    """
     return f":{name.casefold()}" in f":{account.account.casefold()}:"
 
 
@@ -96,7 +105,7 @@ def owner_of(account: Account, name: str) -> str:
 
 
 async def find_named(
-    bank: BankClient, name: str, keep: Callable[[Account], bool], *, limit: int, share: float
+    bank: BankClient, name: str, keep: Callable[[Account], bool], *, limit: int, time_share: float
 ) -> Found[Account]:
     """Find accounts by a part of their id, such as `wallet:ann` by `ann`. `keep` filters the accounts.
 
@@ -108,8 +117,10 @@ async def find_named(
 
     async def read(after: str, count: int) -> tuple[Sequence[Account], str]:
         page = await bank.list_accounts(after=after, limit=ROWS)
+        # Collect the prefixes below which to look for the name: the top-level prefix of each id on this page, and every
+        # prefix of the id at its end. For `shop:credit:42`, those are `shop:` and `shop:credit:`.
         heads = {one.account.partition(":")[0] + ":" for one in page.accounts if ":" in one.account}
-        heads.update(accumulate(f"{part}:" for part in page.next_after.split(":")[:-1]))  # as in shop:credit:42
+        heads.update(accumulate(f"{part}:" for part in page.next_after.split(":")[:-1]))
         rows: dict[str, Account] = {}
         if not after:
             heads.add("")  # An id may begin with the name.
@@ -121,10 +132,10 @@ async def find_named(
         # ";" sorts directly after ":", so the cursor `wallet;` skips all ids that begin with `wallet:`.
         return [*rows.values()], "" if not page.more else f"{head};" if colon else head
 
-    scanned = await find_accounts(bank, keep=keep, limit=limit, share=share)
-    if not scanned.is_cut:
+    scanned = await find_accounts(bank, keep=keep, limit=limit, time_share=time_share)
+    if not scanned.timed_out:
         return scanned
-    by_id = {one.account: one for one in (*scanned.rows, *(await fill(read, "", limit, share)).rows)}
+    by_id = {one.account: one for one in (*scanned.rows, *(await fill(read, "", limit, time_share)).rows)}
     return attrs.evolve(scanned, rows=[by_id[account] for account in sorted(by_id)[:limit]])
 
 
@@ -134,7 +145,7 @@ async def find_holds(
     *,
     start: str = "",
     limit: int = ROWS,
-    share: float = 1,
+    time_share: float = 1,
     at_least: int | None = None,
 ) -> Found[tuple[Hold, str]]:
     """Find open holds, each with its memo."""
@@ -145,4 +156,4 @@ async def find_holds(
         await reader.read_rows([hold.id for hold in page.holds])
         return [(hold, reader.rows[hold.id].memo) for hold in page.holds], page.next_after
 
-    return await fill(read, start, limit, share)
+    return await fill(read, start, limit, time_share)

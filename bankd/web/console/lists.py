@@ -1,4 +1,8 @@
-"""The overview, and the lists of accounts, payments and holds."""
+"""The console's overview page, and its lists of accounts, payments and holds.
+
+Each function takes a request (`Visit`), and returns the values for the template of the same name. The query parameter
+`page` is a cursor, and `time_share` is the fraction of the page's search time that one list may use.
+"""
 
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -10,19 +14,22 @@ from bankd.web.console.finding import find_accounts, find_holds, has_name
 from bankd.web.console.page import Values, Visit
 from bankd.web.console.payment_list import find_opening, find_payments
 
+# The filter for each value of the query parameter `balance`.
 BY_BALANCE: Final[Mapping[str, Callable[[Account], bool]]] = {
     "above": lambda one: one.balance > 0,
     "below": lambda one: one.balance < 0,
     "held": lambda one: bool(one.held),
 }
-FEW: Final = 8
+PREVIEW_ROWS: Final = 8  # the length of a list that shares its page with other lists
 
 
 async def overview(visit: Visit) -> Values:
     return {
         **await totals(visit),
-        "latest": await find_payments(visit.bank, {}, limit=FEW, share=0.5),
-        "refused": await find_payments(visit.bank, {"state": PaymentState.REFUSED}, limit=FEW, share=0.25),
+        "latest": await find_payments(visit.bank, {}, limit=PREVIEW_ROWS, time_share=0.5),
+        "refused": await find_payments(
+            visit.bank, {"state": PaymentState.REFUSED}, limit=PREVIEW_ROWS, time_share=0.25
+        ),
     }
 
 
@@ -31,9 +38,14 @@ async def accounts(visit: Visit) -> Values:
     name = visit.text("name")
     balance_filter = BY_BALANCE.get(visit.text("balance"))
 
-    def keep(one: Account) -> bool:
-        is_named = not name or has_name(one, name)
-        return is_named and code in ("", one.currency or "default") and (balance_filter is None or balance_filter(one))
+    def keep(account: Account) -> bool:
+        is_named = not name or has_name(account, name)
+        # The code "" matches every currency, and "default" matches a default currency that has no code.
+        return (
+            is_named
+            and code in ("", account.currency or "default")
+            and (balance_filter is None or balance_filter(account))
+        )
 
     found = await find_accounts(
         visit.bank,
@@ -48,6 +60,7 @@ async def accounts(visit: Visit) -> Values:
 async def payments(visit: Visit) -> Values:
     conditions = read_filter(visit)
     found = await find_payments(visit.bank, conditions, visit.text("page"))
+    # With the opening balances, an otherwise unfiltered list of a prefix adds up to the balance of its accounts.
     has_only_prefix = [name for name, value in conditions.items() if value] == ["prefix"]
     opening = await find_opening(visit.bank, conditions["prefix"], found) if has_only_prefix else None
     return {"found": found, "opening": opening, "outcomes": OUTCOMES}

@@ -1,4 +1,9 @@
-"""Format amounts, times, limits and rows for the console."""
+"""Format amounts, times, velocity limits and history rows for the console. Templates use this module as `say`.
+
+`exponent` is the number of decimals that a currency has, and `places` the number of decimal places to show. A `holder`
+is any object with a currency and an exponent, such as an account. A *leg* is one row of a transaction, and
+`figure(leg)` is the amount that it moved, reserved or asked for.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, date, datetime, timedelta
@@ -99,6 +104,7 @@ def limit_text(holder: InCurrency, limit: Limit) -> str:
     return f"{figures} {limit.direction} per {limit.period}"
 
 
+# The formats with which the client's explanations of refusals are written in the console.
 WORDING: Final = Wording(
     money=money,
     limit=lambda holder, limit: f"of {limit_text(holder, limit)}",
@@ -121,6 +127,7 @@ def _shown_amount(leg: Transfer) -> int:
 
 
 def _is_shown_as_bound(leg: Transfer) -> bool:
+    """Whether the leg was refused before the ledger decided its amount, so that only an upper bound is known."""
     return not leg.ok and leg.kind is not LegKind.EXTEND and is_open_amount(leg) and figure(leg) != 0
 
 
@@ -130,6 +137,7 @@ def leg_amount(leg: Transfer, places: int = 2) -> str:
     If legs that share one amount are refused, each records the whole amount, and not the part that it would have moved.
     That amount is therefore shown as "up to".
     """
+    # A refused leg without an amount had asked for all that was left.
     if not (leg.ok or leg.kind is LegKind.EXTEND or figure(leg)):
         return "the rest"
     return f"{'up to ' if _is_shown_as_bound(leg) else ''}{money(leg, _shown_amount(leg), places)}"
@@ -141,19 +149,22 @@ def is_open_amount(leg: Transfer) -> bool:
 
 
 def upper_bound(leg: Transfer) -> int:
+    """Return the most that a leg could have moved: its amount, limited by its cap `at_most`."""
     return figure(leg) if leg.at_most is None else min(figure(leg), leg.at_most)
 
 
 def rule(reason: Reason) -> str:
+    """Return a short name for the reason of a refusal, such as "insufficient funds"."""
     return "credit ended" if reason is Reason.ACCOUNT_EXPIRED else reason.name.lower().replace("_", " ")
 
 
 def cause(row: Transfer, known: Background = NOTHING_KNOWN) -> str:
+    """Explain why a row was refused. `known` has details of its accounts or its hold, if they were read."""
     return WORDING.cause(row, (), known)
 
 
 def settings_of(row: Transfer, holder: InCurrency) -> Iterator[str]:
-    """Yield the arguments of a leg that has one account or none. An update gets its currency from `holder`."""
+    """Describe each setting of a leg that moves no money, such as "floor 0.00 EUR", in the currency of `holder`."""
     for name, value in row.settings.items():
         if name in _BOUNDS:
             yield f"no {name}" if value in (NO_FLOOR, NO_CEILING) else f"{_BOUNDS[name]} {money(holder, value)}"

@@ -15,29 +15,36 @@ from bankd.client.rules.lines import KINDS_BY_STATE, LISTED_KINDS, REFUSALS, Pay
 from bankd.client.toolkit.argument_types import Conditions
 from bankd.errors import InvalidArgument
 from bankd.types import LegKind
-from bankd.web.console.finding import SIFTED
+from bankd.web.console.finding import SCAN_BATCH_ROWS
 from bankd.web.console.page import HISTORY_S
 
-# Saved addresses of 0.3.0 have a node's page token. Those of 0.4.0 also have a log index, and the rows to skip.
+# The parameter `page` of an old URL. In 0.3.0 it is only a node's page token (`lone_token`). In 0.4.0 it is
+# INDEX~TOKEN~SKIPPED~..., with a log index and the number of rows to skip after the token.
 SAVED_PAGE: Final = re.compile(
     r"(?P<lone_token>[0-9a-z.-]+)|(?P<index>[0-9]{1,18})~(?P<token>[^~]*)~(?P<skipped>[0-9]{1,4})~.*", re.DOTALL
 )
-_FEW_ROWS: Final = 300  # as in 0.4.0
+_FEW_ROWS: Final = 300  # Up to this many rows of an account, 0.4.0 searched the text itself.
 
 
 async def index_of_saved(bank: BankClient, account: str | None, wanted: PaymentConditions, saved: re.Match[str]) -> int:
-    """Return the log index at which a saved page began, or else that of the first page."""
+    """Return the log index at which a saved page began, or else that of the first page.
+
+    `wanted` has the filters of the URL, and `saved` is the match of SAVED_PAGE. A result of 0 means no upper bound.
+    """
     until_index = int(saved["index"] or wanted.get("until_index", 0))
     skipped = int(saved["skipped"] or 0)
     # Two cases restart at the first page. The amount filter of 0.3.0 ignored the totals of transactions, so its later
     # pages would skip matches. And `until_index` cannot resume a list that shows the oldest first.
     if (saved["lone_token"] and wanted.get("amount")) or not wanted.get("newest_first", True):
         return until_index
-    conditions = _saved_conditions(account, wanted, is_of_rows=bool(saved["lone_token"])) | {"until_index": until_index}
+    conditions = _saved_conditions(account, wanted, is_0_3_url=bool(saved["lone_token"])) | {"until_index": until_index}
     token = saved["lone_token"] or saved["token"]
-    read = partial(bank.list_transfers, account, limit=min(skipped + 1, SIFTED), page_token=token, timeout_s=HISTORY_S)
+    read = partial(
+        bank.list_transfers, account, limit=min(skipped + 1, SCAN_BATCH_ROWS), page_token=token, timeout_s=HISTORY_S
+    )
     page = None
-    # In an account with few rows, 0.4.0 listed all of them, and compared the words itself.
+    # For an account with few rows, 0.4.0 did not send the search text to the node, and filtered the rows itself. A
+    # token does not show which way it was made, so try without the text first.
     may_lack_words = conditions["text"] and not saved["lone_token"]
     if account and may_lack_words and (token or await _has_few_rows(bank, account, conditions)):
         with suppress(InvalidArgument):  # The node refuses a token that was made with the words.
@@ -53,13 +60,14 @@ async def _has_few_rows(bank: BankClient, account: str, conditions: Conditions) 
     return not page.next_page_token
 
 
-def _saved_conditions(account: str | None, wanted: PaymentConditions, *, is_of_rows: bool) -> Conditions:
+def _saved_conditions(account: str | None, wanted: PaymentConditions, *, is_0_3_url: bool) -> Conditions:
     """Return the conditions with which the old version read the history."""
-    state, words = str(wanted["state"]), wanted["text"].split()
+    state = str(wanted["state"])
+    words = wanted["text"].split()
     kinds = {LegKind.HOLD} if state == PaymentState.CAPTURED else {*KINDS_BY_STATE.get(state, LISTED_KINDS)}
-    if is_of_rows and account:
+    if is_0_3_url and account:
         kinds = {*LISTED_KINDS, LegKind.RELEASE, LegKind.EXPIRE}
-    elif not is_of_rows and (words or wanted["reference"]):
+    elif not is_0_3_url and (words or wanted["reference"]):
         kinds.add(LegKind.TRANSACTION)
     return Conditions(
         kinds=kinds - {LegKind.EXTEND},

@@ -1,4 +1,8 @@
-"""Serve a page of the console: get the caller's client, show a notice while the page is slow, and render errors."""
+"""Serve a page of the console: get the caller's client, show a notice while the page is slow, and render errors.
+
+A page is top.html, which has the menu and needs no data, followed by the page's own template. So the top can be
+streamed to the browser while the data is still being read.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
@@ -28,7 +32,7 @@ Values = Mapping[str, object]  # for a template
 
 _HEADINGS: Final = {403: "You may not see this", 404: "Not found", 422: "This cannot be shown"}
 # nginx would otherwise hold the note back until the page is complete.
-_AHEAD: Final = [(b"content-type", b"text/html; charset=utf-8"), (b"x-accel-buffering", b"no")]
+_STREAMING_HEADERS: Final = [(b"content-type", b"text/html; charset=utf-8"), (b"x-accel-buffering", b"no")]
 
 
 class NotFound(Exception):
@@ -42,7 +46,7 @@ class Visit:
     bank: BankClient
     query: Mapping[str, str]
     currencies: tuple[Currency, ...]  # the default one first
-    chart: Chart | None
+    chart: Chart | None  # the chart of accounts, if the server has one
     account: Account | None = None  # only for a page with `is_of_account`
 
     def text(self, name: str) -> str:
@@ -63,7 +67,10 @@ class Visit:
 
 @attrs.frozen
 class Page:
-    """An ASGI application. Without a `template`, `read` returns a file to download."""
+    """One page of the console, as an ASGI application.
+
+    `read` fetches the values for `template`. Without a template, `read` returns a file to download.
+    """
 
     title: str
     read: Callable[[Visit], Awaitable[Values | Response]]
@@ -77,20 +84,21 @@ class Page:
         token = request.app.state.sessions.token_of(request)
         top = render("top.html", request, title=self.title, menu=self.menu or self.title, is_signed_in=bool(token))
 
-        async def say_working() -> None:
+        async def send_working_notice() -> None:
             nonlocal has_sent_top
             await anyio.sleep(WORKING_AFTER_S)
             with anyio.CancelScope(shield=True):
                 has_sent_top = True
-                await send({"type": "http.response.start", "status": 200, "headers": _AHEAD})
+                await send({"type": "http.response.start", "status": 200, "headers": _STREAMING_HEADERS})
                 note = top + render("working.html", request)
                 await send({"type": "http.response.body", "body": note.encode(), "more_body": True})
 
         async with while_connected(receive), anyio.create_task_group() as tasks:
             if self.template:
-                tasks.start_soon(say_working)
+                tasks.start_soon(send_working_notice)
             answer = await self._answer(request, token)
             tasks.cancel_scope.cancel()
+        # `answer` is a download, or (status, HTML). Once the top has been sent, the status can no longer change.
         if isinstance(answer, Response):
             await answer(scope, receive, send)
         elif has_sent_top:
@@ -127,5 +135,6 @@ class Page:
 
 
 def _failure(request: Request, status: int, message: str) -> tuple[int, str]:
+    """Render an error. A status outside _HEADINGS may be transient (`may_pass`), so its page offers "Try again"."""
     heading = _HEADINGS.get(status, "The bank cannot answer now")
     return status, render("failure.html", request, heading=heading, message=message, may_pass=status not in _HEADINGS)

@@ -1,6 +1,9 @@
 """Compute the sums and notes that the console shows for a payment.
 
 A "line" is one entry in a list of payments. A list covers the whole bank, one account, or all accounts with a prefix.
+
+The accounts that a list covers are its *party*. A *leg* is one transfer or hold of a transaction. Templates use this
+module as `show`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -26,8 +29,8 @@ class Figure:
 
     currency: str
     exponent: int
-    is_reserved: bool
-    has_moved: bool
+    is_reserved: bool  # The amount is on hold, and not paid.
+    has_moved: bool  # false for a hold and for a refusal
     amount: int
     is_signed: bool = False  # The balance changed by `amount`, which is `got` less `paid`.
     got: int = 0  # from other accounts
@@ -37,22 +40,22 @@ class Figure:
 
 def figures(payment: Payment, prefix: str) -> list[Figure]:
     """Return the figures of a line. `prefix` is that of its list, or empty."""
-    return [_figure(payment, of_currency, Party(payment.account, prefix)) for of_currency in sums(payment)]
+    return [_figure(payment, currency_sum, Party(payment.account, prefix)) for currency_sum in sums(payment)]
 
 
-def _figure(payment: Payment, of_currency: Sum, party: Party) -> Figure:
-    is_paid = payment.transaction.ok and not of_currency.is_reserved
-    total = Figure(of_currency.currency, of_currency.exponent, of_currency.is_reserved, is_paid, of_currency.total)
+def _figure(payment: Payment, currency_sum: Sum, party: Party) -> Figure:
+    is_paid = payment.transaction.ok and not currency_sum.is_reserved
+    total = Figure(currency_sum.currency, currency_sum.exponent, currency_sum.is_reserved, is_paid, currency_sum.total)
     if party == WHOLE_BANK:
         return total
-    got = sum(amount for account, amount in of_currency.got.items() if party.owns(account))
-    paid = sum(amount for account, amount in of_currency.paid.items() if party.owns(account))
+    got = sum(amount for account, amount in currency_sum.got.items() if party.owns(account))
+    paid = sum(amount for account, amount in currency_sum.paid.items() if party.owns(account))
     if not is_paid:  # A hold or a refusal among the party's own accounts would otherwise show 0.
         return attrs.evolve(total, amount=abs(got - paid) or total.amount)
     moved = [leg for leg in payment.legs if has_moved(leg) and leg.currency == total.currency]
     internal_legs = [leg for leg in moved if party.owns(leg.source) and party.owns(leg.target)]
     internal_amount = sum(leg.amount for leg in internal_legs)
-    # Money that is passed on counts once, as in every total.
+    # `add_up` counts money that is passed on only once: 10 from A to B and 10 from B to C have a total of 10.
     within = add_up(internal_legs)[0].total if internal_legs else 0
     return attrs.evolve(
         total, amount=got - paid, is_signed=True, got=got - internal_amount, paid=paid - internal_amount, within=within
@@ -70,7 +73,7 @@ def leg_state(payment: Payment, leg: Transfer) -> PaymentState:
 
 
 def stopped_leg(payment: Payment) -> Transfer | None:
-    """Return the leg that caused a refusal, unless a tenant does not see it."""
+    """Return the leg that caused a refusal. Return None if there was no refusal, or the caller may not see that leg."""
     causes = (leg for leg in payment.transaction.legs if leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED))
     return next(causes, None)
 
@@ -81,14 +84,18 @@ def notes(payment: Payment, prefix: str = "") -> list[str]:
     holds = holds_of(payment.legs, payment.holds)
     if captures := captures_of(holds):
         texts.append(f"{total_text(add_up(captures))} captured")
-    charges = charges_of(payment.legs, holds)
-    units = add_up(charges)
-    amounts = {unit.currency: refunded_of(charges, unit.currency) for unit in units}
+    charges = charges_of(payment.legs, holds)  # the transfers and captures that can be refunded
+    charged_sums = add_up(charges)
+    refunded_by_currency = {charged.currency: refunded_of(charges, charged.currency) for charged in charged_sums}
     # Prefer `payment.refunded` where it knows more than these legs: it also takes the labels of the refunds into
     # account, and for a prefix the other legs of the transaction.
-    if payment.refunded and (prefix or payment.refunded > amounts.get(payment.currency, 0)):
-        amounts[payment.currency] = payment.refunded
-    refunded = [money(unit, amounts[unit.currency]) for unit in units if amounts[unit.currency]]
+    if payment.refunded and (prefix or payment.refunded > refunded_by_currency.get(payment.currency, 0)):
+        refunded_by_currency[payment.currency] = payment.refunded
+    refunded = [
+        money(charged, refunded_by_currency[charged.currency])
+        for charged in charged_sums
+        if refunded_by_currency[charged.currency]
+    ]
     if refunded and payment.state is not PaymentState.REFUNDED:
         texts.append(f"{', '.join(refunded)} refunded")
     return texts
@@ -96,7 +103,10 @@ def notes(payment: Payment, prefix: str = "") -> list[str]:
 
 @attrs.frozen
 class Chain:
-    """Legs that share one amount: from several sources, or in a waterfall to several targets."""
+    """Legs that share one amount: from several sources, or in a waterfall to several targets.
+
+    Each leg after the first has the flag `continues`, and asks only for what the earlier legs left unpaid.
+    """
 
     legs: list[Transfer]
 
@@ -106,6 +116,7 @@ class Chain:
 
     @property
     def may_move_less(self) -> bool:
+        """Whether the chain succeeds even if it cannot move the whole amount."""
         return self.legs[-1].up_to or self.legs[-1].to_ceiling
 
 
@@ -120,19 +131,25 @@ def chains_of(legs: Sequence[Transfer]) -> dict[str, Chain]:
 
 
 def largest_first(payment: Payment) -> list[Transfer]:
-    """Return the legs that name the parties. Only those in the payment's currency are compared, and they come first."""
+    """Return the legs by descending amount, so that a line can name its main payer and payee.
+
+    Legs in other currencies than the payment's come last. Empty legs are left out, unless there are no others.
+    """
     legs = [leg for leg in payment.legs if leg.kind is not LegKind.EMPTY] or payment.legs
     return sorted(legs, key=lambda leg: -figure(leg) if leg.currency == payment.currency else 1)
 
 
 @attrs.frozen
 class Opening:
-    """The sum of some opening balances. They are not payments, but without them a list does not add up."""
+    """The sum of some opening balances. They are not payments, but without them a list does not add up.
+
+    `is_complete` is false if time ran out before all accounts were read.
+    """
 
     currency: str
     exponent: int
     amount: int
-    accounts: int
+    accounts: int  # how many accounts have an opening balance
     is_complete: bool
 
 

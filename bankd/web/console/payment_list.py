@@ -21,19 +21,21 @@ async def find_payments(
     *,
     account: str | None = None,
     limit: int = ROWS,
-    share: float = 1,
+    time_share: float = 1,
 ) -> Found[Payment]:
-    """Find payments within this `share` of a page's time.
+    """Return one page of the payments that match `wanted`, from the cursor `start` ("" for the first page).
 
-    A tenant may not list the whole bank, so it gets the payments of its first prefix.
+    The search may use the fraction `time_share` of a web page's search time. A tenant (a caller that may read only some
+    prefixes of account ids) may not list the whole bank, so it gets the payments of its first prefix.
     """
 
     async def read(conditions: PaymentConditions) -> Found[Payment]:
         token = start
-        search_s = finding.SEARCH_S * share
-        if saved := SAVED_PAGE.fullmatch(start):
+        search_s = finding.SEARCH_S * time_share
+        if saved := SAVED_PAGE.fullmatch(start):  # The cursor comes from a URL of an older release.
             until_index = await index_of_saved(bank, account, conditions, saved)
-            token, conditions = "", conditions | {"until_index": until_index}
+            token = ""
+            conditions = conditions | {"until_index": until_index}
         page = await bank.list_payments(
             account, limit=limit, page_token=token, search_s=search_s, timeout_s=HISTORY_S, **conditions
         )
@@ -48,6 +50,7 @@ async def find_payments(
             await bank.list_transfers(limit=1, newest_first=True, timeout_s=HISTORY_S)
         return await read(wanted)
     except NotAllowed as error:
+        # Handle only the denial which says that the list needs an account or a prefix.
         if "needs" not in error.metadata:
             raise
         prefix = error.metadata["read_prefix"]

@@ -16,7 +16,7 @@ from bankd.types import LegKind, Reason
 from bankd.web.console.notation import is_open_amount, upper_bound
 from bankd.web.console.payment import total_text
 
-BOX_PX: Final = 68  # the height of an account in a flow, with its gap; console.css has the same
+BOX_PX: Final = 68  # the height of an account's box in a flow, with its gap; it must match console.css
 BOXES_MAX: Final = 8  # on each side; the last one then stands for all further accounts
 BANDS_PX: Final = 32  # the width of all bands of one currency together
 
@@ -31,15 +31,18 @@ class BalanceChart:
 
 
 def balance_chart(points: Sequence[tuple[str, int]]) -> BalanceChart | None:
+    """Lay out (time, balance) points, oldest first. Return None if there are too few to draw."""
     if len(points) < 2:
         return None
-    low, high = min(balance for _, balance in points), max(balance for _, balance in points)
-    # Round the axis outwards to multiples of a power of ten, so that all three ticks are round numbers.
+    low = min(balance for _, balance in points)
+    high = max(balance for _, balance in points)
+    # Round the axis outwards to multiples of a power of ten, so that all three ticks are round numbers. For example,
+    # balances from 120 to 870 give the unit 100, and the ticks 100, 500 and 900.
     unit = 10 ** (len(str(high - low or abs(high))) - 1)
     low = low // unit * unit
-    tick_step = max(-((low - high) // (2 * unit)), 1) * unit
-    heights = [100 - (balance - low) * 50 / tick_step for _, balance in points]
-    steps = "".join(f"V{height:.2f}H{100 * place / len(points):.2f}" for place, height in enumerate(heights, 1))
+    tick_step = max(-((low - high) // (2 * unit)), 1) * unit  # half the range, rounded up to whole units
+    heights = [100 - (balance - low) * 50 / tick_step for _, balance in points]  # In SVG, y grows downwards.
+    steps = "".join(f"V{height:.2f}H{100 * number / len(points):.2f}" for number, height in enumerate(heights, 1))
     return BalanceChart(points, f"M0 {heights[0]:.2f}{steps}", (low + 2 * tick_step, low + tick_step, low))
 
 
@@ -51,6 +54,8 @@ class Box:
 
 @attrs.frozen
 class Band:
+    """A curve from a paying box to a paid box. `path` is its SVG path, and its width shows its share of the money."""
+
     path: str
     width_px: float
     style: str  # "moved", "reserved", "stopped" or "idle"
@@ -79,7 +84,9 @@ def flow(legs: Sequence[Transfer]) -> Flow | None:
     in_currency = Counter[str]()
     for (*_, code), amount in amounts.items():
         in_currency[code] += amount
+    # A band is as wide as its share of its currency (key[3]), but at least 2 pixels, so that it stays visible.
     widths = [max(BANDS_PX * amount / (in_currency[key[3]] or 1), 2) for key, amount in amounts.items()]
+    # Center the boxes of each side vertically.
     lefts = _stack([key[0] for key in amounts], widths, (height_px - BOX_PX * len(sources)) / 2)
     rights = _stack([key[1] for key in amounts], widths, (height_px - BOX_PX * len(targets)) / 2)
     bands = [
@@ -125,6 +132,7 @@ def _box(account: str, legs: Sequence[Transfer]) -> Box:
 
 
 def _style(leg: Transfer) -> str:
+    """Return the style of a leg's band. "stopped" is the leg that caused a refusal, and "idle" moved nothing."""
     if leg.ok:
         return "reserved" if leg.held and not leg.amount else "moved" if leg.amount else "idle"
     return "idle" if leg.reason is Reason.OTHER_LEG_REFUSED else "stopped"

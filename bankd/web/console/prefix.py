@@ -1,4 +1,8 @@
-"""The page of a prefix, such as all accounts of one customer: its totals, its accounts and its payments."""
+"""The console's page for all accounts whose ids share a prefix, such as those of one customer.
+
+It shows their totals, the first accounts, the latest payments, and when credit expires next. *Credit* is the money in
+an account with a `spend_until` time, such as a gift card.
+"""
 
 from collections.abc import Mapping
 from datetime import date
@@ -9,19 +13,19 @@ import attrs
 
 from bankd.client import Account, BankClient
 from bankd.errors import BankError
-from bankd.web.console.finding import SIFTED, find_accounts
-from bankd.web.console.lists import FEW
+from bankd.web.console.finding import SCAN_BATCH_ROWS, find_accounts
+from bankd.web.console.lists import PREVIEW_ROWS
 from bankd.web.console.page import HISTORY_S, Values, Visit
 from bankd.web.console.payment_list import find_opening, find_payments
 
 # The timeout for finding when credit expires next (`spend_until`). A node may scan millions of accounts for that, and
 # the rest of the page must not wait longer.
-ENDS_S: Final = 3.0
+EXPIRY_TIMEOUT_S: Final = 3.0
 
 
 @attrs.frozen
-class NextEnds:
-    """For each currency, when credit ends next and how much. If that is not known, `why_unknown` is the reason."""
+class NextExpiry:
+    """For each currency, when credit expires next and how much. If that is not known, `why_unknown` is the reason."""
 
     by_currency: Mapping[str, tuple[int, int]] = attrs.Factory(dict)  # nanoseconds, and minor units
     why_unknown: str = ""
@@ -31,41 +35,49 @@ async def prefix(visit: Visit) -> Values:
     id_prefix = visit.id()
     totals = await visit.bank.sum_balances(prefix=id_prefix, timeout_s=HISTORY_S)
     # With this index, the lines add up to the totals even while new payments arrive.
-    latest = await find_payments(visit.bank, {"prefix": id_prefix, "until_index": totals.index}, share=0.75)
+    latest = await find_payments(visit.bank, {"prefix": id_prefix, "until_index": totals.index}, time_share=0.75)
     return {
         "prefix": id_prefix,
         "sums": totals.sums,
-        "next_ends": await find_next_ends(visit.bank, id_prefix),
-        "accounts": await find_accounts(visit.bank, prefix=id_prefix, limit=FEW, share=0.25),
+        "next_ends": await find_next_expiry(visit.bank, id_prefix),
+        "accounts": await find_accounts(visit.bank, prefix=id_prefix, limit=PREVIEW_ROWS, time_share=0.25),
         "latest": latest,
         "opening": await find_opening(visit.bank, id_prefix, latest),
     }
 
 
-async def find_next_ends(bank: BankClient, start: str) -> NextEnds:
-    """Find the next expiry of credit among the accounts whose ids begin with `start`."""
+async def find_next_expiry(bank: BankClient, id_prefix: str) -> NextExpiry:
+    """Find the next expiry of credit among the accounts whose ids begin with `id_prefix`."""
     found = None
     try:
-        with anyio.move_on_after(ENDS_S):
+        with anyio.move_on_after(EXPIRY_TIMEOUT_S):
             found = await find_accounts(
-                bank, prefix=start, expires_before=date.max, keep=lambda one: _ending(one) > 0, limit=SIFTED
+                bank,
+                prefix=id_prefix,
+                expires_before=date.max,
+                keep=lambda account: _expiring_amount(account) > 0,
+                limit=SCAN_BATCH_ROWS,
             )
     except BankError as error:
         if error.reason != "PROGRAM_TOO_OLD":
             raise
-        return NextEnds(why_unknown="the nodes run an older program")
+        return NextExpiry(why_unknown="the nodes run an older program")
     if found is None:
-        return NextEnds(why_unknown="the bank took too long to find it")
+        return NextExpiry(why_unknown="the bank took too long to find it")
     if found.next:  # An account that was not read may end first.
-        return NextEnds(why_unknown="there are too many accounts to read")
+        return NextExpiry(why_unknown="there are too many accounts to read")
     by_currency = {}
-    for code in {one.currency for one in found.rows}:
-        ends = [(one.spend_until_ns or 0, _ending(one)) for one in found.rows if one.currency == code]
-        first_ns = min(end_ns for end_ns, _ in ends)
-        by_currency[code] = first_ns, sum(amount for end_ns, amount in ends if end_ns == first_ns)
-    return NextEnds(by_currency)
+    for code in {account.currency for account in found.rows}:
+        expiries = [
+            (account.spend_until_ns or 0, _expiring_amount(account))
+            for account in found.rows
+            if account.currency == code
+        ]
+        first_ns = min(end_ns for end_ns, _ in expiries)
+        by_currency[code] = first_ns, sum(amount for end_ns, amount in expiries if end_ns == first_ns)
+    return NextExpiry(by_currency)
 
 
-def _ending(account: Account) -> int:
+def _expiring_amount(account: Account) -> int:
     """Return the credit that will expire. Held money does not count, because a hold can be captured afterwards."""
     return 0 if account.expired else account.balance - (account.held or 0)

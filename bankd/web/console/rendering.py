@@ -1,4 +1,7 @@
-"""Fill the templates. Everything that they print is escaped."""
+"""Render the console's Jinja templates, with HTML escaping of all values.
+
+Templates call the formatting functions of notation.py as `say`, and the helpers of payment.py as `show`.
+"""
 
 from typing import Final
 from urllib.parse import urlencode

@@ -1,6 +1,10 @@
-"""The search box. It tries each interpretation of the text: 1042 may be an account, an id, a reference or an amount.
+"""The console's search box. It tries each meaning of a text: 1042 may be an account, an id, a reference or an amount.
 
 Each `read_as_...` method searches for one interpretation, and adds its results to the page as `Part`s.
+
+A *name* is a colon-separated part of an account id, such as `ann` in `wallet:ann:paid`. Its *owner* is the id up to
+that part, here `wallet:ann:`. Each search may use a fraction of the page's search time (`time_share`), so it can end
+unfinished. A *tenant* is a caller that may read only some accounts.
 """
 
 import re
@@ -20,7 +24,7 @@ from bankd.web.console.amounts import Amount, names_currency
 from bankd.web.console.days import split_day
 from bankd.web.console.filters import read_filter, read_label
 from bankd.web.console.finding import ROWS, Found, find_accounts, find_named, has_name, owner_of
-from bankd.web.console.lists import FEW
+from bankd.web.console.lists import PREVIEW_ROWS
 from bankd.web.console.page import Values, Visit
 from bankd.web.console.payment_list import find_payments
 
@@ -29,8 +33,10 @@ SHARE: Final = 0.15  # of a page's time, for each way to read the text
 EXACT_SHARE: Final = 0.5  # A search for a reference or a label is so fast that it may reach the end.
 TOTALS_SHARE: Final = 0.75  # The client adds up totals itself, which takes longer than a search by a node.
 
-_NUMBER: Final = re.compile(r"(?:\A|\s)\W*\d(?![0-9a-fA-F]{7})|\d[.,]\d")  # but not the beginning of a UUID
-_TIME: Final = re.compile(
+# These two patterns only decide whether to show a hint for text that could not be parsed. An amount is a word that
+# starts with a digit but is not the start of a UUID, or it has a decimal separator between digits.
+_LOOKS_LIKE_AMOUNT: Final = re.compile(r"(?:\A|\s)\W*\d(?![0-9a-fA-F]{7})|\d[.,]\d")
+_LOOKS_LIKE_DATE: Final = re.compile(
     r"\b(?:last|ago|week|weekend|month|morning|evening|mon|tue|wed|thu|fri|sat|sun"
     r"|january|february|march|april|may|june|july|august|september|october|november|december)\b"
     r"|(?<![\w.,])\d\d?(?:[./]\d\d?[./]| (?:jan|feb|mar|apr|jun|jul|aug|sep|oct|nov|dec)\b)",  # 31.12. or 31 Dec
@@ -57,7 +63,7 @@ async def search(visit: Visit) -> Values:
     if text:
         await results.read_as_name(text)
         rest, day = split_day(text, notation.today())
-        if _TIME.search(rest):
+        if _LOOKS_LIKE_DATE.search(rest):
             results.unread.append("write a day as yesterday, last Tuesday or 2026-11-30")
         await results.read_as_amount(rest, day)
         await results.read_as_words(rest, day)
@@ -78,29 +84,32 @@ async def search(visit: Visit) -> Values:
 
 @attrs.define
 class _Results:
+    """Runs the searches for one request, and collects their results."""
+
     visit: Visit
     parts: list[Part] = attrs.field(factory=list)
-    unread: list[str] = attrs.field(factory=list)  # why the text could not be searched in a way that it suggests
+    unread: list[str] = attrs.field(factory=list)  # hints for the user about text that could not be parsed
     _shown: set[str] = attrs.field(factory=set)  # the ids of the payments in `parts`
-    _names_customer: bool = False
+    _names_customer: bool = False  # A word of the text has matched the name of an account.
 
     async def read_as_name(self, text: str) -> None:
+        """Search for the text as a transaction id, an account name or prefix, a reference, and a label."""
         # A text that is not a valid id, prefix or reference matches nothing, so these errors are ignored.
         no_such_name = suppress(ValueError, InvalidArgument, NotAllowed)
         with no_such_name:
             payment = await self.visit.bank.get_payment(text)
-            self._add("The transaction with this id", {}, Found([payment] if payment else [], "", is_cut=False))
+            self._add("The transaction with this id", {}, Found([payment] if payment else [], "", timed_out=False))
         with no_such_name:
             if len(text.split()) == 1 and "=" not in text:
                 await self._named_accounts(text)
             else:
-                await self._accounts("that begin with this", {"prefix": text})
+                await self._search_accounts("that begin with this", {"prefix": text})
         with no_such_name:
-            await self._payments("with this reference", {"reference": text}, share=EXACT_SHARE)
+            await self._search_payments("with this reference", {"reference": text}, time_share=EXACT_SHARE)
         if "=" in text:
             with self._noting_errors():
-                await self._accounts("with this label", {"label": text})
-                await self._payments("with this label", {"label": text}, share=EXACT_SHARE)
+                await self._search_accounts("with this label", {"label": text})
+                await self._search_payments("with this label", {"label": text}, time_share=EXACT_SHARE)
 
     async def _named_accounts(self, name: str) -> None:
         """Search for accounts by name.
@@ -109,18 +118,20 @@ class _Results:
         the customer 42.
         """
 
-        def is_further(account: Account) -> bool:
+        def is_partial_match(account: Account) -> bool:
             return (
                 has_name(account, name) and not has_name(account, f"{name}:") and not account.account.startswith(name)
             )
 
-        exact = await self._with_whole_name(name, FEW)
-        inexact = await find_named(self.visit.bank, name, is_further, limit=FEW, share=SHARE)
-        if exact.rows or not inexact.is_cut:  # One offer to keep searching is enough.
+        exact = await self._with_whole_name(name, PREVIEW_ROWS)
+        inexact = await find_named(self.visit.bank, name, is_partial_match, limit=PREVIEW_ROWS, time_share=SHARE)
+        if exact.rows or not inexact.timed_out:  # One offer to keep searching is enough.
             prefixes = [owner for owner in _owners(exact, name) if owner.endswith(":")]
             self.parts.append(Part("Accounts with this name", "accounts", {"name": f"{name}:"}, exact, prefixes))
         with suppress(ValueError, InvalidArgument, NotAllowed):  # It may be no prefix, or not the tenant's.
-            await self._accounts("that begin with this", {"prefix": name}, lambda one: not has_name(one, f"{name}:"))
+            await self._search_accounts(
+                "that begin with this", {"prefix": name}, lambda one: not has_name(one, f"{name}:")
+            )
         self.parts.append(Part("Accounts with a name that begins with this", "accounts", {"name": name}, inexact))
 
     async def _with_whole_name(self, name: str, limit: int) -> Found[Account]:
@@ -135,8 +146,8 @@ class _Results:
         leading: list[Account] = []
         for prefix in (name, f"{name}:"):
             with suppress(ValueError, InvalidArgument, NotAllowed):  # It may be no prefix, or not the tenant's.
-                leading += (await find_accounts(self.visit.bank, prefix=prefix, limit=1, share=SHARE)).rows
-        named = await find_named(self.visit.bank, name, is_whole, limit=limit, share=SHARE)
+                leading += (await find_accounts(self.visit.bank, prefix=prefix, limit=1, time_share=SHARE)).rows
+        named = await find_named(self.visit.bank, name, is_whole, limit=limit, time_share=SHARE)
         by_id = {one.account: one for one in (*filter(is_whole, leading), *named.rows)}
         return attrs.evolve(named, rows=[*by_id.values()])
 
@@ -144,12 +155,13 @@ class _Results:
         """Search `ann 21.60` and `21.60 ann` in Ann's accounts. Return whether the text names any accounts."""
         words = text.split()
         for word, rest in [(words[0], words[1:]), (words[-1], words[:-1])] if words[1:] else ():
-            name, amount = word.removesuffix(":"), " ".join(rest)
+            name = word.removesuffix(":")
+            amount = " ".join(rest)
             query = {"amount": amount}
             if (
                 not is_known_sign(name)
                 and self._is_amount(amount)
-                and await self._of_customer(name, "of this amount", query, day)
+                and await self._search_customer(name, "of this amount", query, day)
             ):
                 return True
         return False
@@ -159,7 +171,7 @@ class _Results:
         name, _, words = " ".join(text.split()).partition(" ")
         if name and (words or day) and not self._is_amount(text) and not self._is_amount(words):
             with suppress(ValueError, InvalidArgument):  # `read_as_words` has noted why.
-                await self._of_customer(
+                await self._search_customer(
                     name.removesuffix(":"), "with these words" if words else "made", {"words": words}, day
                 )
 
@@ -171,11 +183,12 @@ class _Results:
         if amount:
             with suppress(ValueError, InvalidArgument):  # `read_as_words` has noted why.
                 query = {"amount": amount, "words": " ".join(words)}
-                await self._payments(f"of {amount} with the other words", query, day)
+                await self._search_payments(f"of {amount} with the other words", query, day)
 
     def _split_amount(self, text: str) -> tuple[str, list[str]]:
         """Return the amount at either end of a text, and the other words. Both are empty unless it has both."""
         words = text.split()
+        # Try the last two words as the amount, then the first two, the last one, and the first one.
         cuts = (words[-2:], words[:-2]), (words[:2], words[2:]), (words[-1:], words[:-1]), (words[:1], words[1:])
         for amount_words, rest in cuts:  # The currency may be a word of its own.
             if rest and self._is_amount(amount := " ".join(amount_words)):
@@ -191,14 +204,14 @@ class _Results:
         has_currency = any(names_currency(word, self.visit.currencies) for word in words)
         return any(map(str.isalpha, "".join(words))) and not has_currency
 
-    async def _of_customer(self, name: str, words: str, wanted: Mapping[str, str], day: date | None) -> bool:
-        """Search the accounts with this name. Return whether there are any."""
+    async def _search_customer(self, name: str, description: str, wanted: Mapping[str, str], day: date | None) -> bool:
+        """Search the payments of each owner with this name. Return whether there is such an owner."""
         named = await self._with_whole_name(name, ROWS)
         owners = _owners(named, name)
         self._names_customer |= bool(owners)
         for owner in owners:
             query = {"prefix" if owner.endswith(":") else "id": owner, **wanted}
-            await self._payments(f"{words} for {owner}", query, day, TOTALS_SHARE / len(owners))
+            await self._search_payments(f"{description} for {owner}", query, day, TOTALS_SHARE / len(owners))
         if named.next:
             others = attrs.evolve(named, rows=[])
             heading = f"Further accounts with the name {name}, whose payments were not searched"
@@ -213,23 +226,26 @@ class _Results:
         return True
 
     async def read_as_amount(self, text: str, day: date | None) -> None:
+        """Search for the text as an amount, alone or with a name. Add a hint if it only looks like an amount."""
         has_customer = await self._read_as_name_and_amount(text, day)
         try:
             amount = Amount.read(text, self.visit.currencies)
         except ValueError as error:
             _, signs = split_signs(text)
             is_understood = has_customer or self._is_words_and_amount(text)
-            if not is_understood and (_NUMBER.search(text) or any(map(is_known_sign, signs))):
+            if not is_understood and (_LOOKS_LIKE_AMOUNT.search(text) or any(map(is_known_sign, signs))):
                 self.unread.append(str(error))
             return
-        await self._payments("of this amount", {"amount": text}, day, TOTALS_SHARE)
-        if self.parts[-1].found.is_cut:  # A search for single legs reaches much further back in the same time.
+        await self._search_payments("of this amount", {"amount": text}, day, TOTALS_SHARE)
+        if self.parts[-1].found.timed_out:  # A search for single legs reaches much further back in the same time.
             for minor_units in amount.minor_units:
-                await self._payments("with a single leg of this amount", {"amount": text, "leg": str(minor_units)}, day)
+                await self._search_payments(
+                    "with a single leg of this amount", {"amount": text, "leg": str(minor_units)}, day
+                )
 
     async def read_as_words(self, text: str, day: date | None) -> None:
         with self._noting_errors():
-            await self._payments("with these words" if text else "made", {"words": text}, day)
+            await self._search_payments("with these words" if text else "made", {"words": text}, day)
 
     @contextmanager
     def _noting_errors(self) -> Iterator[None]:
@@ -238,21 +254,28 @@ class _Results:
         except (ValueError, InvalidArgument) as error:
             self.unread.append(str(error))
 
-    async def _accounts(
-        self, words: str, query: Mapping[str, str], keep: Callable[[Account], bool] | None = None
+    async def _search_accounts(
+        self, description: str, query: Mapping[str, str], keep: Callable[[Account], bool] | None = None
     ) -> None:
-        prefix, labels = query.get("prefix", ""), read_label(query.get("label", ""))
-        found = await find_accounts(self.visit.bank, prefix=prefix, labels=labels, keep=keep, limit=FEW, share=SHARE)
-        self.parts.append(Part(f"Accounts {words}", "accounts", query, found, [prefix] if prefix else []))
+        prefix = query.get("prefix", "")
+        labels = read_label(query.get("label", ""))
+        found = await find_accounts(
+            self.visit.bank, prefix=prefix, labels=labels, keep=keep, limit=PREVIEW_ROWS, time_share=SHARE
+        )
+        self.parts.append(Part(f"Accounts {description}", "accounts", query, found, [prefix] if prefix else []))
 
-    async def _payments(
-        self, words: str, query: Mapping[str, str], day: date | None = None, share: float = SHARE
+    async def _search_payments(
+        self, description: str, query: Mapping[str, str], day: date | None = None, time_share: float = SHARE
     ) -> None:
+        """Add a `Part` with the heading "Payments DESCRIPTION". `query` has the filters as URL parameters."""
         if day is not None:
-            words, query = f"{words} on {day:%A}, {notation.day(day)}", {**query, "from": str(day), "to": str(day)}
+            description = f"{description} on {day:%A}, {notation.day(day)}"
+            query = {**query, "from": str(day), "to": str(day)}
         wanted = read_filter(attrs.evolve(self.visit, query=query))
-        found = await find_payments(self.visit.bank, wanted, account=query.get("id"), limit=FEW, share=share)
-        self._add(f"Payments {words}", query, found)
+        found = await find_payments(
+            self.visit.bank, wanted, account=query.get("id"), limit=PREVIEW_ROWS, time_share=time_share
+        )
+        self._add(f"Payments {description}", query, found)
 
     def _add(self, heading: str, query: Mapping[str, str], found: Found[Payment]) -> None:
         """Add results, except for payments that are already shown. A duplicate would look like a double charge."""

@@ -24,11 +24,14 @@ from bankd.web.problems import status_of
 KEY_CHARS_MIN: Final = 32
 SESSION_S: Final = 12 * 3600  # a long working day
 
+# After signing in, the browser is sent only to a relative URL of the console. This prevents an open redirect.
 _OWN_PAGE: Final = re.compile(r"\./[a-z.-]*(\?[!-~]*)?")
 _OTHER_ORIGIN: Final = "This form was sent from another site, or a proxy has changed the Host header. Try it here."
 
 
 class Sessions:
+    """Signs users in and out. The cookie is the only state. Without a `key`, sessions end with this process."""
+
     def __init__(self, key: str | None) -> None:
         if key is not None and not (isinstance(key, str) and len(key) >= KEY_CHARS_MIN):
             raise ValueError(f"session_key needs {KEY_CHARS_MIN} or more random characters (use secrets.token_hex())")
@@ -43,18 +46,18 @@ class Sessions:
             return Token("")
 
     async def sign_in(self, request: Request) -> Response:
-        token, then = _read_form(await request.body())
-        then = then if _OWN_PAGE.fullmatch(then) else "./"
+        token, next_url = _read_form(await request.body())
+        next_url = next_url if _OWN_PAGE.fullmatch(next_url) else "./"
         if not _is_own_origin(request):
-            return sign_in_form(request, then, _OTHER_ORIGIN, 403)
+            return sign_in_form(request, next_url, _OTHER_ORIGIN, 403)
         try:
             async with clients_of(request).use(token) as bank:
-                await bank.list_currencies()
+                await bank.list_currencies()  # a cheap read that tests the token
         except BankError as error:
             is_wrong = error.code is Code.UNAUTHENTICATED and error.reason != "TOKEN_NEEDS_TLS"
             message = "The bank does not accept this token. Check that you copied all of it."
-            return sign_in_form(request, then, message if is_wrong else str(error), status_of(error))
-        return _with_cookie(request, then, self._cipher.encrypt(token.text.encode()).decode())
+            return sign_in_form(request, next_url, message if is_wrong else str(error), status_of(error))
+        return _with_cookie(request, next_url, self._cipher.encrypt(token.text.encode()).decode())
 
     async def sign_out(self, request: Request) -> Response:
         if not _is_own_origin(request):
@@ -98,8 +101,9 @@ def _cookie_name(request: Request) -> str:
     return f"bankd_session_{port[1]}" if port else "bankd_session"
 
 
-def _with_cookie(request: Request, then: str, value: str) -> Response:
-    response = RedirectResponse(then, 303)
+def _with_cookie(request: Request, next_url: str, value: str) -> Response:
+    """Redirect to `next_url` and set the session cookie. An empty `value` deletes the cookie."""
+    response = RedirectResponse(next_url, 303)
     response.set_cookie(
         _cookie_name(request),
         value,

@@ -1,4 +1,4 @@
-"""The statement of an account, as a page and as a CSV file."""
+"""The console's statement of an account for a period, as a page and as a CSV file."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -10,7 +10,7 @@ from bankd.base.text.times import local_rfc3339
 from bankd.base.text.units import format_money
 from bankd.client import Statement
 from bankd.client.toolkit.answers import late_openings_warning
-from bankd.web.console.days import Days, name_moment
+from bankd.web.console.days import Days, as_of_text
 from bankd.web.console.downloads import LINES_MAX, csv_file
 from bankd.web.console.page import Values, Visit
 from bankd.web.places import STATEMENTS
@@ -19,12 +19,13 @@ LINES: Final = 100  # on one page
 
 
 async def statement(visit: Visit) -> Values:
+    """Return the values for statement.html. Each page reads the whole statement, and shows LINES of its lines."""
     days = Days.of(visit)
     offset = visit.whole("page") or 0
     report = await _read(visit, days)
     return {
         "days": days,
-        "moment": await name_moment(visit, None if days.by == "time" else days.at_index),
+        "moment": await as_of_text(visit, None if days.by == "time" else days.at_index),
         "statement": report,
         "warnings": [late_openings_warning(report.late_openings)],
         "paid": -sum(line.amount for line in report.lines if line.amount < 0),
@@ -41,24 +42,28 @@ async def download(visit: Visit) -> Response:
 
 
 async def _read(visit: Visit, days: Days) -> Statement:
+    """Read the statement. STATEMENTS limits how many are read at once, because each is kept in memory."""
     options = days.options
     if days.by == "time":
-        options["at_index"] = None  # By record time, rows are only ever added at the end.
+        # By record time, new rows only appear at the end, so the pages need not be pinned to a log index.
+        options["at_index"] = None
     async with STATEMENTS.take(visit.bank, wait=True):
         return await visit.bank.statement(visit.id(), lines_max=LINES_MAX, **options)
 
 
-def _records(made: Statement, days: Days) -> Iterator[tuple[object, ...]]:
+def _records(report: Statement, days: Days) -> Iterator[tuple[object, ...]]:
+    """Yield the CSV rows. Texts from users are escaped, so that a spreadsheet does not run them as formulas."""
+
     def balance_line(day: object, entry: str, balance: int) -> tuple[object, ...]:
-        return day, "", entry, "", "", format_money(balance, made.exponent), made.currency, "", "", ""
+        return day, "", entry, "", "", format_money(balance, report.exponent), report.currency, "", "", ""
 
     yield "day", "time", "entry", "other_account", "amount", "balance", "currency", "tx_id", "memo", "reference"
-    yield balance_line(days.first, "opening balance", made.opening_balance)
-    for line in made.lines:
+    yield balance_line(days.first, "opening balance", report.opening_balance)
+    for line in report.lines:
         row = line.transfer
-        time = local_rfc3339(line.time_ns, made.timezone)
-        of_row = ("", "", "") if row is None else (row.tx_id, row.memo, row.reference)
-        other, *texts = map(exactly_for_spreadsheet, (line.other_account, *of_row))
-        figures = format_money(line.amount, made.exponent), format_money(line.balance, made.exponent)
-        yield line.day, time, line.entry, other, *figures, made.currency, *texts
-    yield balance_line(days.last if days.has_end else "", "closing balance", made.closing_balance)
+        time = local_rfc3339(line.time_ns, report.timezone)
+        transfer_texts = ("", "", "") if row is None else (row.tx_id, row.memo, row.reference)
+        other_account, *texts = map(exactly_for_spreadsheet, (line.other_account, *transfer_texts))
+        figures = format_money(line.amount, report.exponent), format_money(line.balance, report.exponent)
+        yield line.day, time, line.entry, other_account, *figures, report.currency, *texts
+    yield balance_line(days.last if days.has_end else "", "closing balance", report.closing_balance)

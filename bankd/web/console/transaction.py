@@ -1,6 +1,10 @@
-"""The page of a transaction: its legs, its followers, and why it was refused.
+"""The console's page of a transaction: its legs, its follow-ups, and why it was refused.
 
-A "follower" is a later transaction that refunds this one, or that captures, extends or releases one of its holds.
+A *follow-up* is a later transaction that refunds this one, or that captures, extends or releases one of its holds.
+
+A *leg* is one step of a transaction, and a *charge* is a leg that moved money and can be refunded. The console is
+read-only, so the page shows the `bankctl` commands for a refund or a release. The template and the client call
+follow-ups "followers", which has nothing to do with Raft.
 """
 
 from collections.abc import Iterable, Sequence
@@ -25,50 +29,52 @@ from bankd.web.console.payment import chains_of, stopped_leg, sums, total_text
 from bankd.web.console.payment_list import find_payments
 from bankd.web.console.pictures import flow
 
-LEGS: Final = 25  # on one page: each may take a further call
+LEGS_PER_PAGE: Final = 25  # on one page: each may take a further call
 FOLLOWERS_MAX: Final = 50  # Each takes a call. The legs and the holds link to all of them.
 
 
 async def transaction(visit: Visit) -> Values:
+    """Return the values for transaction.html. The query parameter `page` is the offset of the first leg shown."""
     bank = visit.bank
     payment = await _whole_payment(bank, visit.id())
     if payment is None:
         raise NotFound(f"no transaction that you may see has the id {visit.id()}")
     recorded = payment.transaction
-    stopped = stopped_leg(payment)
+    refused_leg = stopped_leg(payment)
     offset = visit.whole("page") or 0
-    legs = recorded.legs[offset : offset + LEGS]
+    legs = recorded.legs[offset : offset + LEGS_PER_PAGE]
+    # A leg that places a hold has the hold's id. A leg that acts on a hold names it in `hold`.
     hold_ids = dict.fromkeys(leg.tx_id if leg.tx_id in payment.holds else leg.hold for leg in legs)
     holds = [payment.holds.get(hold_id) or await bank.get_hold(hold_id) for hold_id in hold_ids if hold_id]
     open_holds = [hold for hold in payment.holds.values() if hold.state is HoldState.OPEN]
-    followers, has_more = await _followers(bank, payment)
-    refusals = await _refused_followers(bank, payment, visit.text("refusals"))
+    follow_ups, has_more = await _follow_ups(bank, payment)
+    refusals = await _refused_follow_ups(bank, payment, visit.text("refusals"))
     refused = [*map(_with_all_legs, refusals.rows)]
     chains = chains_of(recorded.legs)
-    if stopped is not None and stopped.tx_id in chains and chains[stopped.tx_id].is_waterfall:
-        # The last leg of a waterfall lacks `to_ceiling`. Without it, the refusal would be explained as if the payment
-        # had several sources.
-        stopped = attrs.evolve(stopped, to_ceiling=True)
+    if refused_leg is not None and refused_leg.tx_id in chains and chains[refused_leg.tx_id].is_waterfall:
+        # A waterfall pays one amount to several targets in order. Its last leg lacks `to_ceiling`. Without it, the
+        # refusal would be explained as if the payment had several sources.
+        refused_leg = attrs.evolve(refused_leg, to_ceiling=True)
     return {
         "payment": payment,
         "transaction": recorded,
         "legs": legs,
         "refunds": {leg.tx_id: await _refund_ids(bank, leg) for leg in legs},
-        "next": offset + LEGS if recorded.legs[offset + LEGS :] else None,
+        "next": offset + LEGS_PER_PAGE if recorded.legs[offset + LEGS_PER_PAGE :] else None,
         "total": total_text(sums(payment)),
         "chains": chains,
         "flow": flow(recorded.legs),
-        "stopped": stopped,
-        "known": await _background(bank, stopped) if stopped else NOTHING_KNOWN,
+        "stopped": refused_leg,
+        "known": await _refusal_details(bank, refused_leg) if refused_leg else NOTHING_KNOWN,
         "holds": [*filter(None, holds)],
-        "followers": sorted([*followers, *refused], key=lambda one: one.index),
+        "followers": sorted([*follow_ups, *refused], key=lambda one: one.index),
         "has_more_followers": has_more,
         "refusals": refusals,
         "previews": [shell_command("bankctl reverse --dry-run", tx_id) for tx_id in _ids_to_refund(payment)],
         "commands": [shell_command("bankctl reverse", tx_id) for tx_id in _ids_to_refund(payment)],
         "release_commands": [shell_command("bankctl hold release", hold.id) for hold in open_holds],
         "part_commands": _part_commands(recorded, legs),
-        "accounts": await _accounts(bank, [leg.source for leg in legs if leg.source and not leg.target]),
+        "accounts": await _readable_accounts(bank, [leg.source for leg in legs if leg.source and not leg.target]),
     }
 
 
@@ -89,21 +95,21 @@ def _with_all_legs(payment: Payment) -> Payment:
     return attrs.evolve(payment, account="", legs=tuple(WHOLE_BANK.counted_legs(payment.transaction.legs)))
 
 
-async def _followers(bank: BankClient, payment: Payment) -> tuple[Sequence[Payment], bool]:
-    """Return the successful followers of a payment, and whether there are more than FOLLOWERS_MAX."""
+async def _follow_ups(bank: BankClient, payment: Payment) -> tuple[Sequence[Payment], bool]:
+    """Return the successful follow-ups of a payment, and whether there are more than FOLLOWERS_MAX."""
     row_ids = [row.tx_id for hold in payment.holds.values() for row in hold.rows if row.kind is not LegKind.EXPIRE]
     refunded = [row for row in charges_of(payment.legs, payment.holds) if row.reversed]
     for row in refunded[:FOLLOWERS_MAX]:
         row_ids += await _refund_ids(bank, row)
     seen = {leg.tx_id for leg in payment.transaction.legs}
-    followers: list[Payment] = []
+    follow_ups: list[Payment] = []
     for row_id in row_ids:
-        if row_id not in seen and (follower := await bank.get_payment(row_id)):
-            if len(followers) == FOLLOWERS_MAX:
-                return followers, True
-            followers.append(follower)
-            seen.update(leg.tx_id for leg in follower.transaction.legs)
-    return followers, len(refunded) > FOLLOWERS_MAX
+        if row_id not in seen and (follow_up := await bank.get_payment(row_id)):
+            if len(follow_ups) == FOLLOWERS_MAX:
+                return follow_ups, True
+            follow_ups.append(follow_up)
+            seen.update(leg.tx_id for leg in follow_up.transaction.legs)
+    return follow_ups, len(refunded) > FOLLOWERS_MAX
 
 
 async def _refund_ids(bank: BankClient, leg: Transfer) -> Sequence[str]:
@@ -112,18 +118,18 @@ async def _refund_ids(bank: BankClient, leg: Transfer) -> Sequence[str]:
     return () if found is None else found.reversals
 
 
-async def _refused_followers(bank: BankClient, payment: Payment, start: str) -> Found[Payment]:
-    """Find the refused followers. This takes a search, because the ledger links only those that took effect.
+async def _refused_follow_ups(bank: BankClient, payment: Payment, start: str) -> Found[Payment]:
+    """Find the refused follow-ups. This takes a search, because the ledger links only those that took effect.
 
     A refund or a capture has the accounts of its leg. So if all legs share an account, its rows are enough.
     """
     if not payment.legs:
-        return Found([], "", is_cut=False)
+        return Found([], "", timed_out=False)
     first = payment.legs[0]
     shared = [
         name for name in (first.source, first.target) if all(name in (leg.source, leg.target) for leg in payment.legs)
     ]
-    readable = await _accounts(bank, shared)
+    readable = await _readable_accounts(bank, shared)
     # Prefer an account with a floor. External accounts have none, and tend to have many more rows to search.
     account = min(readable, key=lambda name: readable[name].floor == NO_FLOOR, default=None)
     ids = {row.tx_id for row in (*payment.legs, *captures_of(payment.holds))}
@@ -137,44 +143,47 @@ async def _refused_followers(bank: BankClient, payment: Payment, start: str) -> 
 
 
 def _ids_to_refund(payment: Payment) -> list[str]:
-    """Return what `bankctl reverse` needs to refund the rest.
+    """Return the ids to pass to `bankctl reverse` to refund all that is left of the payment.
 
-    It refuses a whole transaction that includes a refund, or of which a tenant sees only some legs.
+    That is the transaction's id if possible, and otherwise the ids of its charges, last first. The command refuses a
+    whole transaction that includes a refund, or of which the caller may see only some legs.
     """
     legs = payment.transaction.legs
     left = [leg.tx_id for leg in reversed(legs) if is_charge(leg) and leg.reversed < leg.amount]
     return [payment.transaction.tx_id] if left and _is_reversible(payment.transaction) else left
 
 
-def _is_reversible(found: Transaction) -> bool:
-    return has_all_legs(found) and not any(leg.reverses for leg in found.legs)
+def _is_reversible(recorded: Transaction) -> bool:
+    return has_all_legs(recorded) and not any(leg.reverses for leg in recorded.legs)
 
 
-def _part_commands(found: Transaction, shown: Sequence[Transfer]) -> dict[str, str]:
-    """Return a command for each payee of these legs whose part can be refunded alone, as that of a cart's seller."""
-    if not _is_reversible(found):
+def _part_commands(recorded: Transaction, shown: Sequence[Transfer]) -> dict[str, str]:
+    """Return a refund preview command for each payee whose part can be refunded alone, such as one seller's."""
+    if not _is_reversible(recorded):
         return {}
     commands = {}
     for payee in dict.fromkeys(leg.target for leg in shown if is_charge(leg) and leg.reversed < leg.amount):
         with suppress(InvalidArgument):
-            if select(found, Refund(account=payee)).party != WHOLE_BANK:
-                separator = "=" if payee.startswith("-") else " "
+            if select(recorded, Refund(account=payee)).party != WHOLE_BANK:
+                separator = "=" if payee.startswith("-") else " "  # Otherwise the id would be taken for a flag.
                 commands[payee] = shell_command(
-                    f"bankctl reverse --dry-run --account{separator}{shell_word(payee)}", found.tx_id
+                    f"bankctl reverse --dry-run --account{separator}{shell_word(payee)}", recorded.tx_id
                 )
     return commands
 
 
-async def _background(bank: BankClient, row: Transfer) -> Background:
+async def _refusal_details(bank: BankClient, row: Transfer) -> Background:
     """Read the hold or the accounts that are needed to explain why this row was refused."""
     if row.reason is Reason.HOLD_NOT_OPEN:
         hold = await bank.get_hold(row.hold)
         return Background(hold=hold, has_no_hold=hold is None)
-    accounts = await _accounts(bank, filter(None, (row.source, row.target)) if row.reason in BY_SETTINGS else ())
+    accounts = await _readable_accounts(
+        bank, filter(None, (row.source, row.target)) if row.reason in BY_SETTINGS else ()
+    )
     return Background.of_accounts(row, accounts.values())
 
 
-async def _accounts(bank: BankClient, names: Iterable[str]) -> dict[str, Account]:
+async def _readable_accounts(bank: BankClient, names: Iterable[str]) -> dict[str, Account]:
     """Return those of these accounts that exist, and that the caller may see."""
     found = {}
     for name in dict.fromkeys(names):

@@ -181,7 +181,7 @@ def test_a_payment_that_arrives_while_the_page_is_read_is_in_neither_its_total_n
 def test_whole_parts_of_an_id_come_first(web, monkeypatch, text, first, is_large):
     if is_large:  # The scan ends after a few accounts, and only the jumps find the others.
         monkeypatch.setattr(finding, "SEARCH_S", 0)
-        monkeypatch.setattr(finding, "SIFTED", 3)
+        monkeypatch.setattr(finding, "SCAN_BATCH_ROWS", 3)
         monkeypatch.setattr(finding, "ROWS", 100)
     page = web.get("/search", params={"q": text})
     assert re.findall(r"(\S+) Open", text_of(page))[: len(first)] == first
@@ -249,7 +249,10 @@ def test_the_page_of_a_customer_says_how_much_ends_next_and_when(web, bank, monk
     assert "Ends next 700 JPY on 1 Feb 2103, 00:00:00 UTC" in page
     assert "nds next" not in read(web, "/prefix", id="credit:4:")
 
-    for limit, value, why in ("SIFTED", 1, "there are too many"), ("ENDS_S", 0, "the bank took too long"):
+    for limit, value, why in (
+        ("SCAN_BATCH_ROWS", 1, "there are too many"),
+        ("EXPIRY_TIMEOUT_S", 0, "the bank took too long"),
+    ):
         with monkeypatch.context() as patch:
             patch.setattr(prefix, limit, value)
             page = read(web, "/prefix", id="gift:eve:")

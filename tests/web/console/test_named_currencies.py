@@ -97,7 +97,7 @@ def test_a_name_finds_the_accounts_of_a_customer(web, text):
 
 def test_a_name_is_found_where_the_scan_runs_out_of_time(web, monkeypatch):
     monkeypatch.setattr(finding, "SEARCH_S", 0)
-    monkeypatch.setattr(finding, "SIFTED", 1)
+    monkeypatch.setattr(finding, "SCAN_BATCH_ROWS", 1)
     assert "wallet:ann:promo" in read(web, "/search", q="ann")
 
 
