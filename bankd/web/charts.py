@@ -9,8 +9,8 @@ from datetime import date
 from typing import Final
 
 from bankd.books import Chart
-from bankd.books.reading import read_balance_sheet
 from bankd.client import BankClient
+from bankd.client.toolkit.reads import read_turnover
 
 _FAR_FUTURE: Final = date(2200, 1, 1)  # Every account is opened before this day.
 
@@ -24,7 +24,10 @@ async def visible_chart(bank: BankClient, chart: Chart, *, timeout_s: float | No
     is_tenant = not (await bank.cluster.node_status()).digest
     if not is_tenant:
         return chart
-    # The node reports only the classes in which this caller can read an account.
-    latest = await read_balance_sheet(bank, chart, None, until=_FAR_FUTURE, by="time", timeout_s=timeout_s)
-    visible_classes = {line.name for line in latest.turnover.groups}
+    # The node reports only the classes in which this caller can read an account. The period is empty, so it adds up
+    # no rows.
+    latest = await read_turnover(
+        bank, groups=chart.groups, since=_FAR_FUTURE, until=_FAR_FUTURE, by="time", timeout_s=timeout_s
+    )
+    visible_classes = {line.name for line in latest.groups}
     return Chart({name: patterns for name, patterns in chart.classes.items() if name in visible_classes})

@@ -7,12 +7,13 @@ import trio
 from starlette.requests import ClientDisconnect
 from trio.testing import wait_all_tasks_blocked
 
+from bankd import legs
 from bankd.books import Chart
 from bankd.client import BankClient
 from bankd.errors import Overloaded
 from bankd.web.charts import visible_chart
 from bankd.web.places import Places, while_connected
-from tests.web.conftest import TOKENS
+from tests.web.conftest import TOKENS, secured_node
 
 
 async def test_each_caller_leaves_places_for_the_next_one():
@@ -55,3 +56,19 @@ async def test_a_tenant_sees_only_the_classes_of_its_accounts(secured_url):
     for caller, classes in (("reader", list(chart.classes)), ("acme", ["Assets:Acme"])):
         async with BankClient.from_url(secured_url, token=TOKENS[caller]) as bank:
             assert list((await visible_chart(bank, chart)).classes) == classes
+
+
+@pytest.mark.slow
+def test_a_tenant_with_two_named_currencies_sees_the_classes_of_both(tmp_path):
+    chart = Chart({"Assets:Dollars": ["acme:USD"], "Assets:Francs": ["acme:CHF"], "Assets:Globex": ["globex:*"]})
+
+    async def classes_of_tenant(url):
+        async with BankClient.from_url(url, token=TOKENS["admin"]) as bank:
+            for code in ("USD", "CHF"):
+                await bank.add_currency(code, exponent=2)
+                await bank.submit([legs.open(f"acme:{code}", currency=code)])
+        async with BankClient.from_url(url, token=TOKENS["acme"]) as bank:
+            return list((await visible_chart(bank, chart)).classes)
+
+    with secured_node(tmp_path) as url:
+        assert trio.run(classes_of_tenant, url) == ["Assets:Dollars", "Assets:Francs"]
