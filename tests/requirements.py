@@ -20,8 +20,13 @@ import pytest
 
 from tests.markers import HEAVY, LONG, QUICK, long_marks
 
-# What tests import of the packages that `make setup` installs, and `make test` does not.
-SETUP_ONLY = {"alembic", "asyncpg", "duckdb", "httpx", "jedi", "pandas", "polars", "psycopg2", "pyarrow", "selenium"}
+# The packages that `make setup` installs, and `make test` does not. `make test-newest` has only the first set.
+LARGE_PACKAGES = {
+    "alembic", "duckdb", "gevent", "gunicorn", "httpx", "jedi", "mypy", "openapi_python_client", "pandas", "polars",
+    "pyarrow", "schemathesis", "selenium", "uv",
+}  # fmt: skip
+POSTGRES_DRIVERS = {"asyncpg", "psycopg2"}
+SETUP_ONLY = LARGE_PACKAGES | POSTGRES_DRIVERS
 # The programs that a test finds on the PATH if it is quick or only `slow`. Add only what every Linux has, besides make.
 BASIC_PROGRAMS = ("bash", "cat", "cp", "env", "make", "mkdir", "mv", "nproc", "rm", "sed", "sh", "sleep", "touch")
 COMPILERS = {"cargo", "cc", "gcc", "go", "javac"}  # Only the full run installs them.
@@ -53,7 +58,7 @@ def check_marks(needed):
 
 
 def _check_marks_of(test, needed):
-    allowing, advice = (LONG, "slow") if needed in SETUP_ONLY else (HEAVY, "tools")
+    allowing, advice = (LONG, "slow") if needed in LARGE_PACKAGES else (HEAVY, "tools")
     if long_marks(test).isdisjoint(allowing):
         pytest.fail(f"{test.name} needs {needed}: mark it `{advice}`", pytrace=False)
     if needed in COMPILERS and not test.get_closest_marker("nightly"):
@@ -107,10 +112,12 @@ def pytest_configure(config):
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item):
-    """Hide other programs from a test that may not need them. It or its scripts might start one without `needs`."""
+    """Hide programs and drivers from a test that may not need them. It might use one without calling `needs`."""
     with pytest.MonkeyPatch.context() as patch:
         if _BASIC_PATH in item.config.stash and long_marks(item).isdisjoint(HEAVY):
             patch.setenv("PATH", item.config.stash[_BASIC_PATH])
+            for driver in POSTGRES_DRIVERS:
+                patch.setitem(sys.modules, driver, None)
             item.add_report_section("setup", "PATH", "Without the mark `tools`, a test finds only BASIC_PROGRAMS.")
         return (yield)
 

@@ -11,7 +11,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from tests import ROOT
-from tests.requirements import needs, needs_postgres, needs_root
+from tests.requirements import LARGE_PACKAGES, POSTGRES_DRIVERS, needs, needs_postgres, needs_root
 
 SUITE = """
 import pytest
@@ -57,6 +57,9 @@ def test_program(kind): subprocess.check_call(["git", "--version"])
 
 @each_kind
 def test_script(kind): subprocess.check_call("git --version", shell=True)
+
+@each_kind
+def test_driver(kind): import asyncpg
 
 @each_kind
 def test_basic_program(kind): subprocess.check_call(["sh", "-c", "cat /dev/null"])
@@ -128,14 +131,23 @@ def test_only_the_tests_whose_marks_allow_their_needs_pass(tmp_path, run):
     )
     printed = run(".")
     failed = set(re.findall(r"^(?:FAILED|ERROR) \S+::test_(\S+)", printed, re.MULTILINE))
-    ways = ("fixture", "fixture_by_name", "program", "script")
+    ways = ("fixture", "fixture_by_name", "program", "script", "driver")
     assert failed == {"compiler[gate]", *(f"{way}[{kind}]" for way in ways for kind in ("quick", "slow"))}
+    assert "test_driver[slow] needs asyncpg: mark it `tools`" in printed
 
 
 @pytest.mark.tools
 def test_quick_run_cannot_import_a_large_package_that_is_installed(tmp_path, run):
     (tmp_path / "test_file.py").write_text("def test_quick(): import jedi.api")
     assert "test_quick needs jedi: mark it `slow`" in run()
+
+
+@pytest.mark.parametrize(("group", "hidden"), [("test", LARGE_PACKAGES), ("dev", POSTGRES_DRIVERS)])
+def test_each_package_that_make_test_lacks_is_hidden(group, hidden):
+    lines = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"][group]
+    names = {Requirement(line).name for line in lines if isinstance(line, str)}
+    names -= {"coverage", "types-protobuf"}  # The first also measures quick runs, and the second has no module.
+    assert {name.removesuffix("-binary").replace("-", "_") for name in names} == hidden
 
 
 @pytest.mark.slow
