@@ -265,7 +265,7 @@ def test_run_compares_nothing_while_another_process_starts_the_tables_again(app,
     app.query("DELETE FROM bankd_balances")
     waits = []
     with overtaken(app, mirror_module, "_whole_entries", lambda: app.query(reset)):
-        mirror.run(stop=SimpleNamespace(is_set=waits.__len__, wait=waits.append))
+        mirror.run(stop=SimpleNamespace(is_set=lambda: bool(waits), wait=waits.append))
     assert (waits, caplog.records) == ([0.2], [])
 
 

@@ -13,11 +13,12 @@ pytestmark = once
 
 def run_once(app):
     waits = []
-    app.outbox.run(stop=SimpleNamespace(is_set=waits.__len__, wait=waits.append))
+    app.outbox.run(stop=SimpleNamespace(is_set=lambda: bool(waits), wait=waits.append))
     return waits
 
 
 def test_one_step_sends_more_than_a_batch_and_checks_more_than_a_page(app, ledger, monkeypatch):
+    assert "LIMIT 1000" in entries._PENDING
     monkeypatch.setattr(entries, "_PENDING", entries._PENDING.replace("LIMIT 1000", "LIMIT 2"))
     monkeypatch.setattr(checking, "BATCH_ROWS", 2)
     for tx_id in "abc":

@@ -245,7 +245,8 @@ def test_chunk_beyond_its_snapshot_or_of_a_later_term_is_ignored_and_reported(te
     raft = node(term=1)
     raft.step(SnapshotRequest(N1, N2, 1, SnapshotRef(9, term, 10, b"a"), offset, b"xy"))
     ready = raft.ready()
-    assert bool(ready.chunks_received) == is_valid != (MessageIgnored(N2, "snapshot_malformed") in ready.events)
+    assert bool(ready.chunks_received) == is_valid
+    assert (MessageIgnored(N2, "snapshot_malformed") in ready.events) == (not is_valid)
 
 
 def follower_after_a_snapshot():

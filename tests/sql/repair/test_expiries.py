@@ -1,5 +1,6 @@
 """What becomes of holds in a repair. Each table has a hold for each row, and one repair deals with them all."""
 
+from contextlib import nullcontext
 from datetime import timedelta
 from unittest.mock import patch
 
@@ -7,7 +8,7 @@ import attrs
 import pytest
 
 from bankd import Prefix, errors, legs
-from bankd.client.rules.repair_ids import lost_end_id
+from bankd.client import TransactionRequest
 from bankd.errors import Code, Refusal
 from bankd.sql import calls
 from bankd.sql.core.bank import Bank
@@ -53,18 +54,22 @@ def test_expired_hold_takes_a_late_charge_unless_a_lost_payment_had_ended_it(app
         (on_hold(legs.extend, 1), on_hold(legs.capture, 8, final=False), False),
         (on_hold(legs.extend, expires_in=1.5 * DAY), on_hold(legs.release, 8), True),
     ]
-    ledger.submit(holds := [hold()] * len(table), tx_id="h")
+    reservations = [TransactionRequest([hold()], f"h{number}") for number in range(1, len(table) + 1)]
+    ledger.submit_many(reservations)
     ledger.create_account("new")
-    app.pay("first", [row[0](f"h#{number}") for number, row in enumerate(table, 1)])
+    app.pay("first", [row[0](f"h{number}") for number, row in enumerate(table, 1)])
     app.pay("gift", move("ann", "new", 1))
-    app.pay("second", [row[1](f"h#{number}") for number, row in enumerate(table, 1)])
-    bank = restore(2, holds)
+    app.pay("second", [row[1](f"h{number}") for number, row in enumerate(table, 1)])
+    bank = restore()
+    bank.submit_many(reservations)
+    bank.clock.advance(2 * DAY)
     assert lines(app.outbox.repair()) == ["resend first", "ask gift", "wait second"]
     bank.create_account("new")
     assert [step.detail for step in app.outbox.repair().steps] == ["", "its hold has expired"]
     assert balances_of(bank) == balances_of(ledger)
     for number, (_, _, is_ended) in enumerate(table, 1):
-        assert (bank.get_transaction(lost_end_id(f"h#{number}")) is not None) == is_ended, number
+        with pytest.raises(errors.HoldNotOpen) if is_ended else nullcontext():
+            bank.settle(f"h{number}", 1, beyond_hold=True)
 
 
 def test_release_follows_after_a_crash_unless_the_bank_lacks_the_hold(app, ledger, restore):

@@ -89,7 +89,8 @@ def test_a_list_has_exactly_the_rows_that_meet_both_of_two_conditions(kinds, nam
     ledger = ledger_with(kinds)
     rows = listed(ledger, kinds=tuple(LegKind))
     for other in [TENANT, *[{key: value} for key, value in CONDITIONS.items()]]:
-        query = ListTransfers(limit=7, newest_first=name < min(other), **{name: CONDITIONS[name]} | other)
+        newest_first = name < min(other)  # Two conditions meet twice, and so get both directions.
+        query = ListTransfers(limit=7, newest_first=newest_first, **{name: CONDITIONS[name]} | other)
         found = [row for page in whole_pages(ledger, query) for row in page.records]
         assert found == [row for row in rows if is_wanted(query, row)][:: -1 if query.newest_first else 1], query
 

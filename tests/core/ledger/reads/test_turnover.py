@@ -34,8 +34,7 @@ def november(day):
     return Boundary(moment(f"2026-11-{day:02}T00:00"), f"2026-11-{day:02}")
 
 
-@cache
-def books(is_spilled):
+def new_books(is_spilled):
     """Return a ledger with new accounts and payments at each of eight midnights. Some sums pass 64 bits."""
     random, names = Random(1), ["ext"]
     bank = TimedBank(SpilledLedger(files=StoredFiles(file_rows=32)), november(1).time_ns)
@@ -54,6 +53,9 @@ def books(is_spilled):
         bank.ledger.spill()
         bank.ledger.forget()
     return bank.ledger
+
+
+books = cache(new_books)
 
 
 def figures_by_account(query):
@@ -128,7 +130,7 @@ def test_accounts_groups_and_totals_have_the_sums_of_their_payments(is_spilled, 
 
 
 def test_more_reports_than_are_kept_are_all_answered_when_their_steps_alternate():
-    ledger, queries = books(False), [GetTurnover(since=november(day)) for day in range(4, 8)]
+    ledger, queries = new_books(False), [GetTurnover(since=november(day)) for day in range(4, 8)]
     for _, query in product(range(40), queries):
         ledger.prepare(query)
     assert all(map(ledger.prepare, queries))
