@@ -20,14 +20,12 @@ def contents_of(timelines: Sequence[Timeline], damages: Sequence[str]) -> Conten
     warnings = [*damages, *(damage for timeline in timelines for damage in timeline.damages)]
     if forked := forks(timelines):
         warnings.append(f"the archive has several histories, so a restore needs --timeline ({KEEP})")
-    if not any(candidate.has_had_base for candidate in timelines):
+    if not any(timeline.has_had_base for timeline in timelines):
         warnings.append("the archive has no base yet, so nothing can be restored")
     # Hide timelines with neither a base nor a log, such as pruned ones, unless they are part of a fork.
-    shown = [
-        candidate for candidate in timelines if candidate.has_had_base or candidate.last_object or candidate in forked
-    ]
+    shown = [timeline for timeline in timelines if timeline.has_had_base or timeline.last_object or timeline in forked]
     newest = newest_of(timelines)
-    return Contents(tuple(_info(candidate, _state(candidate, newest, forked)) for candidate in shown), tuple(warnings))
+    return Contents(tuple(_info(timeline, _state(timeline, newest, forked)) for timeline in shown), tuple(warnings))
 
 
 def _state(timeline: Timeline, newest: Timeline | None, forked: Sequence[Timeline]) -> str:

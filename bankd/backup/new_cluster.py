@@ -115,7 +115,7 @@ def restore(
     state = read_state(backup)
     frozen = state.ledger.freeze()
     with closing(BackupHistory(backup)) as history:
-        other_rows = history.check(frozen, watch)  # counts the rows that are no payments, such as holds
+        other_rows = history.check(frozen, watch)  # counts the rows that are not payments, such as holds
     accounts = state.ledger.account_count
     transfers = state.ledger.transfer_count - other_rows.total()
     identity = _identity(config, backup.ref.content_id, new_u64() or 1)  # 0 stands for "not known"

@@ -1,12 +1,13 @@
 """Implement `import_history`, which replays another ledger's history into a new bank with the original timestamps.
 
-Each write advances the bank's time by a nanosecond. So many writes with the timestamp 23:59:59.999999 could overrun
-midnight, and be booked on the wrong day. The time zone is unknown, so every quarter of an hour counts as a possible
-midnight: `_with_headroom` leaves room before it, and `_refuse_overrun` fails the import if writes still cross it.
-
 The node runs on a manual clock that the importing program sets, so ordinary calls are recorded at their original times,
 with all rules and in the ordinary formats. Nothing is synced until the end, and only then does the folder become a bank
 (storage/imported_data_dir.py).
+
+Each write advances the bank's time by a nanosecond. If many writes have the timestamp 23:59:59.999999, they could
+overrun midnight, and be booked on the wrong day. The time zone is unknown, so every quarter of an hour counts as a
+possible midnight: `_with_headroom` leaves room before it, and `_refuse_overrun` fails the import if writes still cross
+it.
 """
 
 import os

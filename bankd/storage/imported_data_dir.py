@@ -8,9 +8,10 @@ For speed, the bank is built without fsync in a draft subdirectory. It moves int
     4. move them up, META last
     5. remove the draft
 
-META is the file with the node's identity, which marks a data directory as complete. Invariant: until META has moved,
-the directory has the draft and no META. No node starts on such a directory, not even as a new bank. So a failed import
-never takes payments, and the next import knows that it may delete what it finds.
+META is the file with the node's identity, which marks a data directory as complete.
+
+Invariant: until META has moved, the directory has the draft and no META. No node starts on such a directory, not even
+as a new bank. So a failed import never takes payments, and the next import knows that it may delete what it finds.
 """
 
 import os

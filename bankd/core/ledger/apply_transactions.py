@@ -187,7 +187,7 @@ class _Applier:
     # Deciding
 
     def _decide_all(self) -> dict[int, _Moment]:
-        """Decide the new transactions. Return the `_Moment` of each retry and refusal, by its position."""
+        """Decide the new transactions. Return the `_Moment` of each retry and refusal, by its index in `_sent`."""
         fast_path = FastPath(self._recorder, self._rows)
         moments = {}
         position = 0  # counts all transactions, retries included

@@ -24,9 +24,8 @@ from bankd.core.ledger.state.transfers import Transfers
 from bankd.core.ledger.state.usages import describe
 from bankd.types import AccountId, LegKind, LogIndex, TimeNs
 
-_COLUMN_ORDER: Final = {
-    name: position for position, name in enumerate(STORED)
-}  # The digest has the columns in this order.
+# The digest has the columns in this order.
+_COLUMN_ORDER: Final = {name: position for position, name in enumerate(STORED)}
 
 
 @attrs.define(eq=False)  # not frozen, which would triple the cost: each log entry makes one

@@ -17,7 +17,7 @@ Adding a block of ROWS_MAX takes about 1 ms, or 10 ms when a dict grows.
 
 Invariant: the kinds of rows come in the order of `state.blocks`, and never more rows than the head announces.
 
-See docs/reference/rules.md for K7, and docs/reference/guarantees.md for S3 and M1, and tests/FAULTS.md for C04.
+See docs/reference/rules.md for K7, docs/reference/guarantees.md for S3 and M1, and tests/FAULTS.md for C04.
 """
 
 from array import array

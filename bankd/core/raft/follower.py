@@ -13,10 +13,10 @@ them.
 `state.refill` is set while this node recovers entries that its disk has lost. It counts in no quorum until its log
 reaches the *barrier*, an index that the leader sends in a heartbeat (refill.py).
 
-A follower without *room*, that is disk space or memory, (`State.takes_commands`) answers heartbeats, and ignores
-appends with commands and snapshots, as it does while its disk is stalled. So it confirms reads, and counts for no
-write. There are two exceptions. Without them, a cluster in which most nodes lack room could neither serve reads nor add
-a node:
+A follower lacks *room* if it is short of disk space or memory (`State.takes_commands`). It then answers heartbeats, and
+ignores appends with commands and snapshots, as it does while its disk is stalled. So it confirms reads, and counts for
+no write. There are two exceptions. Without them, a cluster in which most nodes lack room could neither serve reads nor
+add a node:
 
 - A new leader serves no read before its first entry is committed, and may need this node for that. So the follower
   takes everything until it has an entry of the leader's term, while it has room for that much (`State.catches_up`).

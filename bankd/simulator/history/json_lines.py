@@ -1,7 +1,7 @@
 """A history as JSON lines: one record a line, in any order; blank lines are skipped.
 
-A history has one record for each call that a client made. `bankd check-history` reads this format, and `bankd sim
---history` writes it.
+A history has one record for each call that a client made. `bankd check-history` reads this format, and
+`bankd sim --history` writes it.
 
 The keys of an object are the fields of its class (`records.py`). Optional ones are left out if they have their default.
 A line that is not exactly a record is refused with file and line, and so is a file without records.

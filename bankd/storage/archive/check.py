@@ -54,7 +54,7 @@ class Findings:
 def check_archive(catalog: Catalog) -> Findings:
     """Check both ends of each timeline, and that all objects for the latest state exist. Raises as `Store` does."""
     timelines, damages = run_requests(catalog.survey())
-    findings = Findings([other for other in timelines if other.has_had_base], damages)
+    findings = Findings([timeline for timeline in timelines if timeline.has_had_base], damages)
     if forked := forks(timelines):
         findings.faults.append(str(fork_error(forked)))
     for timeline in timelines:
@@ -67,11 +67,11 @@ def check_archive(catalog: Catalog) -> Findings:
         return findings
     _check_newest(catalog, newest, findings)
     # Skip timelines without a log, or a dropped timeline would cause the same warning at every check.
-    findings.warnings += passed_over([other for other in timelines if other.last_object], newest)
+    findings.warnings += passed_over([timeline for timeline in timelines if timeline.last_object], newest)
     findings.warnings += [
-        f"timeline {other.number} was replaced, but its bank has run since then (stop it: see bankctl backup list)"
-        for other in findings.timelines
-        if other.is_replaced and other.end.seen_ns > other.marks.choice.time_ns
+        f"timeline {timeline.number} was replaced, but its bank has run since then (stop it: see bankctl backup list)"
+        for timeline in findings.timelines
+        if timeline.is_replaced and timeline.end.seen_ns > timeline.marks.choice.time_ns
     ]
     return findings
 

@@ -54,9 +54,11 @@ def plan_prune(catalog: Catalog, timelines: Sequence[Timeline], keep_ns: int, no
     # Keep the timeline that covers the cutoff, even if it ended earlier: a time between two timelines is restored from
     # the end of the first.
     started_by_cutoff = [
-        other for other in timelines if other.start and other.start.time_ns <= cutoff_ns and not other.is_replaced
+        timeline
+        for timeline in timelines
+        if timeline.start and timeline.start.time_ns <= cutoff_ns and not timeline.is_replaced
     ]
-    at_cutoff = max(started_by_cutoff, key=lambda other: other.end.time_ns, default=None)
+    at_cutoff = max(started_by_cutoff, key=lambda timeline: timeline.end.time_ns, default=None)
     deletions = []
     for timeline in timelines:
         if timeline in forked:

@@ -91,7 +91,10 @@ def _layout(data: bytes) -> Layout:
 
 
 def _row(data: bytes, layout: Layout, row: int, position: int) -> SpilledTransfer | None:
-    """Decode the row at `position` of the block, or return None if it was refused. `row` counts through the bank."""
+    """Decode the row at `position` of the block, or return None if it was refused.
+
+    `row` is the number of the same row in the bank's whole history.
+    """
     indexes, times, ids, sources, targets, amounts, reasons, fixed, numbered = layout
     if _number(data, reasons, position)[0] != _OK_NUMBER:
         return None

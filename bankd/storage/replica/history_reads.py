@@ -107,7 +107,7 @@ class HistoryFiles:
     blocks_read: float = 0  # the work done so far, in units of one block read
     _block: HistoryBlock | None = None  # the last one that was read
     _readers: dict[int, HistoryReader] = attrs.field(init=False, factory=dict)
-    # The last row passed to `alone`; at first, near to no row.
+    # The last row passed to `alone`. The default is so low that the first row does not count as near.
     _last_row: int = attrs.field(init=False, default=-NEAR_ROWS)
     _file_rows: int = attrs.field(init=False, default=0)  # caches `file_rows`; 0 until it is known
 
@@ -449,8 +449,8 @@ def _bounds(files: HistoryFiles, wanted: PageWanted) -> tuple[int, int]:
     begin = wanted.begin
     end = wanted.end
     if wanted.after is not None:
-        # Resume the change feed inside a log entry. The position also counts the entry's account openings, which are no
-        # rows.
+        # Resume the change feed inside a log entry. The position also counts the entry's account openings, which are
+        # not rows.
         index = wanted.after.index
         skipped = max(wanted.after.place - wanted.openings, 0)
         begin = min(files.first_row_behind(index - 1) + skipped, files.first_row_behind(index))

@@ -77,8 +77,8 @@ def keeping_pace(work: Work[T], slices_due: Callable[[], int]) -> Work[T]:
             return result
         error = None
         if step is None:
-            done = done + 1
-            in_a_row = in_a_row + 1
+            done += 1
+            in_a_row += 1
             if done < slices_due() and in_a_row < SLICES_IN_A_ROW_MAX:
                 continue
         in_a_row = 0

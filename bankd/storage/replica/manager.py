@@ -76,7 +76,7 @@ from bankd.wire.snapshots.rows import encode_block
 # The snapshot bytes in one message; a follower writes and syncs them in some milliseconds.
 SENT_BYTES: Final = 512 << 10
 SPILLED_ROWS_PER_MEMORY_ROW: Final = 80  # This many spilled rows take as much memory as one row in memory.
-# A snapshot in progress must do one slice for every this many new rows. With a history file it has some 1,400 slices,
+# A snapshot in progress must do one slice per ROWS_PER_SLICE new rows. With a history file it has some 1,400 slices,
 # so it is done before new rows fill a sixth of the next file.
 ROWS_PER_SLICE: Final = 32
 CHUNKS_WAITING_MAX: Final = 16  # one for each follower, and one from the leader; the rest are repeated requests
@@ -328,7 +328,7 @@ class SnapshotManager:
     ) -> Work[bytes]:
         """Read from history file `number`, after verifying the whole file once.
 
-        `offset` counts through the snapshot's own file and then all of `files`.
+        `offset` is a position in the stream that consists of the snapshot's own file and then all of `files`.
         """
         file = files[number]
         known = self.history.unusable.get(file_name(file))

@@ -9,7 +9,7 @@ A reader can still read its file after the store has deleted it.
 
 Since format 6 a snapshot lists *history files*, which hold its oldest transfers. The snapshot's own bytes followed by
 those files are called its *stream*. A backup file holds the whole stream. In a data directory or a folder of backups,
-each is a separate file. `open_history` handles both cases.
+the snapshot and each history file are separate files. `open_history` handles both cases.
 """
 
 from bisect import bisect_right

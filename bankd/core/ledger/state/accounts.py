@@ -54,7 +54,9 @@ from bankd.types import BALANCE_MAX, BALANCE_MIN, NO_END, OPENING_ACCOUNT, Accou
 
 OPENING_NUMBER: Final = 0
 LARGE_BATCH_ROWS: Final = 128  # numpy needs some time for each call, so a loop is faster for fewer rows
-IDS_READ_MAX: Final = 5_000  # `find_page` returns a partial page if it has to skip an account after this many ids.
+# `find_page` skips the accounts that fail a condition or are too new. Once it has read this many ids, the next skipped
+# account ends this part of the page, so that the search does not block the node.
+IDS_READ_MAX: Final = 5_000
 FEW_ACCOUNTS: Final = 2_000  # This many accounts can be found, sorted and added up in one step.
 CHUNKS_READ_MAX: Final = 256  # the most chunks of the label index that such a step scans: about 5 ms
 

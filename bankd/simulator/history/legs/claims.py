@@ -143,7 +143,7 @@ class Claims:
 
     def _claim(self, call: HistoryCall, new: Sequence[tuple[int, int, HistoryCall]]) -> None:
         """Add a call's new claims. The rows of a batch stay together, unless another call may have decided some."""
-        senders = [self._senders[key] for _, _, single in new for key in _keys(single)]
+        senders = [self._senders[key] for _, _, row_call in new for key in _keys(row_call)]
         if (
             len(new) > 1
             and len({index for _, index, _ in new}) == 1
@@ -152,8 +152,8 @@ class Claims:
             claims = [(new[0][1], rows_of(call, [row for row, _, _ in new]), senders[0][0].call)]
         else:
             claims = [
-                (index, single, _first_with(single, id_senders))
-                for (_, index, single), id_senders in zip(new, senders, strict=True)
+                (index, row_call, _first_with(row_call, id_senders))
+                for (_, index, row_call), id_senders in zip(new, senders, strict=True)
             ]
         for index, claim, origin in claims:
             self._claims.add(claim)
