@@ -183,7 +183,7 @@ def _values(transfer: ledger_pb2.Transfer | bank_pb2.GetTransferStatusResponse) 
         return NO_VALUES
     if values.get("kind") == "currency":
         values.setdefault("exponent", DEFAULT_CURRENCY.exponent)
-    else:  # In other rows, the exponent only formats the amounts. It is no value that the client had sent.
+    else:  # In other rows, the exponent only formats the amounts. The client did not send it.
         values.pop("exponent", None)
     if "hold" in values or "named_hold" in values:
         values.setdefault("kind", LegKind.CAPTURE.value)  # the answer about a transfer's status has no kind

@@ -210,9 +210,8 @@ def leg_batches(valid: commands.SubmitTransfers, requests: Sequence[object], fir
         transaction = TransactionRequest([make_leg.transfer(source, target, amount, **values)], tx_id)
         if isinstance(request, TransferRequest):
             transaction = attrs.evolve(transaction, value_date=request.value_date, labels=request.labels)
-        rows.append(
-            _numbered_row(first_row + row, transaction, make_id=str)
-        )  # The id is set, so `make_id` is never called.
+        # The id is set, so `make_id` is never called.
+        rows.append(_numbered_row(first_row + row, transaction, make_id=str))
     return [LegBatch(sent) for sent in gather(rows, LEGS_MAX)]
 
 

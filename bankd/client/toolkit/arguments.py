@@ -124,8 +124,8 @@ def moment(name: str, value: object) -> int:
         assert isinstance(value, datetime)
         ns = (value.replace(tzinfo=None) - datetime(1970, 1, 1) - offset) // timedelta(microseconds=1) * 1000
         ns += value.nanosecond if isinstance(value, Moment) else 0  # `Moment` is a datetime with nanoseconds.
-        # A node refuses most times in 1970, because they look like seconds or milliseconds passed by mistake. 1 is
-        # accepted, and selects the same records.
+        # A node refuses most times in 1970, because they look like seconds or milliseconds passed by mistake. So
+        # send 1 ns instead, which is accepted and selects the same records.
         ns = min(max(ns, 0), _NS_MAX) if validate_time(name, ns) is None else 1
     if not 0 <= ns <= _NS_MAX:
         raise ValueError(f"{name} must be a time from 1970 on, not {value}")

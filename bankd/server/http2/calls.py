@@ -430,12 +430,11 @@ class Call(Stream):
         self._count_memory(size)
         service = self._service
         if self._untrusted_authorization is None:
-            host_bytes, free_bytes = self.host.open_bytes, service.open_bytes_max - service.open_bytes
+            host_bytes = self.host.open_bytes
+            free_bytes = service.open_bytes_max - service.open_bytes
         else:
-            host_bytes, free_bytes = (
-                self.host.untrusted_bytes,
-                service.open_bytes_max // UNTRUSTED_PART - service.untrusted_bytes,
-            )
+            host_bytes = self.host.untrusted_bytes
+            free_bytes = service.open_bytes_max // UNTRUSTED_PART - service.untrusted_bytes
         if host_bytes <= HOST_SHARE * free_bytes:
             return True
         self.fail(service.no_room)

@@ -119,7 +119,7 @@ async def test_dashboard_continues_when_the_clock_is_set_back(world):
     node = world.node("n1")
     node.timeline._wall_ns = wall_ns = lambda: int((began_s + ahead_s + trio.current_time()) * 1e9)
     dashboard = Dashboard(Health(world.hosts["n1"].config, node), wall_ns)
-    async with trio.open_nursery() as nursery, aclosing(dashboard.follow()) as told:
+    async with trio.open_nursery() as nursery, aclosing(dashboard.stream_events()) as told:
         nursery.start_soon(dashboard.run)
         before = json.loads((await anext(told)).removeprefix(b"data: "))
         ahead_s = 0
