@@ -34,7 +34,8 @@ T = TypeVar("T")
 
 EXPLAIN_AFTER_S: Final = 1.0  # when to tell the user why a call is slow; a normal election can take this long
 TOKEN_CHARS_MAX: Final = 1000
-TOKEN_START: Final = "bank_"  # what bankd token add prints
+TOKEN_LINE_CHARS_MAX: Final = TOKEN_CHARS_MAX + len("\r\n")
+TOKEN_START: Final = "bank_"  # how every token from `bankd token add` begins
 # After these errors, a note names the saved context, because its addresses or token may be wrong.
 EXITS_THAT_NAME_CONTEXT: Final = frozenset({Exit.UNAVAILABLE, Exit.NOT_ALLOWED})
 ASK_S_MAX: Final = 1.0  # the timeout of the Explainer's status request to each node
@@ -52,8 +53,8 @@ FIRST_WRITES: Final = frozenset(
 def may_create_bank(invocation: Invocation) -> bool:
     """Return whether this command may make a new bank in the folder of --data.
 
-    The folder is also empty if its volume is not mounted. A backup or an audit of a new bank would then report success.
-    A payment would be refused, and would leave a bank behind for the next backup.
+    Most commands may not, because an empty folder can be a volume that is not mounted. A backup or an audit would then
+    succeed on a new, empty bank. A payment would be refused, but would leave that bank for the next backup to copy.
     """
     return invocation.command.typed in FIRST_WRITES and not invocation.values.get("dry_run")
 
@@ -61,7 +62,8 @@ def may_create_bank(invocation: Invocation) -> bool:
 class CommandContext:
     """The options, printer and client of one command. The client is created on first use, and closed on exit.
 
-    A command that writes keeps `reached` up to date. If anything cuts the command short, the error includes it.
+    A command that writes records its progress in `reached`, for example that a transfer was sent. If anything cuts the
+    command short, the error reports that progress.
 
     `may_create` allows a new bank in an empty --data folder. `needs_leader` is false for a stale read, so that a slow
     call is not blamed on a missing leader.
@@ -127,12 +129,13 @@ class CommandContext:
         given = self.given_target()
         saved = contexts.load(self.environ)
         name = self.options.context or saved.in_use
-        target = saved.find(name)
-        if target is None:
+        saved_target = saved.find(name)
+        if saved_target is None:
             return given
         self._context_in_use = name
         self.printer.detail(f"context {name}")
-        return given.completed(self.options.given | ({"token"} if given.token else set()), target)
+        given_fields = self.options.given | ({"token"} if given.token else set())
+        return given.completed(given_fields, saved_target)
 
     def given_target(self) -> Target:
         """Return the target that flags and environment variables name, without any context."""
@@ -143,8 +146,8 @@ class CommandContext:
                 token = read_token(options.token_file, self.printer.host)
         except ValueError as error:
             raise usage(str(error), "correct --token-file") from None
-        files = options.ca, options.certificate, options.key
-        return Target(options.endpoints, options.cluster, *files, token, options.id_prefix)
+        tls_files = options.ca, options.certificate, options.key
+        return Target(options.endpoints, options.cluster, *tls_files, token=token, id_prefix=options.id_prefix)
 
     @property
     def id_prefix(self) -> str:
@@ -154,7 +157,7 @@ class CommandContext:
     def make_client(self, client_class: Callable[..., T], **arguments: object) -> T:
         """Make a client for the cluster of this command. Raises CommandFailed (usage): a certificate cannot be used."""
         if self.options.data is None:
-            return make_client(self.target, client_class, **arguments)
+            return make_client(self.target, client_class, **arguments)  # the module's function, not this method
         with self.clock_stopped():
             node = self._node or self._open_folder(self.options.data)
         return client_class(node.address, local_node=node, id_prefix=self.id_prefix, **arguments)
@@ -211,7 +214,7 @@ class CommandContext:
         return self.options.timeout is None or time.monotonic() - self._started_at + seconds < self.options.timeout
 
     def last_index(self, limit_s: float = LOOK_UP_S, read: ReadMode = LINEARIZABLE) -> int:
-        """Return the log index of a read.
+        """Make a minimal read, and return the log index at which it was answered.
 
         The index of a linearizable read covers every write that was acknowledged before the call.
 
@@ -281,7 +284,7 @@ def read_token(path: str, host: Host) -> str:
         raise ValueError(f"--token-file takes the name of a file, and was given a token (put it into {TOKEN_VARIABLE})")
     try:
         with contexts.open_private(path) as file:
-            return parse_token(file.read(TOKEN_CHARS_MAX + 2), path)
+            return parse_token(file.read(TOKEN_LINE_CHARS_MAX), path)
     except OSError as error:
         raise ValueError(f"{path} cannot be read: {error.strerror}") from None
     except UnicodeDecodeError:
@@ -290,7 +293,7 @@ def read_token(path: str, host: Host) -> str:
 
 def ask_token(host: Host) -> str:
     if not host.stdin.isatty():
-        return host.stdin.readline(TOKEN_CHARS_MAX + 2).decode("ascii", errors="replace")
+        return host.stdin.readline(TOKEN_LINE_CHARS_MAX).decode("ascii", errors="replace")
     from getpass import getpass
 
     try:
@@ -350,7 +353,8 @@ class Explainer:
         trouble = ""
         for endpoint in self._endpoints:
             try:
-                if self._bank.cluster.node_status(endpoint, timeout_s=ASK_S_MAX).leader_id or not self._needs_leader:
+                status = self._bank.cluster.node_status(endpoint, timeout_s=ASK_S_MAX)
+                if status.leader_id or not self._needs_leader:
                     return ""
                 trouble = "the nodes have no leader yet"
             except NotAllowed as error:

@@ -14,6 +14,7 @@ import attrs
 from bankd.base.text.tidy import tidy
 from bankd.books.bookings import Books, NearestBookings
 from bankd.books.matching import (
+    Booking,
     ForeignRow,
     ReconciledItem,
     Status,
@@ -73,11 +74,7 @@ async def read_reconciliation(
     span = period_of(month, options.get("since"), options.get("until"), books.zone, "reconcile")
     bookings = await books.bookings(span.since_ns, span.until_ns, "days of the period")
     if callable(given):
-        given = given(
-            set(
-                filter(is_usable, {name for booking in bookings for name in (booking.reference, booking.own_reference)})
-            )
-        )
+        given = given(_references_of(bookings))
     rows = [*_parse_rows(given)]
     in_file = usable_references(rows)
     items = to_items(rows, bookings, in_file)
@@ -85,11 +82,14 @@ async def read_reconciliation(
     for item in items:
         item.sign = -1 if signs == "opposite" else 1
     # A difference may be a payment that was booked in the month before or after the period.
-    if unexplained := [item for item in items if item.reference in in_file and item.difference]:
+    unexplained = [item for item in items if item.reference in in_file and item.difference]
+    if unexplained:
         explain(unexplained, await books.before(span, in_file), await books.after(span, in_file), in_file)
     # For references that only the file has, search the whole history: the payment may have a wrong date.
-    if unbooked := {item.reference: item for item in unexplained if item.status is Status.ONLY_IN_FILE}:
-        for reference, nearest in (await NearestBookings(books, span, in_file).find(unbooked)).items():
+    unbooked = {item.reference: item for item in unexplained if item.status is Status.ONLY_IN_FILE}
+    if unbooked:
+        nearest_by_reference = await NearestBookings(books, span, in_file).find(unbooked)
+        for reference, nearest in nearest_by_reference.items():
             unbooked[reference].other_bookings = tuple(nearest)
     return Reconciliation(tuple(items), signs, books.index)
 
@@ -110,19 +110,27 @@ async def _open_books(client: Client, account: str, options: ReconcileOptions) -
     return Books(client, details, zone, options.get("by", "value-date"), index, timeout_s, report)
 
 
+def _references_of(bookings: Iterable[Booking]) -> set[str]:
+    """Return the references by which rows can match these bookings, without placeholders that mean "no reference"."""
+    references = {name for booking in bookings for name in (booking.reference, booking.own_reference)}
+    return set(filter(is_usable, references))
+
+
 def _parse_rows(given: GivenRows) -> Iterator[ForeignRow]:
     """Validate the caller's rows, and normalize the spaces and the Unicode form of their references."""
     for number, row in enumerate(given, 1):
         if not isinstance(row, tuple | list) or len(row) not in (2, 3):
             raise TypeError(f"row {number} must be a reference and an amount, such as ('ch_1', 80_00)")
         reference = tidy(text(f"the reference of row {number}", "" if row[0] is None else row[0]))
-        yield ForeignRow(reference, money(f"the amount of row {number}", row[1]), row[2] if len(row) == 3 else number)
+        amount = money(f"the amount of row {number}", row[1])
+        line_number = row[2] if len(row) == 3 else number
+        yield ForeignRow(reference, amount, line_number)
 
 
 def _find_signs(account: str, items: Iterable[ReconciledItem]) -> str:
     """Return "same" or "opposite", depending on how the signs of most references compare in file and ledger."""
     same, opposite = count_signs(items)
-    if same == opposite != 0:
+    if same == opposite and same != 0:
         message = f"as many references have the signs of {account} as the opposite ones"
         raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "SIGNS_UNCLEAR", message))
     return "opposite" if opposite > same else "same"

@@ -82,7 +82,8 @@ def create_data_dir(disk: Disk, path: Path, identity: Identity, fill: Callable[[
 
 def require_unused(disk: Disk, path: Path) -> None:
     """Raise DataDirUnusable unless `create_data_dir` may use this existing directory."""
-    if META_RESTORING not in (names := disk.listdir(path)):
+    names = disk.listdir(path)
+    if META_RESTORING not in names:
         _require_empty(path, names)
 
 
@@ -106,6 +107,7 @@ def _mark_as_restoring(disk: Disk, path: Path, identity: Identity) -> None:
 
 
 def _require_empty(path: Path, names: list[str]) -> None:
+    # NOTHING has the names that even an empty directory may contain, such as lost+found.
     found = [name for name in names if name not in NOTHING]
     if found:
         raise DataDirUnusable(
@@ -157,6 +159,7 @@ def set_aside_damaged(disk: Disk, path: Path) -> Path:
     continues. Raises as `create_data_dir` does.
     """
     with closing(disk.lock(path)):
+        # Take the first numbered folder without a META. It is either new, or the target of an interrupted call.
         for number in count(1):
             target = path / f"{FORMER_DAMAGED}{number}"
             disk.mkdir(target)
@@ -178,7 +181,8 @@ def finish_replacement(disk: Disk, path: Path) -> None:
         return
     # A process that was killed during this function may have left renames that are not durable. Sync the targets first,
     # so that after a crash a file may have two names, but always has one.
-    for directory in (*(path / name for name in names if name.startswith(FORMER)), path, path / NEXT):
+    former_directories = [path / name for name in names if name.startswith(FORMER)]
+    for directory in (*former_directories, path, path / NEXT):
         disk.fsync_dir(directory)
     successor = read_identity(disk, path / NEXT)
     present = read_identity(disk, path)

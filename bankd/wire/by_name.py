@@ -64,7 +64,8 @@ class Converter(Generic[V, M]):
         self._readers: dict[str, Callable[[M], Any]] = {}  # by attribute
         fields: Mapping[str, Any] = message_class.DESCRIPTOR.fields_by_name
         for attribute in attrs.fields(value_class):  # type: ignore[arg-type]
-            if (field := fields.get(renamed.get(attribute.name, attribute.name))) is not None:
+            field_name = renamed.get(attribute.name, attribute.name)
+            if (field := fields.get(field_name)) is not None:
                 self._writers[field.name], self._readers[attribute.name] = _field_converters(attribute, field, by_hand)
         self._with_presence = {name for name, field in fields.items() if field.has_presence}
         self.other_fields = fields.keys() - self._writers.keys()  # the fields of the message that have no attribute
@@ -73,9 +74,12 @@ class Converter(Generic[V, M]):
         """Make the message. `given` has the fields that no attribute has, and any that the caller converts itself."""
         assert given.keys() >= self.other_fields, f"{self.message_class.__name__} lacks some of {self.other_fields}"
         for name, write in self._writers.items():
+            if name in given:
+                continue
+            part = write(value)
             # Omit empty fields unless their presence matters. Each argument costs protobuf time, and most fields of a
             # query are empty.
-            if name not in given and (part := write(value)) is not None and (name in self._with_presence or part):
+            if part is not None and (name in self._with_presence or part):
                 given[name] = part
         return self.message_class(**given)
 
@@ -115,12 +119,16 @@ def _field_converters(
 
     def read_field(message: Any) -> Any:
         part = get_field(message)
-        if is_optional and not (message.HasField(field.name) if field.has_presence else part):
-            return None
+        if is_optional:
+            is_set = message.HasField(field.name) if field.has_presence else part
+            if not is_set:
+                return None
         return part if read is None else read(part)
 
     # Where nothing needs converting, return the plain getter, which is faster.
-    return write_field if write else get_attribute, read_field if read or is_optional else get_field
+    writer: Callable[[Any], Any] = write_field if write else get_attribute
+    reader: Callable[[Any], Any] = read_field if read or is_optional else get_field
+    return writer, reader
 
 
 def _conversion(kind: Any, default: object, field: FieldDescriptor, by_hand: Mapping[type, Conversion]) -> Conversion:
@@ -134,7 +142,8 @@ def _conversion(kind: Any, default: object, field: FieldDescriptor, by_hand: Map
         return Conversion(lambda number: "" if number == default else str(number), partial(_read_decimal, default))
     if not field.is_repeated:
         return _message_conversion(kind, inner, by_hand)
-    write, read = _message_conversion(next(iter(get_args(kind)), None), inner, by_hand)
+    item_kind = next(iter(get_args(kind)), None)  # the X of `tuple[X, ...]`
+    write, read = _message_conversion(item_kind, inner, by_hand)
     if write is None or read is None:
         return Conversion(None, tuple)
     return Conversion(partial(map, write), lambda items: tuple(map(read, items)))
@@ -152,8 +161,11 @@ def _message_conversion(kind: Any, descriptor: Any, by_hand: Mapping[type, Conve
     """Return the conversion for one nested message. `descriptor` is None for a scalar, which needs none."""
     if descriptor is None:
         return Conversion()
-    if (message_class := GetMessageClass(descriptor)) in by_hand or not attrs.has(kind):
-        return by_hand.get(message_class, Conversion())
+    message_class = GetMessageClass(descriptor)
+    if message_class in by_hand:
+        return by_hand[message_class]
+    if not attrs.has(kind):
+        return Conversion()
     converter = Converter(kind, message_class, by_hand=by_hand)
     return Conversion(converter.to_message, converter.to_value)
 

@@ -96,9 +96,10 @@ def complete_list_transfers(query: ListTransfers, request: ledger_pb2.ListTransf
     if query.statuses or query.kinds:
         query = evolve(query, statuses=tuple(sorted(set(query.statuses))), kinds=_sorted_kinds(query.kinds))
     if token := join_suffix(request.page_token, request.page_token_suffix):
-        if isinstance(decoded := decode_token(query, token), Refusal):
+        decoded = decode_token(query, token)
+        if isinstance(decoded, Refusal):
             return decoded
-        position, mark = decoded
+        position, mark = decoded  # The mark identifies the bank and the history that the position belongs to.
         query = evolve(query, position=position, mark=mark)
     # The first page pins a log index, so any node that has applied this index can serve the later pages.
     mode = decode_read_mode(request.read) if query.position is None else AtLeast(query.position.index)
@@ -107,16 +108,19 @@ def complete_list_transfers(query: ListTransfers, request: ledger_pb2.ListTransf
 
 def complete_list_changes(query: ListChanges, request: ledger_pb2.ListChangesRequest) -> Read | Refusal:
     text = join_suffix(request.after, request.after_suffix)
-    if isinstance(decoded := decode_position(text) if text else (None, None), Refusal):
+    decoded = decode_position(text) if text else (None, None)
+    if isinstance(decoded, Refusal):
         return decoded
-    if (refusal := check_kinds("kinds", query.kinds)) is not None:  # a wrong position is reported first, as in 0.2.0
+    # The kinds are checked only here, so that a wrong position is reported first, as in release 0.2.0.
+    if (refusal := check_kinds("kinds", query.kinds)) is not None:
         return refusal
     after, mark = decoded
     query = ListChanges(after, query.account, query.limit, mark, _sorted_kinds(query.kinds))
     mode = decode_read_mode(request.read)
     wait_ms = min(request.wait_ms, WAIT_MS_MAX)
     read = Read(query, mode, wait_ms, request.with_suffix, with_packed_rows=request.with_packed_rows)
-    if is_older_audit(request):  # The node must find the extensions that this caller would miss.
+    if is_older_audit(request):
+        # An older audit does not ask for extensions of holds. Read them anyway, to notice if it would miss one.
         return attrs.evolve(read, query=attrs.evolve(query, kinds=(*query.kinds, LegKind.EXTEND)), is_older_audit=True)
     return read
 
@@ -134,7 +138,7 @@ def _sorted_kinds(names: Iterable[str]) -> tuple[LegKind, ...]:
 
 
 def value_of(column: str) -> Check:
-    """Return the check of a field that is empty, or has a value of this column of a row."""
+    """Return the check of an optional filter, whose value must be valid for this stored column, such as "labels"."""
     return lambda _name, value: validate_value(STORED[column], value) if value else None
 
 

@@ -56,6 +56,7 @@ class FlagAdviser(Adviser):
         return format_money(amount, unit.exponent, unit.currency)
 
     def reminder(self) -> str:
+        """Add no reminder to keep the other arguments, because an edited command line keeps them anyway."""
         return ""
 
     def preview(self) -> str:
@@ -71,7 +72,7 @@ class FlagAdviser(Adviser):
             values.append(("payer-prefix", refund.payer.prefix))
         else:
             values += [("payer", payer) for payer in refund.payer or ()]
-        flags = [f"--{name}{'=' if value[0] == '-' else ' '}{shell_word(value)}" for name, value in values if value]
+        flags = [_flag_with_value(name, value) for name, value in values if value]
         return [*flags, "--pro-rata"] if refund.pro_rata else flags
 
     def missing_amount(self) -> CommandFailed:
@@ -81,7 +82,11 @@ class FlagAdviser(Adviser):
         return usage(f"{payer if self.given.payer else '--pro-rata'} needs --amount", advice)
 
     def _on_several_targets(self) -> str:
-        """Advise on an ambiguous --amount. Give no figures if its minor units depend on the missing --payer."""
+        """Advise on an --amount that does not say which of several payees pays it back.
+
+        If the legs have currencies with different decimals, such as USD and JPY, only --payer says how to read the
+        amount. Without it, the advice names no amounts.
+        """
         paid = [*filter(has_moved, self.original.legs)]
         is_unit_unknown = self.given.payer is None and len({leg.exponent for leg in paid}) > 1
         allows_pro_rata = has_all_legs(self.original) and any(map(is_charge, paid))
@@ -90,7 +95,8 @@ class FlagAdviser(Adviser):
                 f"to let each leg return its share, {self.call(attrs.evolve(self.given, pro_rata=True))} in its own "
                 f"currency; that also refunds any other payers, so try it with {self.preview()} first"
             )
-        return self.on_call(self.given)[0]
+        advice, _metadata = self.on_call(self.given)
+        return advice
 
     @contextmanager
     def rewording(self) -> Iterator[None]:
@@ -111,8 +117,14 @@ class FlagAdviser(Adviser):
                 note = hidden_waterfall_note(filter(has_moved, self.original.legs))
                 raise usage(message + note, self._on_several_targets()) from None
             if error.reason != "NOT_A_TRANSACTION":
-                select_or_advise(self)  # Repeat the selection of legs. If that failed, it now fails with our wording.
+                # If the error came from selecting the legs, this raises it again, with advice that names flags.
+                select_or_advise(self)
             raise
+
+
+def _flag_with_value(name: str, value: str) -> str:
+    separator = "=" if value[0] == "-" else " "  # After a space, such a value would be taken for a flag.
+    return f"--{name}{separator}{shell_word(value)}"
 
 
 def plan_listing(plan: RefundPlan) -> Listing:

@@ -30,9 +30,12 @@ it over with `sent` if anything happens but its answer (drivers/sockets.py).
 
 This module moves calls between these places. connector.py decides which connections exist.
 
-A *row* is a single transfer or transaction that may share a request. A *Hello* is the handshake message that each side
-sends first. A call to a leaderless node may need a *claim*, which keeps other threads from pinning a different cluster
-id meanwhile. Ending the claim with `binds` pins that node's id (known_cluster.py).
+A *row* is a single transfer or transaction that may share a request. A `Pending` is one caller's wait for its result,
+and a row is its own `Pending`. A *Hello* is the handshake message that each side sends first.
+
+A client *pins* the id of its cluster, so that it never retries a write on another one. The Hello of a leaderless node
+is not enough for that, so its id stays in `connection.unpinned_cluster_id`. A call to such a node first *claims* the
+id, which keeps other threads from pinning a different one. `end_claim(binds=True)` then pins it (known_cluster.py).
 """
 
 from collections import deque
@@ -115,6 +118,7 @@ class ClientCore:
     @property
     def has_single_caller(self) -> bool:
         """Whether exactly one call is in progress, and more are unlikely to come within a moment."""
+        # If many callers were active recently, a queued row is probably the first of their next burst.
         return self._in_flight == 1 and not (self._coalescer.burst_callers and self._coalescer.rows)
 
     @property
@@ -161,7 +165,8 @@ class ClientCore:
         pending.done = True
         if pending.span is not None:
             pending.span.end(CANCELLED)
-        self._in_flight -= pending.admitted
+        if pending.admitted:
+            self._in_flight -= 1
         self._has_cancelled = True
         self.wake_at = min(self.wake_at, now)  # one pass then drops the requests of all callers that leave together
 
@@ -176,7 +181,7 @@ class ClientCore:
         self._queue.clear()
         self._backlog.clear()
         self._coalescer.rows.clear()
-        while self._connector.connections:  # Closing the current connection also closes its probe.
+        while self._connector.connections:  # Closing the current connection may close a second one, too.
             self._connector.close(self._connector.connections[0])
 
     # The fast path
@@ -184,10 +189,11 @@ class ClientCore:
     def idle_connection(self, call: ClientCall[T]) -> Connection | None:
         """Return the connection on which the driver may send this call itself, or None if the core must handle it.
 
-        That needs a ready connection whose node has answered before, no other call in progress, and a call that needs
-        no span, and no feature that the node lacks. The driver takes the call's number from `next_call_id`. It calls
-        `sent` unless the next bytes that arrive are the answer. The driver also adapts the call to the node's features
-        (`for_node`).
+        The fast path needs a ready connection whose node has answered before, and has the features that the call uses.
+        No other call may be in progress, and tracing must be off.
+
+        The driver adapts the call to the node's features (`for_node`), and takes its number from `next_call_id`. It
+        calls `sent` unless the next bytes that arrive are the answer.
         """
         if self._outages.silences:
             self._connector.leave_if_reported_silent()
@@ -209,9 +215,10 @@ class ClientCore:
         return connection
 
     def is_still_idle(self, connection: Connection, call: ClientCall[T], now: float) -> bool:
-        """Return whether the last `idle_connection` certainly suits this call, too. The core must not have acted since.
+        """Return whether the connection that `idle_connection` last returned can take this call, too.
 
-        Meanwhile a timer may have become due, or another thread may have found an outage.
+        Use this cheaper test only if the core has not acted since. Then only three things can stand in the way: a timer
+        has become due, another thread has found an outage or a silent node, or this call needs other features.
         """
         return (
             now < self.wake_at
@@ -221,7 +228,8 @@ class ClientCore:
         )
 
     def next_call_id(self) -> int:
-        self._last_call_id = call_id = self._last_call_id + 1  # a signal handler may make calls, too
+        # Return the local copy, because a signal handler may take the next id between these two lines.
+        self._last_call_id = call_id = self._last_call_id + 1
         return call_id
 
     def sent(
@@ -284,7 +292,7 @@ class ClientCore:
         for connection in list(self._connector.connections):
             if connection.silent(now):
                 self._handle_silence(connection, now)
-        self._connector.end_head_start()
+        self._connector.end_head_start()  # If a node is slow to connect, the next one may now be dialed, too.
         self._ensure_connection(now)
         self._dispatch(now)
         self._admit_waiting(now)
@@ -328,7 +336,7 @@ class ClientCore:
         self._connector.dialer.timeout_s = pending.deadline - now
         if self._outages.silences:
             self._connector.leave_if_reported_silent()
-        if self._connector.search.next_address:
+        if self._connector.search.next_address:  # The search for the leader wants to try this node.
             self._connector.open_probe(now)
             self.wake_at = min((self.wake_at, *self._connection_times(now)))
         if self._in_flight >= self._in_flight_max:
@@ -340,7 +348,7 @@ class ClientCore:
         """Count a call as in flight, and send or queue it."""
         self._in_flight += 1
         pending.admitted = True
-        self._connector.leave_if_empty()
+        self._connector.leave_if_empty()  # Leave a node without accounts if the bank was found elsewhere.
         connection = self._connector.current
         if isinstance(item, BatchRow):
             self._coalescer.rows.append(item)
@@ -514,7 +522,8 @@ class ClientCore:
         failure = connection_failures.silent(connection, self._shared_folder)
         if connection.state is not ConnectionState.OPENING:
             self._outages.found_silent(connection.address, connection.silences_before, failure.message)
-        if not self._connector.keep_late(connection, failure):
+        still_awaits_hello = self._connector.keep_late(connection, failure)
+        if not still_awaits_hello:
             self._connection_lost(connection, failure, now)
 
     def _give_up_waiting(self) -> None:
@@ -558,9 +567,8 @@ class ClientCore:
             if pending.deadline <= now:
                 error = deadline_error(request, self._connection_failure(), pending.idempotency_key)
                 if self._shared_folder is not None:
-                    error = with_cause(
-                        error, self._shared_folder.explain_silence(), self._connector.current is not None
-                    )
+                    cause = self._shared_folder.explain_silence()
+                    error = with_cause(error, cause, is_connected=self._connector.current is not None)
                 self._note_outage(error.refusal)
                 self._finish(pending, error)
         self._drop_abandoned(now)
@@ -600,16 +608,17 @@ class ClientCore:
         if pending.done:
             return
         if error is not None:
-            error = self._connector.rounds.with_other_bank(error)
+            error = self._connector.rounds.with_other_bank(error)  # A node of another bank may explain NO_LEADER.
         pending.error, pending.done = error, True
         if pending.span is not None:
             pending.span.end(None if error is None else error.refusal)
-        self._in_flight -= pending.admitted
+        if pending.admitted:
+            self._in_flight -= 1
         self.finished.append(pending)
 
     def _remove(self, connection: Connection, call_id: int, request: Request) -> None:
         del connection.calls[call_id]
-        if request.rebuild is not None:
+        if request.rebuild is not None:  # This is `_request_ended`, inlined because it runs for every answer.
             self._coalescer.ended()
         if connection is not self._connector.current:
             self._connector.close_if_drained(connection)

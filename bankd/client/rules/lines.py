@@ -1,6 +1,7 @@
 """Summarize a transaction as *lines*: the `Payment` objects that `list_payments` returns.
 
-A line has an amount, a state and a counterparty, as seen by one `Party`. This module does no I/O.
+A line has an amount, a state and a counterparty, as seen by one `Party`. Suppose that Ann pays a shop 100, and the shop
+pays a fee of 3 out of it. Ann's line then has the amount -100, and the shop's line 97. This module does no I/O.
 
 - A *party* is one account, all accounts with a prefix, or the whole bank.
 - A *charge* is a leg that moved money and is not a refund.
@@ -26,7 +27,7 @@ from bankd.types import PAYMENT_KINDS, HoldState, LegKind, TransferStatus
 
 LISTED_KINDS: Final = (*PAYMENT_KINDS, LegKind.HOLD)
 REFUSALS: Final = sorted(set(TransferStatus) - {TransferStatus.UNKNOWN, TransferStatus.COMMITTED_OK})
-# Each state, with the kinds of rows that lead to such a payment.
+# For each state, the kinds of rows to search for in order to find the payments in that state.
 KINDS_BY_STATE: Final[Mapping[str, Sequence[LegKind]]] = {
     PaymentState.PAID: PAYMENT_KINDS,
     PaymentState.PARTLY_REFUNDED: LISTED_KINDS,
@@ -85,7 +86,8 @@ def make_lines(
         lines = [_make_line(transaction, paying, own_holds, party, balance, texts_of, buyers)]
         if own_holds:
             hold_line = _make_line(transaction, reserving, own_holds, party, balance, texts_of, buyers)
-            lines.append(attrs.evolve(hold_line, tx_id=next(iter(own_holds))))
+            first_hold_id = next(iter(own_holds))
+            lines.append(attrs.evolve(hold_line, tx_id=first_hold_id))
     if party.prefix and not party.account:
         return [_with_whole_total(line, holds) for line in lines]
     return lines
@@ -101,8 +103,12 @@ def _with_whole_total(line: Payment, holds: Mapping[str, Hold]) -> Payment:
     tx_id = line.tx_id
     paying, reserving = _paying_and_reserving(legs)
     if reserving and any(map(has_moved, legs)):  # The whole bank sees two lines, too.
-        is_of_holds = any(leg.kind is LegKind.HOLD for leg in line.legs) and not line.moved
-        legs, tx_id = (reserving, next(iter(line.holds), tx_id)) if is_of_holds else (paying, tx_id)
+        is_hold_line = any(leg.kind is LegKind.HOLD for leg in line.legs) and not line.moved
+        if is_hold_line:
+            legs = reserving
+            tx_id = next(iter(line.holds), tx_id)  # the id of its first hold
+        else:
+            legs = paying
     holds = holds_of(legs, holds)
     if line.state is not PaymentState.HELD and any(hold.state is HoldState.OPEN for hold in holds.values()):
         # This line holds nothing, so the open holds of other accounts must not determine its amount.
@@ -131,7 +137,7 @@ def _make_line(
     amount_of = _amount_function(own_holds)
     sums = add_up(legs, amount_of)
     # The first sum gives the line its currency and its amount.
-    main_sum = sums[0] if sums else Sum("", EXPONENT, False, {}, {})
+    main_sum = sums[0] if sums else Sum("", EXPONENT, False, {}, {})  # Without legs, use an empty sum.
     totals = totals_of(sums)
     moved = any(map(has_moved, legs))
     state = state_of(legs, own_holds, main_sum.currency, buyers) if transaction.ok else PaymentState.REFUSED
@@ -188,9 +194,12 @@ def refunded_of(charges: Sequence[Transfer], currency: str, buyers: Mapping[str,
     if not payees:  # The payment was circular, so its reversal may not change any balance either.
         return min(returned.total, paid.total)
     # `returned` has the direction of the charges, so an account that got money back has a negative change in it.
-    got_back = sum(max(-returned.change(account), 0) for account in returned.paid.keys() - payees)
-    got_back += sum(min(max(-returned.change(account), 0), buyers[account]) for account in payees & buyers.keys())
-    return min(got_back, paid.total)  # A price can go back in full, although a cashback has lowered the total.
+    payers = returned.paid.keys() - payees
+    wallets = payees & buyers.keys()
+    got_back = sum(max(-returned.change(account), 0) for account in payers)
+    got_back += sum(min(max(-returned.change(account), 0), buyers[account]) for account in wallets)
+    # A price of 100 with a cashback of 5 has a total of 95. If all 100 are refunded, report 95.
+    return min(got_back, paid.total)
 
 
 def _paid_and_returned(charges: Sequence[Transfer], currency: str) -> tuple[Sum, Sum] | None:
@@ -214,11 +223,19 @@ def fast_line(transaction: Transaction, row: Transfer, party: Party, balance: in
         net_amounts, counterparty = NO_FIELDS, row.target
     else:
         net_amounts = Fields({row.currency: net_amount})
-        counterparty = "" if pays and gets else row.target if pays else row.source
+        if pays and gets:
+            counterparty = ""
+        else:
+            counterparty = row.target if pays else row.source
+    amount = net_amount if party.account else row.amount
+    totals = Fields({row.currency: row.amount})
+    moved, legs, holds = True, (row,), NO_FIELDS
+    refunded = passed_on = 0
+    # Positional arguments are faster. Their order is that of the keywords in `_make_line`.
     return _new_payment(
-        transaction.tx_id, PaymentState.PAID, net_amount if party.account else row.amount, True, row.index, row.time_ns,
-        Fields({row.currency: row.amount}), transaction, (row,), NO_FIELDS, row.currency, row.exponent, *texts,
-        row.value_date, 0, party.account, 0, balance, net_amounts, counterparty, party.prefix,
+        transaction.tx_id, PaymentState.PAID, amount, moved, row.index, row.time_ns, totals, transaction, legs, holds,
+        row.currency, row.exponent, *texts, row.value_date, refunded, party.account, passed_on, balance, net_amounts,
+        counterparty, party.prefix,
     )  # fmt: skip
 
 
@@ -236,8 +253,8 @@ def _net_amounts(sums: Sequence[Sum], party: Party) -> Fields:
 def _counterparty(legs: Sequence[Transfer], amount_of: Callable[[Transfer], int], party: Party) -> str:
     """Return the other account with which a party exchanged the most. For the whole bank, return the main payee."""
     if party == WHOLE_BANK:
-        first = add_up(legs, amount_of)[0]
-        return max(first.got, key=first.change)
+        main_sum = add_up(legs, amount_of)[0]
+        return max(main_sum.got, key=main_sum.change)
     outside = [leg for leg in legs if party.owns(leg.source) != party.owns(leg.target)]
     exchanged: dict[str, int] = {}
     for leg in outside:
@@ -253,7 +270,7 @@ def holds_of(legs: Sequence[Transfer], holds: Mapping[str, Hold]) -> Mapping[str
 
 
 def sums_of(legs: Sequence[Transfer], holds: Mapping[str, Hold]) -> list[Sum]:
-    """Add up some legs. Holds count with what they still hold, or once all have ended, with their amount."""
+    """Add up some legs. While any hold is open, each hold counts with what it still holds, and else with its amount."""
     return add_up(legs, _amount_function(holds))
 
 

@@ -82,21 +82,25 @@ class FrozenState:
 
     def entry_rows(self, begin: int, end: int) -> EntryRows:
         """Return the log indexes and timestamps of these rows, for a history file."""
-        return self._transfers.runs.rows(begin, end, end - begin)[0]
+        entries, _next_row = self._transfers.runs.rows(begin, end, limit=end - begin)
+        return entries
 
     def first_balances(self) -> "array[int]":
-        """Return by number what each account held before `first_row`, or its opening balance if it was opened later."""
-        return self._transfers.first_balances_of(self.head.accounts + 1)
+        """Return each account's balance before `first_row`, indexed by account number.
+
+        An account that was opened later has its opening balance.
+        """
+        return self._transfers.first_balances_of(self.head.accounts + 1)  # Number 0 is the system account `@opening`.
 
     def blocks(self, spilled: Spilled | None = None) -> Iterator[Block]:
-        """Yield the head and the blocks of `state.blocks`. Making one block takes less than 1 ms.
+        """Yield the head, then blocks of accounts, requests, log entries, transfers and holds. Each takes under 1 ms.
 
         `spilled`: what is in history files, and so not in the blocks. The ledger may apply entries between any two
         blocks. Each call begins with the head again.
         """
         begin = 0 if spilled is None else spilled.rows
         end = self.head.transfers
-        runs = self._transfers.runs
+        runs = self._transfers.runs  # A run is the consecutive rows that one log entry recorded.
         # Start with the log entry of the last spilled row. That entry may continue in memory, and the restored ledger
         # must know where it began.
         row = runs.first_row_of_entry(begin - 1) if begin else 0

@@ -7,7 +7,7 @@ The ledger does no I/O. An id is *in doubt* if the index of the history files ca
 entry or a read with such an id returns `RowsWanted`. The *driver*, the code around the ledger, then reads the files,
 passes the result to `supply`, and repeats the entry or the read. Only the latest result is kept.
 
-See docs/reference/guarantees.md for M5.
+M5 is the guarantee that no state has only some rows of a transaction (docs/reference/guarantees.md).
 """
 
 from collections.abc import Sequence
@@ -58,7 +58,8 @@ class Lookups:
         supplied = self.supplied
         if supplied is not None and index in supplied.entries and supplied.spilled is spilled:
             return None
-        return self._ask_for(spilled, range(index, index + 1), *_in_doubt(spilled, commands))
+        ids, request_ids = _in_doubt(spilled, commands)
+        return self._ask_for(spilled, range(index, index + 1), ids, request_ids)
 
     def _ask_for(
         self,
@@ -68,13 +69,17 @@ class Lookups:
         request_ids: Sequence[str] = (),
         listed: frozenset[str] = frozenset(),
     ) -> RowsWanted | None:
-        """Return what to ask for, or None if no id is in doubt, or these have just been supplied."""
+        """Return the request for these ids, or None if there are no ids or their rows have just been supplied.
+
+        Rows that were supplied for any other request are dropped.
+        """
         wanted = None
         if ids or request_ids:
             wanted = RowsWanted(spilled, entries, tuple(dict.fromkeys(ids)), tuple(dict.fromkeys(request_ids)), listed)
             if wanted == self.supplied:
                 return None
-        self.supplied, self._transfers.read_back = None, NOTHING_READ
+        self.supplied = None
+        self._transfers.read_back = NOTHING_READ
         return wanted
 
     def wanted_by_read(
@@ -82,15 +87,15 @@ class Lookups:
     ) -> RowsWanted | None:
         """Return the rows that a read needs from history files, or None if it can be answered now.
 
-        `entries` is one of two sentinels. WITH_LINKED_ROWS also asks for the rows that reversed a row or changed its
-        hold, and WITHOUT_LINKED_ROWS only for the sum of the reversals. `listed` are ids whose rows the client already
-        has, so they are read only if they were reversed.
+        A read has no log entries, so `entries` is one of two sentinels. WITH_LINKED_ROWS also asks for the rows that
+        reversed a row or changed its hold. WITHOUT_LINKED_ROWS asks only for each row and the sum of its reversals.
+        `listed` are ids whose rows the client already has, so they are read only if they were reversed.
         """
         if (spilled := self._transfers.spilled) is None:
             return None
-        # Linked rows (reversals, and changes of a hold) are newer than their original, so they are in memory if the
-        # original is. But a sum of reversals is taken from the files as far as they reach, even if its rows are still
-        # in memory.
+        # Linked rows are newer than their original, so an original that is in memory needs nothing from the files.
+        # This shortcut does not work for sums. A reversal can be both in a file and still in memory, and its amount is
+        # then taken from the file.
         if entries == WITH_LINKED_ROWS:
             ids = [tx_id for tx_id in ids if self._transfers.index.find(tx_id) is None]
         supplied = self._supplied_ids(spilled, entries, listed)
@@ -104,7 +109,8 @@ class Lookups:
         supplied = self.supplied
         if supplied is None or supplied.spilled is not spilled or supplied.entries != entries:
             return set()
-        perhaps_skipped = supplied.listed - listed  # Another client had these rows already.
+        # That lookup may have skipped the rows that its client already had, but this client may lack them.
+        perhaps_skipped = supplied.listed - listed
         return set(supplied.ids) - perhaps_skipped
 
     def is_header(self, tx_id: TxId) -> bool:
@@ -130,7 +136,8 @@ class Lookups:
             return NotFound()
         values = recorded.optional
         # The id of a leg is `<transaction id>#<leg number>`.
-        ids = row_ids(TxId(tx_id.rpartition("#")[0]) if "leg" in values else tx_id, values.get("legs", 1))
+        transaction_id = TxId(tx_id.rpartition("#")[0]) if "leg" in values else tx_id
+        ids = row_ids(transaction_id, values.get("legs", 1))
         if (wanted := self.wanted_by_read(ids, WITHOUT_LINKED_ROWS)) is not None:
             return wanted
         rows = tuple(filter(None, map(self._transfers.find_with_sum, ids)))
@@ -181,6 +188,7 @@ def _ids_in(commands: Sequence[Command]) -> tuple[Sequence[str], Sequence[str]]:
         if isinstance(command, SubmitTransactions):
             ids += command.transactions.row_ids
             ids += [values["reverses"] for values in command.transactions.values if "reverses" in values]
-    return ids, [
+    request_ids = [
         command.request_id for command in commands if isinstance(command, CreateAccount) and command.request_id
     ]
+    return ids, request_ids

@@ -11,10 +11,10 @@ says how fresh the state must be. The *driver* is the I/O code around the replic
 3. The age for `bounded` and `stale` reads is measured from that moment. A bounded read joins a round if the state is
    too old. A stale read never waits, but starts a round for later reads. The driver also requests such a round
    periodically (`AgeWanted`).
-4. An `at_least` read and a digest wait only for their index.
+4. An `at_least` read and a request for the state digest wait only for their index.
 5. Reads that can be answered are handed out in the order in which they became answerable.
 6. If an answer needs transfers from history files, the read waits once more, until the driver has read them.
-7. A page may take several parts. After each, the read waits behind the others (`with_part`).
+7. A long page of a listing is read in several *parts*. After each, the read waits behind the others (`with_part`).
 
 Invariant: a linearizable read is answered only after a round that started after the read arrived.
 Invariant: at most FAR_IN_FLIGHT_MAX rounds are in progress, and at most one round without calls waits for its index.
@@ -44,7 +44,8 @@ from bankd.values.classes import value_class
 
 NS_PER_MS: Final = 1_000_000
 REFRESH_AFTER_NS: Final = 100 * NS_PER_MS  # with stale reads the known age stays near this, at ten rounds a second
-# A node forgets round trips soon, because its quorum moves further away whenever the nearest follower fails.
+# `Distance` judges by recent round trips whether the quorum is near. These two limits keep its memory short, because
+# the quorum moves further away whenever the nearest follower fails.
 NEAR_FOR_S: Final = 1.0
 ROUND_TRIPS_KEPT: Final = 16
 
@@ -114,7 +115,7 @@ class Reads:
         self._order = 0
         self._last_read_id = 0
         self._refresh_wanted = False
-        # When the newest round started whose index is applied; None: no such round.
+        # The start time of the newest round whose index is applied, or None if there is no such round yet.
         self._fresh_as_of_ns: int | None = None
         self.count = 0
 
@@ -142,7 +143,7 @@ class Reads:
         if self.count >= self._calls_max:
             answer(call.reply_to, refusals.overloaded())
         elif isinstance(call, DigestCall):
-            self.add(attrs.evolve(call, index=call.index or ledger.applied_index), now_ns)
+            self.add(attrs.evolve(call, index=call.index or ledger.applied_index), now_ns)  # 0 means the present state.
         elif leader_id is None and self.needs_round(call.mode, now_ns):
             answer(call.reply_to, refusals.not_leader(None))
         else:
@@ -164,12 +165,13 @@ class Reads:
 
     def refresh_age(self, now_ns: int) -> None:
         """Ask for a round without calls, unless the state is known to be fresh."""
-        # One such round is enough for a node that lags behind: later ones would have later indexes.
+        # If such a round still waits for its index to be applied, another would not help: it would wait as long or
+        # longer.
         if self.refresh is None:
             self._refresh_wanted |= self.age_ms(now_ns) * NS_PER_MS > REFRESH_AFTER_NS
-            self._check_new_round()
+            self._update_needs_new_round()
 
-    def _check_new_round(self) -> None:
+    def _update_needs_new_round(self) -> None:
         if self._queued:
             self.needs_new_round = not self.must_wait_for_round
         else:
@@ -190,7 +192,7 @@ class Reads:
         if (round_ := self._rounds.pop(read_id, None)) is None:
             return  # an answer to an earlier round
         self.distance.note((now_ns - round_.started_ns) / 1e9, now_ns / 1e9)
-        self._check_new_round()
+        self._update_needs_new_round()
         if round_.calls:
             self._wait_for(index, round_.calls, round_.started_ns)
         elif self.refresh is None:
@@ -200,7 +202,7 @@ class Reads:
         """Return the calls of a round that cannot be confirmed."""
         if (round_ := self._rounds.pop(read_id, None)) is None:
             return []
-        self._check_new_round()
+        self._update_needs_new_round()
         self.count -= len(round_.calls)
         return round_.calls
 
@@ -244,7 +246,10 @@ class Reads:
     def answer_spilled(
         self, read: SpilledRead, ledger: Ledger, now_ns: int, clock_ns: int
     ) -> ReadDone | Refusal | SpilledRead | None:
-        """Answer a read for which the driver has read history files. Return None if it must be prepared further."""
+        """Answer a read for which the driver has read history files.
+
+        Return None if the ledger needs more calls of `prepare` before it can answer the query.
+        """
         if isinstance(read.wanted, PageWanted | BlocksWanted):
             assert isinstance(read.result, PageRead), f"{read.result} is no page"
             return ReadDone(ledger.spilled_page(read.wanted, read.result), read.index, read.age_ms)
@@ -253,7 +258,10 @@ class Reads:
         return self.answer(read.call, ledger, now_ns, clock_ns) if ledger.prepare(read.call.query) else None
 
     def answer(self, call: ReadCall, ledger: Ledger, now_ns: int, clock_ns: int) -> ReadDone | Refusal | SpilledRead:
-        """Answer a read from the state of this ledger, or return what it needs from history files."""
+        """Answer a read from the state of this ledger, or return what it needs from history files.
+
+        `now_ns` is the monotonic time, for the state's age. `clock_ns` is the wall-clock time, by which holds are due.
+        """
         if not ledger.applied_index:
             return refusals.no_state()
         age_ms = 0 if isinstance(call.mode, Linearizable) else self.age_ms(now_ns)
@@ -288,13 +296,14 @@ class Reads:
         taken: list[Waiter] = []
 
         def keep(call: Waiter) -> bool:
+            """Return whether the call stays. If it does not, add it to `taken`."""
             if not should_remove(call):
                 return True
             taken.append(call)
             return False
 
         self._queued = [call for call in self._queued if keep(call)]
-        self._check_new_round()
+        self._update_needs_new_round()
         self.answerable = deque([call for call in self.answerable if keep(call)])
         for round_ in self._rounds.values():
             round_.calls[:] = [call for call in round_.calls if keep(call)]
@@ -328,16 +337,19 @@ class Reads:
 
 
 def with_part(call: ReadCall, done: ReadDone, now_ns: int) -> ReadDone | RestOfPage:
-    """Return the whole answer to a call, or the call for the rest if `done` is a part that does not end its page."""
+    """Join the part `done` to the earlier parts. Return the finished answer, or the call for the rest of the page."""
     if isinstance(done.answer, BalanceFound):  # the most frequent answer
         return done
     rest = rest_of(call.query, done.answer, done.index)
-    parts = 1
-    half_time_ns = (now_ns + call.deadline_ns) // 2
     if isinstance(call, RestOfPage):
-        parts, half_time_ns = call.parts + 1, call.half_time_ns
+        parts = call.parts + 1
+        half_time_ns = call.half_time_ns
+        # A page of changes reads on into newer entries. Other pages show the state at the index of their first part.
         index = done.index if isinstance(done.answer, ChangesPage) else call.page_so_far.index
         done = ReadDone(joined(call.page_so_far.answer, done.answer), index, call.page_so_far.age_ms)
+    else:
+        parts = 1
+        half_time_ns = (now_ns + call.deadline_ns) // 2
     if rest is None or (now_ns > half_time_ns and may_stop_early(rest, parts)):
         return done
     return RestOfPage(call.reply_to, rest, call.mode, call.deadline_ns, done, parts, half_time_ns)

@@ -38,7 +38,8 @@ def load_folder(path: Path, *, overrides: Sequence[str], environ: Mapping[str, s
     given = [*from_environ(environ), *from_overrides(overrides, faults)]
     if faults:
         raise ConfigInvalid([fault.text for fault in faults])
-    return folder_config(path, find_identity(OsDisk(), path) if os.path.lexists(path) else None, given)
+    identity = find_identity(OsDisk(), path) if os.path.lexists(path) else None
+    return folder_config(path, identity, given)
 
 
 def find_identity(disk: Disk, path: Path) -> Identity | None:
@@ -56,9 +57,9 @@ def find_identity(disk: Disk, path: Path) -> Identity | None:
         raise DataDirUnusable(f"the data directory cannot be used: {error}") from error
     require_no_import(path, names)
     # An interrupted start leaves a LOCK and some of our files. LOCK alone proves nothing: LevelDB has one, too.
-    harmless = (".", *_OUR_NAMES) if LOCK in names else (".",)
+    harmless_prefixes = (".", *_OUR_NAMES) if LOCK in names else (".",)
     # NOTHING has the names that even an empty directory may contain, such as lost+found.
-    if others := [name for name in names if name not in NOTHING and not name.startswith(harmless)]:
+    if others := [name for name in names if name not in NOTHING and not name.startswith(harmless_prefixes)]:
         raise DataDirUnusable(
             f"{path} holds no bank, but other files such as {others[0]!r} "
             "(correct the path; a new bank needs an empty folder)"
@@ -81,7 +82,8 @@ def folder_config(path: Path, identity: Identity | None, given: Sequence[GivenVa
         _require_derivable_cluster_id(path, identity)
         address = values.get("listen.advertise") or values.get("listen.address", ListenSection().address)
         cluster["bootstrap"] = [f"{node_id}={address}"]
-    source = ParsedFile(str(path), {"node": {"id": node_id, "data_dir": str(path)}, "cluster": cluster}, {})
+    # Act as if a configuration file had these values.
+    source = ParsedFile(str(path), {"node": {"id": node_id, "data_dir": str(path)}, "cluster": cluster}, lines={})
     try:
         return merge(source, given, [], Role.NODE).config
     except ConfigInvalid as invalid:
@@ -97,7 +99,9 @@ def _require_derivable_cluster_id(path: Path, identity: Identity | None) -> None
     """
     if identity is None or identity.id_given:
         return
-    if identity.cluster_id != restored_cluster_id(cluster_id_of(identity.cluster, [identity.node_id]), identity.origin):
+    id_if_founded_alone = cluster_id_of(identity.cluster, [identity.node_id])
+    expected_id = restored_cluster_id(id_if_founded_alone, identity.origin)  # the same id, unless the bank was restored
+    if identity.cluster_id != expected_id:
         raise DataDirForeign(
             f"the data directory {path} belongs to node {identity.node_id} of cluster {identity.cluster}, which began "
             "with several nodes (start it with its configuration file: bankd serve CONFIG)"

@@ -96,7 +96,7 @@ class Machine:
         self._has_space = True
         # If this is set, the last process lost data, and the next one must refill.
         self._loss: MustRefill | None = None
-        # This has how often this node has started, according to each peer.
+        # For each peer, the number of times that it believes this node has started.
         self._believed_starts: dict[NodeId, int] = {}
         self._ending = Ending()
         self._down_until_ns = 0
@@ -141,7 +141,8 @@ class Machine:
 
     def _report_peer(self, peer: NodeId) -> None:
         peer_hello = self._context.network.acceptor_hello(self.name, peer)
-        # After a lost message the link keeps its Hello. A real node dials again, and checks the peer's release again.
+        # A simulated link keeps its Hello after a lost message, where a real node would dial again. So repeat the
+        # handshake's check of the peer's release here.
         if peer_hello is None or (self.process is not None and self.peers.is_too_old(peer_hello)):
             self._tell(PeerUnreachable(peer))
         else:
@@ -175,7 +176,7 @@ class Machine:
         self._context.queue.after(delay_ns, self._complete, self._operations)
 
     def _complete(self, operation: int) -> None:
-        """Complete a disk operation, unless a repair has already completed it."""
+        """Complete a disk operation, unless `repair` has already completed it."""
         if operation not in self._in_progress:
             return
         process, action = self._in_progress.pop(operation)
@@ -215,7 +216,8 @@ class Machine:
                 self._refuse_start(error)
 
     def _start(self) -> None:
-        # If this start fails, the next one is another process, which does not know the loss.
+        # A real node reopens its disk after a loss without exiting, so it remembers the loss and what its peers
+        # reported. It forgets both if that attempt fails.
         loss, self._loss = self._loss, None
         if loss is None:
             self._believed_starts = {}
@@ -290,7 +292,8 @@ class Machine:
         for watcher in self._context.watchers:
             watcher.start_refused(self._context.queue.now_ns, self.name, error)
         # A failing disk may work the next time, but damage stays.
-        self._is_refused = not isinstance(error, DiskFailed) and not isinstance(error.__cause__, DiskFailed)
+        has_disk_failed = isinstance(error, DiskFailed) or isinstance(error.__cause__, DiskFailed)
+        self._is_refused = not has_disk_failed
         self._stay_down(for_ns)
 
     def _stay_down(self, for_ns: int) -> None:
@@ -390,8 +393,8 @@ class Machine:
     def repair(self) -> None:
         """End all faults of this node, and start the process if it is down.
 
-        Disk operations in progress complete immediately: a new segment takes about twenty of them, and they may have
-        begun while each took a second.
+        Disk operations in progress complete immediately, or a slow disk would outlast the repair. For example, creating
+        a log segment takes about twenty operations, and may have been scheduled while each took a second.
         """
         self.disk.disarm()
         self._ending = Ending()

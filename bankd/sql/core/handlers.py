@@ -33,8 +33,8 @@ class Handlers(Generic[S]):
     """The handlers of an outbox."""
 
     by_name: dict[str, dict[State, Handler]] = attrs.field(factory=dict)
-    # By handler name: the functions that rebuild a handler's data in a repair. The one under None finds the name
-    # itself.
+    # A repair calls these for a payment whose entry a restored database has lost. The function under a handler's name
+    # rebuilds that handler's data. The function under None returns the handler's name, if the payment has none.
     on_lost: dict[str | None, Handler] = attrs.field(factory=dict)
     running: dict[S, Handling] = attrs.field(factory=dict)  # the handler that is running in each session
     _warned: set[str] = attrs.field(factory=set)  # names of handlers that have added an unrelated id
@@ -59,7 +59,9 @@ class Handlers(Generic[S]):
         """Return the request with a label that names its `on_done` handler. Warn once if the label does not fit."""
         if State.DONE not in self.by_name.get(name, {}):
             return request
-        if (named := requests.naming(request, name)) == request and name not in self._unnamed:
+        named = requests.naming(request, name)
+        has_no_room = named == request
+        if has_no_room and name not in self._unnamed:
             self._unnamed.add(name)
             log.warning(
                 "the labels of an entry leave no room to name its handler %r. After a restore of the database, the "

@@ -44,6 +44,7 @@ class FolderStore:
         self._durable_folders: set[Path] = set()  # the folders whose names this store has synced
 
     def create(self, name: str, data: bytes) -> bool:
+        """Store a new object durably. Return False if the name is taken."""
         with self._draft(name, data) as draft:
             try:
                 os.link(draft, self.root / name)
@@ -61,20 +62,20 @@ class FolderStore:
             draft.replace(self.root / name)
 
     def get(self, name: str, bytes_max: int | None = None) -> bytes | None:
-        with self._using(), suppress(FileNotFoundError), open(self.root / name, "rb") as file:
+        with self._translating_errors(), suppress(FileNotFoundError), open(self.root / name, "rb") as file:
             size_bytes = os.fstat(file.fileno()).st_size  # `read` allocates all that it is asked for.
             return file.read(size_bytes if bytes_max is None else min(size_bytes, bytes_max))
         return None
 
     def get_end(self, name: str, bytes_max: int) -> bytes | None:
-        with self._using(), suppress(FileNotFoundError), open(self.root / name, "rb") as file:
+        with self._translating_errors(), suppress(FileNotFoundError), open(self.root / name, "rb") as file:
             file.seek(max(os.fstat(file.fileno()).st_size - bytes_max, 0))
             return file.read(bytes_max)
         return None
 
     def listing(self, folder: str, after: str = "", until: str = "") -> dict[str, bool]:
         """List a folder as `Store.listing` does. Every value is False, because a file is never in cold storage."""
-        with self._using():
+        with self._translating_errors():
             try:
                 with os.scandir(self.root / folder) as found:
                     return {entry.name: False for entry in found if entry.name > after}
@@ -82,9 +83,9 @@ class FolderStore:
                 return {}
 
     def delete(self, name: str) -> None:
-        with self._using():
+        with self._translating_errors():
             (self.root / name).unlink(missing_ok=True)
-            sync_directory((self.root / name).parent)  # Otherwise a crash could bring back a base without its log.
+            sync_directory((self.root / name).parent)  # Otherwise a crash could bring back a snapshot without its log.
 
     def close(self) -> None:
         """Do nothing: no file stays open."""
@@ -97,7 +98,7 @@ class FolderStore:
         have synced it yet.
         """
         folder = (self.root / name).parent
-        with self._using():
+        with self._translating_errors():
             self._make_folder(folder)
             self._make_folder(self.root / DRAFTS)
             with temporary_path(self.root / DRAFTS / "object") as draft:
@@ -132,7 +133,8 @@ class FolderStore:
         """
         if not hasattr(os, "lchown") or user_id() != 0:
             return
-        # The archive's folder comes last, because it may be a mount point that belongs to root.
+        # Copy the owner of the first of these that exists: the archive's file BANK, the bank's file META, the archive's
+        # folder. The folder comes last, because it may be a mount point that belongs to root.
         bank_files = [] if self._bank_folder is None else [self._bank_folder / META]
         for reference in (self.root / BANK, *bank_files, self.root):
             with suppress(OSError):  # It is missing, or the file system has no owners.
@@ -141,7 +143,7 @@ class FolderStore:
                 return
 
     @contextmanager
-    def _using(self) -> Iterator[None]:
+    def _translating_errors(self) -> Iterator[None]:
         """Turn an OSError into ArchiveUnusable if it is permanent, and otherwise into ArchiveUnreachable."""
         try:
             yield

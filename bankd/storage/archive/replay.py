@@ -55,9 +55,12 @@ from bankd.wire.snapshots.rows import encode_block, with_index
 
 def log_names(timeline: Timeline, log_objects: Sequence[int], after: int, last: int) -> list[str]:
     """Return the names of the log objects that may have the entries from `after + 1` to `last`."""
+    if after >= last:
+        return []
     # `log_objects` has the first index of each object. An entry is in the last object that begins at or before it.
-    needed = log_objects[max(bisect_right(log_objects, after + 1) - 1, 0) : bisect_right(log_objects, last)]
-    return [objects.log_name(timeline.number, index) for index in needed if after < last]
+    start = max(bisect_right(log_objects, after + 1) - 1, 0)
+    stop = bisect_right(log_objects, last)
+    return [objects.log_name(timeline.number, index) for index in log_objects[start:stop]]
 
 
 class Workspace:
@@ -108,7 +111,9 @@ def temporary_workspace(catalog: Catalog, report: Report) -> Iterator[Workspace]
 class Replay:
     """Loads a base, and applies the log to it. `proven` is the last state whose digest matched the archive's.
 
-    The constructor and all methods raise ArchiveDamaged. After that, only `proven` may be used.
+    Call `run`, then `write` if a snapshot is wanted, and then `prove`. A base is named by its log index.
+
+    The constructor and all methods may raise ArchiveDamaged. After that error, only `proven` may be used.
     """
 
     def __init__(self, workspace: Workspace, timeline: Timeline, base: int) -> None:
@@ -139,9 +144,8 @@ class Replay:
             if digest and digest != header.digest:
                 raise objects.damaged(name, f"the digest {digest.hex()}, which the log has at this index")
             self._workspace.fetch_history(header.files)
-            ledger = read_state(
-                reader, spilled=run_steps(self._indexer.add(header.files, self._workspace.report))
-            ).ledger
+            spilled = run_steps(self._indexer.add(header.files, self._workspace.report))
+            ledger = read_state(reader, spilled=spilled).ledger
         except SnapshotDamaged as damage:
             raise objects.damaged(name, damage.expected) from damage
         applied = Applied(header.term, header.configuration, header.commands_bytes)
@@ -166,15 +170,17 @@ class Replay:
         """Apply the entries up to the target. `log_objects` are the first indexes of the timeline's objects."""
         first = self.reached.index
         last = self._timeline.end.index if target.index is None else target.index
-        if self.proven.time_ns == target.until_ns:
+        if self.proven.time_ns == target.until_ns:  # The base itself is the target.
             return
         names = log_names(self._timeline, log_objects, first, last)
         with closing(parallel_map(self._workspace.log_object, names)) as contents:
             for name, content in zip(names, contents, strict=True):
                 summary, entries = objects.decode_log(name, content)
                 self.bases_named.add(summary.base)
-                if summary.end.index >= self.reached.index and self._apply_object(name, summary, entries, target):
-                    return
+                if summary.end.index >= self.reached.index:
+                    is_at_target = self._apply_object(name, summary, entries, target)
+                    if is_at_target:
+                        return
                 self._workspace.report("log entries replayed", min(self.reached.index, last) - first, last - first)
         if self.reached.index < last:
             raise self._missing_next()
@@ -185,14 +191,15 @@ class Replay:
             raise self._missing_next()
         if summary.before.index == self.reached.index:
             self._verify_digest(name, summary.before)
-        applied = self.reached.index - summary.before.index  # A base can lie within an object.
+        already_applied = self.reached.index - summary.before.index  # A base can lie within an object.
         if target.is_before(summary.end.index, summary.end.time_ns):
-            for count, entry in enumerate(entries[applied:], applied):
-                if target.is_before(entry.index, time_of_batch(entry.body) if entry.type is EntryType.COMMANDS else 0):
-                    self._apply_part(summary.before, entries[:count])
-                    self._unproven = name, summary.end, entries[count:]
+            for position, entry in enumerate(entries[already_applied:], already_applied):
+                time_ns = time_of_batch(entry.body) if entry.type is EntryType.COMMANDS else 0
+                if target.is_before(entry.index, time_ns):
+                    self._apply_part(summary.before, entries[:position])
+                    self._unproven = name, summary.end, entries[position:]
                     return True
-        self._apply(entries[applied:])
+        self._apply(entries[already_applied:])
         self._verify_digest(name, summary.end)
         return self.proven.time_ns == target.until_ns
 
@@ -227,7 +234,7 @@ class Replay:
         history = self._workspace.history
         applier.backlog.extend(entries)
         while applier.backlog:
-            applier.apply(NEVER, [])
+            applier.apply(NEVER, [])  # There is no time limit, and no client waits for replies.
             # The applier pauses if an entry needs rows from the history files, for example to recognize a retry.
             if (wanted := applier.wanted) is not None:
                 rows = run_steps(read_history(HistoryFiles(history, wanted.spilled.files), wanted))
@@ -282,7 +289,7 @@ class Replay:
         try:
             writer = SnapshotWriter(draft, header, lambda *_: draft.publish(path.name))
             blocks = map(encode_block, state.blocks(state.spilled))
-            writer.add(with_index(next(blocks), index))
+            writer.add(with_index(next(blocks), index))  # The first block is the head, which has the index, too.
             for block in blocks:
                 writer.add(block)
             writer.seal()

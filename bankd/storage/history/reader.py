@@ -2,8 +2,11 @@
 
 A history file (format.py) holds old transfers, or old requests to open an account. Each is a *row*, numbered from the
 bank's first one. The file's *parts* are the *blocks* of up to ROWS_MAX rows, and the *pages* of a table that lists the
-rows of each account. The *directory* has the offset of each part, and two search keys, `keys` and `more_keys`: the
-first log index and time of a block, or the first account and row of a page.
+rows of each account. The *directory* has the offset of each part (`begins`), and two search keys:
+
+    part     `keys`                      `more_keys`
+    block    its first log index         its first time
+    page     its first entry's account   its first entry's row
 
 Each part is checked when it is read. A wrong checksum raises `SnapshotDamaged`, because history files are parts of
 snapshots. A file that merely cannot be read may be intact, and raises `HistoryUnreadable`. The directory is kept in
@@ -72,16 +75,18 @@ class HistoryReader:
             self._size = size = file.size()
         except DiskFailed as error:
             raise HistoryUnreadable(path, error) from error
-        end = size - FOOTER_BYTES
-        footer = self.pread(FOOTER_BYTES, max(end, 0))
+        footer_at = size - FOOTER_BYTES
+        footer = self.pread(FOOTER_BYTES, max(footer_at, 0))
         directory_size = directory_bytes(footer)
-        if directory_size is None or directory_size > end - HEAD_BYTES:
-            raise damaged(path, max(end, 0), "the footer of a history file")
-        head, directory = self.pread(HEAD_BYTES, 0), self.pread(directory_size, end - directory_size)
+        if directory_size is None or directory_size > footer_at - HEAD_BYTES:
+            raise damaged(path, max(footer_at, 0), "the footer of a history file")
+        directory_at = footer_at - directory_size
+        head = self.pread(HEAD_BYTES, 0)
+        directory = self.pread(directory_size, directory_at)
         try:
             self._directory = decode_directory(head, directory, footer, size)
         except ValueError as error:
-            raise damaged(path, end - directory_size, str(error)) from error
+            raise damaged(path, directory_at, str(error)) from error
 
     @property
     def format(self) -> int:
@@ -178,9 +183,10 @@ class HistoryReader:
 
     def stored_blocks(self, row: int, bytes_max: int) -> list[bytes]:
         """Return the block that has this row, and as many later ones as fit. They are verified, but not decoded."""
-        parts, first = self._directory.blocks, (row - self.first_row) // ROWS_MAX
-        fitting = bisect_right(parts.begins, parts.begins[first] + bytes_max) - 1 - first
-        return self._blocks(row, max(fitting, 1), lambda data, _: data)
+        begins = self._directory.blocks.begins
+        first = (row - self.first_row) // ROWS_MAX
+        stop = bisect_right(begins, begins[first] + bytes_max) - 1  # All blocks before this one end within the limit.
+        return self._blocks(row, max(stop - first, 1), lambda data, _: data)
 
     def have_texts(self, row: int, count: int, texts: Collection[str]) -> list[bool]:
         """Whether each of `count` blocks from this row on has the bytes of all these texts. Nothing is decoded."""
@@ -188,21 +194,23 @@ class HistoryReader:
         return self._blocks(row, count, lambda data, _: all(map(data.__contains__, wanted)))
 
     def _blocks(self, row: int, count: int, decode: Callable[[bytes, int], T]) -> list[T]:
-        parts, first = self._directory.blocks, (row - self.first_row) // ROWS_MAX
+        """Read up to `count` blocks, from the one with this row. `decode` gets the bytes and the first row of each."""
+        parts = self._directory.blocks
+        first = (row - self.first_row) // ROWS_MAX
         numbers = range(first, min(first + count, len(parts)))
         return self._parts(parts, numbers, lambda data, number: decode(data, self.first_row + number * ROWS_MAX))
 
     def first_row_at(self, time_ns: int) -> int:
         """Return the first row that was recorded at this time or later, or the row after the last one."""
         number = bisect_left(self._directory.blocks.more_keys, time_ns)
-        return self._row_in(number, lambda block: block.times.count_below(time_ns))
+        return self._finish_search(number, lambda block: block.times.count_below(time_ns))
 
     def first_row_behind(self, index: int) -> int:
         """Return the first row that was recorded after this log index, or the row after the last one."""
         number = bisect_right(self._directory.blocks.keys, index)
-        return self._row_in(number, lambda block: block.indexes.count_below(index + 1))
+        return self._finish_search(number, lambda block: block.indexes.count_below(index + 1))
 
-    def _row_in(self, number: int, find_run: Callable[[HistoryBlock], int]) -> int:
+    def _finish_search(self, number: int, find_run: Callable[[HistoryBlock], int]) -> int:
         """Finish a binary search over the blocks, and return the first matching row.
 
         `number` is the first block whose first row matches. So the result is either that row or a row in the block

@@ -25,8 +25,9 @@ Invariants:
 A damaged marker still counts as a marker. The reason is then unknown, and the state is assumed to be void.
 
 Limits: the files that are set aside take the space of at most one log and two snapshots. They are kept until the next
-damage, and may be removed by hand at any time. A crash before step 3 may lose the files from earlier damage, but not
-those from this one. If the marker is damaged before step 5, these may be lost too.
+damage, and may be removed by hand at any time. A crash between steps 2 and 3 loses only the files from earlier damage.
+But if a crash comes between steps 4 and 5, and the marker is damaged too, all steps run again. Step 2 then deletes the
+files that were just set aside.
 """
 
 from contextlib import suppress
@@ -71,6 +72,7 @@ class RefillMarker:
 
     @property
     def is_damaged(self) -> bool:
+        """Whether the marker file itself could not be decoded."""
         return not self.first_sequence
 
     def has_new_log(self, last_sequence: int) -> bool:
@@ -110,9 +112,11 @@ def set_log_aside(
     """
     hard_state = _certain_hard_state(disk, directory, identity, reason)
     _delete_earlier(disk, directory)
-    earlier = read_marker(disk, directory)  # during an unfinished refill, term and vote may still be outdated
+    # If an older copy is damaged before its refill is complete, its term and vote may still be outdated.
+    earlier = read_marker(disk, directory)
     copied = copied or (earlier is not None and earlier.copied)
-    refill = RefillMarker(_legible(reason), state_is_void, _last_sequence(disk, directory) + 1, copied)
+    first_sequence = _last_sequence(disk, directory) + 1
+    refill = RefillMarker(_legible(reason), state_is_void, first_sequence, copied)
     replace_file(disk, directory / REFILL, encode_marker(refill))
     _finish(disk, directory, identity, options, refill, hard_state)
     return hard_state
@@ -178,7 +182,8 @@ def decode_marker(data: bytes, path: Path) -> RefillMarker:
     Raises DataDirForeign: a newer program wrote it.
     """
     message = storage_pb2.Refill()
-    if read_framed(data, message) is not None:
+    damage = read_framed(data, message)  # This fills `message`.
+    if damage is not None:
         return RefillMarker(UNKNOWN_REASON, state_is_void=True, first_sequence=0, copied=True)
     require_format(path, message.format_version, FORMAT_VERSION)
     return RefillMarker(message.reason, message.state_is_void, message.first_sequence, message.copied)

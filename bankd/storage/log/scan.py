@@ -16,8 +16,8 @@ synced is therefore one of two things:
 
 - *A torn write*: some edge is 0x00, so this sector was not written whole. A flipped bit does not turn 0xFF into 0x00.
 - *Corruption*: everything else, and any damage with a later batch after it, because a batch is written only after the
-  one before it was synced. A later batch is recognised without the chain of checksums, by its own checksum, its sector
-  number, a higher batch number, and the segment's nonce. Clients never learn that nonce,
+  one before it was synced. Damage breaks the running checksum, so a later batch is recognised by its header alone: by
+  its own checksum, its sector number, a higher batch number, and the segment's nonce. Clients never learn that nonce,
   so no entry's body can pose as a header.
 
 A torn write was never acknowledged, and the next start cuts it off. Corrupted entries may have been acknowledged, and
@@ -88,7 +88,7 @@ Found = Sound | TornWrite | Corruption
 
 def first_position(data: bytes, header: SegmentHeader) -> BatchPosition:
     """The position of the first batch in the segment that begins with `header`."""
-    return BatchPosition(header.nonce, 1, header.first_batch, header_crc(data))
+    return BatchPosition(header.nonce, sector=1, number=header.first_batch, running_crc=header_crc(data))
 
 
 def first_position_without_header(data: bytes) -> BatchPosition | None:
@@ -122,8 +122,9 @@ def scan(data: bytes, position: BatchPosition) -> Iterator[Found]:
             after = BatchPosition(
                 position.nonce, position.sector + batch.size // SECTOR_BYTES, position.number + 1, batch.running_crc
             )
-            yield (intact := Sound(position, batch, after))
-            if intact.is_seal:
+            sound = Sound(position, batch, after)
+            yield sound
+            if sound.is_seal:
                 return
             position = after
 
@@ -149,15 +150,10 @@ def _explain_damage(data: bytes, position: BatchPosition, damage: BatchDamaged) 
 
 def later_batch(data: bytes, position: BatchPosition) -> BatchPosition | None:
     """Return the position of a sound batch that follows the one at `position` and was written after it, or None."""
-    following = _positions_from(data, position.sector + 1)
-    return next(
-        (
-            candidate
-            for candidate in following
-            if candidate.nonce == position.nonce and candidate.number > position.number
-        ),
-        None,
-    )
+    for candidate in _positions_from(data, position.sector + 1):
+        if candidate.nonce == position.nonce and candidate.number > position.number:
+            return candidate
+    return None
 
 
 def unfinished(data: bytes, position: BatchPosition) -> str | None:

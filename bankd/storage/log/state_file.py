@@ -26,8 +26,8 @@ Rules:
   complete write replaces both old edges, and a flipped bit cannot restore one. So an unreadable slot with an old edge
   is harmless: it holds an interrupted write, or one that is older than the other slot's. An unreadable slot without an
   old edge may have held the newest write.
-- `doubt` is set in that last case. The copy can then still prove that the log lost something,
-  but it cannot replace the log.
+- `StateFound.doubt` is set in that last case. The copy can then still prove that the log lost something, but it cannot
+  supply the term and vote for a new log.
 
 Limits: if a disk reports a write that it never made, that is noticed one write later. If both slots are lost, `boots`
 begins at 1 again, and peers take the node for an older copy. STARTS_MAX starts are remembered: an older copy that was
@@ -93,7 +93,8 @@ FIRST_START: Final = NewStart(0)  # for tools that talk to no peer
 class StateFound:
     """The result of reading the file.
 
-    `newest` is the newest valid slot. If a newer one may have been lost, `doubt` describes what was expected.
+    `newest` is the newest valid slot. `doubt` is set if a newer one may have been lost. It is the text that follows
+    "expected" in the error message, such as "1024 bytes of wal/STATE, not 512".
     """
 
     newest: Slot | None
@@ -125,9 +126,10 @@ class StateFile:
         """
         path = directory / STATE
         before = NO_STARTS if stored.newest is None else stored.newest.starts
-        nonces = (start.nonce, *(() if start.refilling else before.nonces))[:STARTS_MAX]
+        earlier_nonces = () if start.refilling else before.nonces
+        nonces = (start.nonce, *earlier_nonces)[:STARTS_MAX]
         starts = Starts(max(before.boots, start.boots_seen) + 1, nonces)
-        first = Slot(Owner.of(identity), 0, starts, hard_state)
+        first = Slot(Owner.of(identity), sequence=0, starts=starts, hard_state=hard_state)
         replace_file(disk, path, encode_slot(first).ljust(STATE_BYTES, b"\0"))
         return cls(disk.open(path), first)
 
@@ -178,7 +180,7 @@ def inspect_state(data: bytes, path: Path) -> StateFound:
     """Decode the content of the STATE file `path`, without checking which node it belongs to.
 
     Raises:
-      DataDirForeign: a newer program wrote them.
+      DataDirForeign: a newer program wrote it.
     """
     sectors = [data[at : at + SECTOR_BYTES] for at in range(0, STATE_BYTES, SECTOR_BYTES)]
     slots = [_read_slot(sector, slot_number, path) for slot_number, sector in enumerate(sectors)]
@@ -256,8 +258,8 @@ def _is_older(slot: Slot | None, sector: bytes, newest: Slot) -> bool:
 def _read_slot(sector: bytes, number: int, path: Path) -> Slot | None:
     if len(sector) < SECTOR_BYTES:
         return None
-    crc, back = _TRAILER.unpack_from(sector, _COVERED_BYTES)
-    if crc != crc32c(sector[:_COVERED_BYTES]) or back != sector[0]:
+    crc, last_edge = _TRAILER.unpack_from(sector, _COVERED_BYTES)
+    if crc != crc32c(sector[:_COVERED_BYTES]) or last_edge != sector[0]:
         return None
     try:
         slot = _decode_slot(sector, path)
@@ -271,9 +273,11 @@ def _decode_slot(sector: bytes, path: Path) -> Slot:
         sector
     )
     require_format(path, version if magic == _MAGIC else 0, VERSION)
-    at = _HEADER.size + node_bytes
-    nonces_at = at + vote_bytes
-    node_id, voted_for = sector[_HEADER.size : at].decode(), sector[at:nonces_at].decode()
-    nonces = struct.unpack_from(f"<{sector[nonces_at]}Q", sector, nonces_at + 1)
+    vote_at = _HEADER.size + node_bytes
+    nonces_at = vote_at + vote_bytes
+    node_id = sector[_HEADER.size : vote_at].decode()
+    voted_for = sector[vote_at:nonces_at].decode()
+    nonce_count = sector[nonces_at]
+    nonces = struct.unpack_from(f"<{nonce_count}Q", sector, nonces_at + 1)
     owner = Owner(ClusterId(cluster_id), NodeId(node_id), DirectoryId(directory_id))
     return Slot(owner, sequence, Starts(boots, nonces), HardState(Term(term), NodeId(voted_for) if voted_for else None))

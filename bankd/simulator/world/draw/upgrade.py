@@ -16,7 +16,7 @@ take part until it is upgraded again.
 Clients send some transfers with a memo, which the first cluster version does not record. Some of these transfers also
 have a reference, or reverse an earlier transfer. Runs with transactions have calls of their own (`transactions.py`).
 
-Seeds below `FIRST_SEED` draw no upgrades, because tests and reports refer to their runs.
+Seeds below `FIRST_SEED` draw no upgrades. Tests and reports refer to their runs, so those must not change.
 
 In a run without any new release, old releases compare their clocks as new ones do, so that most runs check the
 timestamps of log entries (K15).
@@ -39,7 +39,7 @@ ROLLOUT_DIVISORS: Final = (20, 4, 2)  # All nodes are upgraded within the run's 
 DOWNTIME_DIVISORS: Final = (10_000, 100, 20)  # A node is down for at most the run's length divided by one of these.
 DOWNGRADES_MAX: Final = (0, 2, 6)  # One of these limits the number of downgrades.
 ALL_DOWNGRADE_PPM: Final = 200_000  # This share of the downgrades affects all nodes together.
-UPGRADED_AGAIN_PPM: Final = 700_000  # This share of the nodes that went back is upgraded again before the repair.
+UPGRADED_AGAIN_PPM: Final = 700_000  # This share of the nodes that were downgraded draws another upgrade.
 RAISES_MAX: Final = 3
 ASKING_DIVISORS: Final = (20, 2, 1)  # An operator keeps asking for at most the run's length divided by one of these.
 # Each run picks one of these as the share of its transfer calls with memos.
@@ -87,7 +87,7 @@ def with_memos(stream: Stream, operations: Iterable[Operation]) -> Iterator[Oper
     """Return the same calls, some with memos. An id that is used again mostly has the memo that it had before."""
     memos_ppm = stream.pick(MEMOS_PPM)
     first_memos: dict[TxId, str] = {}
-    # This has the first transfer from each account to each other one.
+    # For each (source, target), the id of the first such transfer. A transfer in the other direction may reverse it.
     first_between: dict[tuple[AccountId, AccountId], TxId] = {}
     originals: dict[TxId, str] = {}  # This maps each id to the transfer that it reverses, or to "".
     for operation in operations:
@@ -101,8 +101,9 @@ def with_memos(stream: Stream, operations: Iterable[Operation]) -> Iterator[Oper
             for tx_id, source, target, memo in zip(
                 request.tx_ids, request.sources, request.targets, memos, strict=True
             ):
-                original = first_between.get((target, source), "") if memo.endswith(("6", "7", "8", "9")) else ""
-                reverses.append(originals.setdefault(tx_id, original))
+                is_reversal = memo.endswith(("6", "7", "8", "9"))
+                original = first_between.get((target, source), "") if is_reversal else ""
+                reverses.append(originals.setdefault(tx_id, original))  # A reused id keeps its first original.
                 first_between.setdefault((source, target), tx_id)
             request = attrs.evolve(request, memos=tuple(memos), references=tuple(references), reverses=tuple(reverses))
             operation = attrs.evolve(operation, request=request)
