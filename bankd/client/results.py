@@ -1,7 +1,7 @@
 """Define the results of a client's calls, which are frozen values.
 
-Amounts and balances are ints of minor units. Times are stamped by a leader. Each is a datetime in UTC, such as `time`,
-and exact in a field of nanoseconds since 1970, such as `time_ns`. An `index` is the log index that the answer reflects,
+Amounts and balances are ints of minor units. Times are stamped by a leader. Each comes as a UTC datetime (`time`),
+and as the exact number of nanoseconds since 1970 (`time_ns`). An `index` is the log index that the answer reflects,
 and can be passed as the `at_least` of a later read.
 
 `to_dict` returns a result ready for JSON, in the shape of `bankctl -o json`. There 64-bit numbers are text, because
@@ -184,13 +184,13 @@ class Transfer:
                 "status": self.status.name,
                 "from": self.source if self.target else None,
                 "to": self.target or None,
-                "account": None if self.target else self.source or None,
+                "account": None if self.target else (self.source or None),
                 "amount": str(self.amount) if self.target else None,
                 "index": str(self.index) if self.index else None,
                 "time": rfc3339(self.time_ns) if self.time_ns else None,
                 "available": None if self.available is None else str(self.available),
                 "error": None if self.error is None else self.error.to_dict(),
-                **{name: str(value) for name, value in values_of(self).items()},
+                **{name: str(value) for name, value in values_of(self).items()},  # optional columns, such as the memo
                 "reversed": str(self.reversed) if self.reversed else None,
                 "reversals": list(self.reversals) or None,
                 "balance": None if self.balance is None else str(self.balance),
@@ -247,12 +247,16 @@ class Change:
     @property
     def index(self) -> int:
         """The index of the log entry that made the change."""
-        return self.transfer.index if self.transfer is not None else self.account.created_index if self.account else 0
+        if self.transfer is not None:
+            return self.transfer.index
+        return self.account.created_index if self.account else 0
 
     @property
     def time_ns(self) -> int:
         """The time of the change, in nanoseconds since 1970 UTC."""
-        return self.transfer.time_ns if self.transfer is not None else self.account.created_ns if self.account else 0
+        if self.transfer is not None:
+            return self.transfer.time_ns
+        return self.account.created_ns if self.account else 0
 
     @property
     def time(self) -> datetime:
@@ -269,7 +273,7 @@ class Change:
 class TransferRequest:
     """One transfer for `transfer_many`. Without a `tx_id` the client makes one, and keeps it over every retry.
 
-    `value_date` and `labels` work as in `transfer`. They make their request slower.
+    `value_date` and `labels` work as in `transfer`. A batch that uses them is slower.
     """
 
     source: str = attrs.field(converter=takes_text)
@@ -295,8 +299,8 @@ class TransferRequest:
 class TransfersPage(Page[Transfer]):
     """A page of recorded transfers, as of the log index `index`.
 
-    A page is full, or it is the last one, unless `stopped_early` is true. Then a search that must scan has reached its
-    bound, and the page may even be empty.
+    Every page but the last is full, unless `stopped_early` is true. In that case the node has scanned as much as it may
+    for one page, and the page may even be empty.
 
     `balance` is the account's balance at the top of the first page. That is before the page's first transfer, or with
     `newest_first` after that transfer. It is None on later pages, if no account was named, and if the account was not

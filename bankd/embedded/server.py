@@ -45,14 +45,18 @@ ReadDisk = Callable[[Callable[[], Opened], trio.Event], Awaitable[Opened | None]
 def require_shareable(config: Config) -> None:
     """Raise NodeError if the processes that share a folder could not use this server, or take over from it."""
     require_owner(Path(config.node.data_dir))
-    given = {"auth.tokens": config.auth.tokens, "tls.certificate": config.tls.certificate}
-    if keys := [key for key, value in (given | {"cluster.join": config.cluster.join}).items() if value]:
+    forbidden = {
+        "auth.tokens": config.auth.tokens,
+        "tls.certificate": config.tls.certificate,
+        "cluster.join": config.cluster.join,
+    }
+    if keys := [key for key, value in forbidden.items() if value]:
         advice = "leave out --shared, and open the bank by its URL"
         raise ConfigInvalid([f"{key}: --shared is for a single node without tokens or TLS ({advice})" for key in keys])
 
 
 def with_advice_to_share(locked: DataDirLocked, folder: Path) -> DataDirLocked:
-    """Return the error of a server without --shared, which names that flag if the folder has a host."""
+    """Add the advice to use --shared to the error about a locked folder, if the folder has a host."""
     if not os.path.exists(folder / SOCKET):
         return locked
     command = f"bankd serve {shell_word(folder)} --shared"
@@ -67,7 +71,7 @@ async def serve_shared(
     ready = trio.Event()
 
     async def accept_clients_when_ready(node: Node) -> None:
-        await settle(node, environment.wall_ns)
+        await settle(node, environment.wall_ns)  # Wait until it leads, and has done overdue work such as expiries.
         ready.set()
 
     with _claiming(folder), closing(FolderListener(folder, ready)) as listener:

@@ -102,7 +102,7 @@ def run(config: Config, *, give_up: str | None, dry_run: bool) -> int:
         raise FileUnusable(f"{path} is not a directory (correct node.data_dir, or mount its disk)")
     with closing(disk.lock(path)):
         if not dry_run:
-            finish_replacement(disk, path)
+            finish_replacement(disk, path)  # An earlier run may have crashed in step 3.
         survivor = check_survivor(config)
         require_lost_quorum(survivor, config)
         show("\n".join(_warnings(survivor, path)))
@@ -128,7 +128,7 @@ def check_survivor(config: Config) -> Survivor:
     require_data_dir(path)
     report, replay = examine(path)
     identity = report.identity
-    start = report.start
+    start = report.start  # what would happen if the node started with this directory
     snapshot = start.snapshot
     last_index = replay.ledger.applied_index
     last_term = snapshot.term if snapshot is not None and snapshot.index == last_index else report.log.last_term
@@ -162,7 +162,8 @@ def check_survivor(config: Config) -> Survivor:
 def _describe_log_set_aside(path: Path, last_term: Term, last_index: LogIndex) -> str:
     """Name the log that was set aside if it goes further than this last entry. Otherwise return ""."""
     term, index = find_end_of_log_set_aside(OsDisk(), path)
-    # A higher index counts even in a lower term, because copied nodes hold elections of their own.
+    # A higher index counts even in a lower term, because nodes that run on copies of directories elect their own
+    # leaders. So a higher term does not prove that a log has the later writes.
     if index <= last_index and term <= last_term:
         return ""
     return (
@@ -198,7 +199,8 @@ def _answering(survivor: Survivor, config: Config) -> frozenset[NodeId]:
     moved = PeerStarts(OsDisk(), Path(config.node.data_dir)).addresses
     known = [*config.cluster.bootstrap.items(), *survivor.addresses.items(), *moved.items()]
     others = {address: name for name, address in known if name != identity.node_id}
-    with SyncBankClient([*dict.fromkeys([*others, *config.cluster.join])], cluster=identity.cluster) as client:
+    endpoints = list(dict.fromkeys([*others, *config.cluster.join]))
+    with SyncBankClient(endpoints, cluster=identity.cluster) as client:
         answers = client.cluster.statuses(timeout_s=ANSWER_S)
     answering = set()
     for address, answer in answers:
@@ -240,13 +242,13 @@ def create_cluster(survivor: Survivor, config: Config, disk: Disk, new_u64: Call
         files=survivor.history.listed,
     )
     state = survivor.ledger.freeze()
-    blocks = map(encode_block, state.blocks(state.spilled))
+    blocks = map(encode_block, state.blocks(state.spilled))  # without the rows that are in history files
     # If this node's directory is damaged later, only known peers may send it the data again. So far it knows only
     # itself.
     known_peers = {old_identity.node_id: Start(identity.directory_id, boots=0, nonce=0)}
     options = wal_options(config, new_u64)
     source = survivor.history.source
-    ids_from = (path / HISTORY,)
+    ids_from = (path / HISTORY,)  # Copy the index of transfer ids from here, so that the node need not rebuild it.
     create_with_state(disk, path / NEXT, identity, header, blocks, options, source, ids_from, peers=known_peers)
     finish_replacement(disk, path)
     return identity

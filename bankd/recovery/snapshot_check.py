@@ -79,6 +79,7 @@ class SnapshotCheck:
         files = reader.header.files
         # A single-file backup contains its history, so the file stays open while the history is in use.
         weakref.finalize(history, reader.close)
+        # The ledger finds spilled rows through an index of their ids, so build that first.
         spilled = run_steps(Indexer(_temporary_store(ids_directory), history).add(files)) if files else None
         return read_state(reader, spilled=spilled).ledger, HistoryFiles(history, files)
 
@@ -92,8 +93,9 @@ def _temporary_store(ids_directory: Path | None) -> HistoryStore:
     with ExitStack() as stack:
         folder = stack.enter_context(temporary_folder("ids")) / HISTORY
         folder.mkdir()
-        for segment in () if ids_directory is None else ids_directory.absolute().glob(f"*{IDS_SUFFIX}"):
-            (folder / segment.name).symlink_to(segment)
+        if ids_directory is not None:
+            for segment in ids_directory.absolute().glob(f"*{IDS_SUFFIX}"):
+                (folder / segment.name).symlink_to(segment)
         store = HistoryStore(OsDisk(), folder)
         weakref.finalize(store, stack.pop_all().close)
     return store
@@ -150,7 +152,7 @@ def newest_sound(snapshots: Sequence[SnapshotCheck]) -> SnapshotCheck | None:
 
 
 def difference(snapshot: SnapshotCheck, ledger: Ledger, configuration: bytes | None, commands_bytes: int) -> str | None:
-    """Compare a snapshot with this state, these members, and the bytes of commands in the log.
+    """Compare a snapshot with the result of replaying the log: the ledger, the members, and the size of all commands.
 
     Return None if they agree, and otherwise a description of what was expected.
 
@@ -165,9 +167,8 @@ def difference(snapshot: SnapshotCheck, ledger: Ledger, configuration: bytes | N
     if snapshot.header.commands_bytes != commands_bytes:
         return f"{commands_bytes} bytes of commands in the log up to there, not {snapshot.header.commands_bytes}"
     if configuration is not None and _members(snapshot.header.configuration) != _members(configuration):
-        members, stored_members = (
-            held_configuration(body)[0] for body in (configuration, snapshot.header.configuration)
-        )
+        members, _ = held_configuration(configuration)
+        stored_members, _ = held_configuration(snapshot.header.configuration)
         return f"the configuration that the log has there, {members}, not {stored_members}"
     state = ledger.freeze()
     with closing(open_snapshot(snapshot.path)) as reader, closing(BackupHistory(reader)) as history:
@@ -183,8 +184,8 @@ def difference(snapshot: SnapshotCheck, ledger: Ledger, configuration: bytes | N
 
 
 def _has_same_transfers(reader: HistoryReader, state: FrozenState) -> bool:
-    """Return whether a history file matches the replayed rows. A file that begins before the rows in memory passes."""
-    if reader.first_row < state.first_row:
+    """Return whether a history file matches the replayed rows."""
+    if reader.first_row < state.first_row:  # The replayed ledger lacks these rows in memory, so skip the comparison.
         return True
     for block in reader.blocks():
         begin, end = block.first_row, block.first_row + len(block)

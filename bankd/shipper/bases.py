@@ -4,6 +4,9 @@ A *timeline* is one gapless history of the bank in the backup archive, and begin
 is a snapshot from which a restore replays the timeline's log. *History files* hold the older rows that the snapshot
 refers to. Methods that return `Work` are generators, which yield their blocking I/O to the calling thread.
 
+A `Shipment` tracks the upload to one timeline. Its `base` is the log index of the newest base, or 0. `at_base` is the
+bank's state there, or None until `_measure` has run. `buffer.stored` is the state at the end of the archived log.
+
 Invariant: a base is stored only after its history files, and after the timeline's log has reached its index.
 
 Invariant: a timeline's first base contains every write that the bank had when the timeline's ORIGIN was stored. Until
@@ -65,10 +68,10 @@ class BaseSaver:
         if not shipment.is_restorable or shipment.at_base is None or self._must_repair:
             return True
         at_base = shipment.at_base
-        now = shipment.buffer.stored
-        is_old = now.time_ns - at_base.time_ns >= BASE_AGE_NS and now.digest != at_base.digest
-        has_grown = now.rows - at_base.rows >= BASE_ROWS or shipment.objects_since_base >= BASE_OBJECTS
-        return now.index > shipment.base and (is_old or has_grown)
+        at_end = shipment.buffer.stored
+        is_old = at_end.time_ns - at_base.time_ns >= BASE_AGE_NS and at_end.digest != at_base.digest
+        has_grown = at_end.rows - at_base.rows >= BASE_ROWS or shipment.objects_since_base >= BASE_OBJECTS
+        return at_end.index > shipment.base and (is_old or has_grown)
 
     def save(self, shipment: Shipment | None) -> Work[bool]:
         """Do one round of the job, and return whether the next round should follow at once."""
@@ -84,7 +87,8 @@ class BaseSaver:
         elif not shipment.is_audited:
             yield from self._audit(shipment, bases or [shipment.base])
         elif shipment.at_base is None:
-            yield from self._measure(shipment, (yield from self._catalog.log_objects(shipment.timeline, shipment.base)))
+            log_objects = yield from self._catalog.log_objects(shipment.timeline, shipment.base)
+            yield from self._measure(shipment, log_objects)
         else:
             yield from self._fetch(shipment)
         return True
@@ -96,7 +100,7 @@ class BaseSaver:
         ArchiveDamaged instead: the cause is a lifecycle rule of the bucket, which an operator must remove.
         """
         try:
-            later = yield from require_complete(self._catalog, shipment.timeline, bases, trusts_old_log=True)
+            log_objects = yield from require_complete(self._catalog, shipment.timeline, bases, trusts_old_log=True)
         except ObjectCold as cold:
             raise ArchiveDamaged(f"{cold}; {objects.REPAIR}") from cold
         except ArchiveDamaged as damage:
@@ -104,16 +108,16 @@ class BaseSaver:
         else:
             shipment.is_audited = True
             if bases[-1] == shipment.base:  # This saves a second listing.
-                yield from self._measure(shipment, later)
+                yield from self._measure(shipment, log_objects)
 
-    def _measure(self, shipment: Shipment, later: list[int]) -> Work[None]:
+    def _measure(self, shipment: Shipment, log_objects: list[int]) -> Work[None]:
         """Find out how far the log has grown since the base, so that a restart does not postpone the next base.
 
-        `later` has the first indexes of the log objects after the base.
+        `log_objects` has the first indexes of the log objects after the base.
         """
-        shipment.objects_since_base = len(later)
+        shipment.objects_since_base = len(log_objects)
         try:
-            first = (yield from self._catalog.summary(shipment.timeline, later[0])) if later else None
+            first = (yield from self._catalog.summary(shipment.timeline, log_objects[0])) if log_objects else None
         except ArchiveDamaged:
             first = None
             shipment.objects_since_base = BASE_OBJECTS  # Make a base due: a restore needs one after the damage.
@@ -126,7 +130,9 @@ class BaseSaver:
             # halfway from the last base to the end of the archived log.
             at_least = (shipment.base + shipment.buffer.stored.index + 1) // 2
         else:
-            at_least = (yield from io_step(partial(self._source.read_log, NO_ENTRIES))).applied_index
+            # The first base must have every write so far. An empty read of the log tells how far the bank has come.
+            empty_page = yield from io_step(partial(self._source.read_log, NO_ENTRIES))
+            at_least = empty_page.applied_index
         state = yield from io_step(partial(self._source.state, at_least))
         fetched_at_s = self._clocks.monotonic_s()
         is_cold_by_name = (yield from self._catalog.listing(objects.FILES)) if state.files else {}
@@ -146,7 +152,7 @@ class BaseSaver:
         if self._must_repair:  # The name has the hash of the content, so this cannot harm another timeline.
             yield from self._catalog.replace(objects.history_name(file), data)
         elif not (yield from self._catalog.create(objects.history_name(file), data)):
-            return
+            return  # The archive has the file already.
         self._counters.stored_bytes += len(data)
 
     def _is_sound(self, file: HistoryFile) -> Work[bool]:
@@ -160,13 +166,14 @@ class BaseSaver:
         """Store a snapshot once it is known to belong to this timeline. Return False if it must still wait.
 
         Two things must happen first. The archived log must reach the snapshot's index, because until then a copy of the
-        bank could append different entries. And a log read that began after the download must continue the buffer.
-        Otherwise the snapshot could be from another bank that has replaced ours in the meantime.
+        bank could append different entries. And after the download, the shipper must have read the bank's log again,
+        and found that it continues the entries read before. Otherwise the snapshot could be from another bank that has
+        replaced ours in the meantime.
         """
         if shipment.buffer.stored.index < state.log_index or shipment.read_at_s <= fetched_at_s:
             return False
         if not (yield from is_stored(self._catalog, shipment.position)):
-            shipment.has_ended = True
+            shipment.has_ended = True  # The archive has lost this timeline's base, or the end of its log.
         elif state.log_index > shipment.base:
             if (yield from self._catalog.create(objects.base_name(shipment.timeline, state.log_index), state.data)):
                 self._counters.bases += 1

@@ -19,11 +19,11 @@ class RestoreNote:
 
     index: int
     ends: tuple[Earlier, ...]
-    origins: tuple[int, ...] = ()  # the archive's `origin_times`, which identify it even under another path
+    origins: tuple[int, ...] = ()  # when the timelines began; this identifies the archive even under another path
     is_of_last_moment: bool = False  # The restore asked for the latest state, and not for a point in time.
     start: Point | None = None  # the restored state, at `index`; None: version 0.6 or an earlier one wrote the note
     given_up: tuple[bytes, ...] = ()  # the last write of each head that the restore has discarded on purpose
-    as_of_ns: int = 0  # the `newest_time_ns` of the archive; 0: version 0.6 or an earlier one wrote the note
+    as_of_ns: int = 0  # the archive's newest time at the restore; 0: version 0.6 or an earlier one wrote the note
 
     @property
     def last_write(self) -> bytes | None:
@@ -44,20 +44,24 @@ class RestoreNote:
     def accounts_for(self, head: Timeline, next_number: int, *, lacks_write: bool) -> bool:
         """Return whether the restore explains any difference between the bank and this head.
 
-        It does if the restore has discarded the head's writes on purpose, or if the head has nothing new: it ends with
-        the restored write, or the archive is an older copy of the one that was restored from. The second reason does
-        not count if the latest state was restored, and the bank provably lacks the head's last write (`lacks_write`).
+        It does in two cases:
+
+        - The restore has discarded the head's writes on purpose.
+        - The head has nothing new: it ends with the restored write, or the archive is an older copy of the one that was
+          restored from. This case does not count if the latest state was restored, and the bank provably lacks the
+          head's last write (`lacks_write`).
 
         `next_number` is the number that the archive's next timeline would get.
         """
-        is_older = head.end.last_write == self.last_write or any(
+        # The archive is an older copy if the restore saw a timeline that it lacks, or saw more of this head.
+        has_nothing_new = head.end.last_write == self.last_write or any(
             end.timeline >= next_number or (end.timeline == head.number and head.end.index < end.index)
             for end in self.ends
         )
         # A note of version 0.6 or earlier lacks `given_up`, so the ends of all timelines count as discarded.
         discarded = self.given_up if self.start is not None else [end.last_write for end in self.ends]
         is_given_up = head.end.last_write in discarded or (self.start is None and head.end.digest in discarded)
-        return is_given_up or (is_older and not (lacks_write and self.is_of_last_moment))
+        return is_given_up or (has_nothing_new and not (lacks_write and self.is_of_last_moment))
 
 
 @attrs.frozen
@@ -88,8 +92,8 @@ class Notes:
         self.site = site  # the host and the folder where this shipper runs
         self.has_shipped = False
         self.restore: RestoreNote | None = None
-        # The state that the bank was restored to. The restore may discard writes that were archived up to its
-        # `seen_ns`.
+        # The state that the bank was restored to. The bank is allowed to lack writes that were archived up to the time
+        # `restored.seen_ns`.
         self.restored: Point | None = None
         self._position: Position | None = None
 
@@ -122,7 +126,7 @@ class Notes:
         """Note that the bank must take no writes, or lift that with None. Only a folder keeps this. It may block."""
 
     def missing_mount(self) -> str | None:
-        """Return the mount point that the archive was below, if nothing is mounted there now. This may block."""
+        """Return the mount point of the archive's disk if that is no longer mounted, or else None. This may block."""
         return None
 
     def progress(self) -> Progress | None:

@@ -65,6 +65,7 @@ class SerializerAttribute:
 
 @cache
 def _serializer(pydantic_core: ModuleType) -> object:
+    """Return a serializer that calls `to_dict` for JSON, and otherwise leaves the result as it is."""
     return pydantic_core.SchemaSerializer({"type": "nullable", "schema": _UNTOUCHED, "serialization": _AS_JSON})
 
 
@@ -72,9 +73,11 @@ def is_asked_by_django_template() -> bool:
     """Return whether Django's template engine has called the function that calls this one.
 
     For `payment.amount`, Django tries `payment["amount"]` first. That lookup returns the JSON value, a string, so a
-    comparison with 0 would silently be false. Django's only hook is that it calls whatever is callable, so a result
-    could return a proxy. But a program's own filters and `cache.get_or_set` would get the proxy, and `dictsort` would
-    still sort strings.
+    comparison with 0 would silently be false.
+
+    The only alternative to inspecting the stack is worse. Django calls any callable value, so a result could have a
+    `__call__` that returns a proxy for templates. But a program's own filters and `cache.get_or_set` would then get the
+    proxy too, and `dictsort` would still sort strings.
     """
     caller_frame = sys._getframe(1).f_back
     return caller_frame is not None and str(caller_frame.f_globals.get("__name__")).startswith("django.template.")
@@ -86,16 +89,17 @@ def is_asked_by_jinja_filter() -> bool:
     `sort(attribute="amount")` and similar filters try `payment["amount"]` first, and Jinja has no hook for a value to
     prevent that. A template's own `payment["amount"]` comes from other code, and gets the JSON as a program does.
     """
-    getitem = sys._getframe(1).f_back
-    caller_frame = getitem and getitem.f_back
+    getitem_frame = sys._getframe(1).f_back
+    caller_frame = getitem_frame and getitem_frame.f_back
     return caller_frame is not None and caller_frame.f_globals.get("__name__") == "jinja2.filters"
 
 
 def filter_value(result: Any, name: str) -> object:
     """Return a value of the JSON for a filter of Jinja, with numbers in place of their strings.
 
-    All else stays JSON, because templates compare days with strings and pass what they map to `tojson`.
-    Raises KeyError where Jinja is to look the attribute up itself, which its sandbox then checks.
+    Other values keep their JSON form, because templates compare dates with strings, and pipe `map` into `tojson`.
+
+    Raises KeyError if the JSON lacks the name. Jinja then looks up the attribute itself, under its sandbox's rules.
     """
     in_json = result.to_dict()[name]
     return _with_numbers(in_json, getattr(result, name, None))

@@ -7,8 +7,8 @@ Anyone can send invented tokens. So only TRIES_AT_ONCE new tokens are verified a
 only after a node has accepted its token.
 
 A bank that answers without a token would give everything to everyone who reaches this server, and it may accept any
-token, too. So before a token is first used for more than the setting `anonymous` allows everyone (nothing, "read" or
-"write"), this server checks that a node refuses a call that has no token.
+token, too. The setting `anonymous` says what everyone may do: nothing, "read" or "write". Before a token is first used
+for more than that, this server checks that a node refuses a call that has no token.
 
 The bank may also be embedded, in a *folder* or in memory. Such a bank has no tokens, so all requests share one client.
 """
@@ -133,7 +133,8 @@ class Clients:
         caller.users += 1
         try:
             # A request that exceeds anonymous access needs a token, and a bank that really enforces tokens.
-            if not (caller.is_checked or self._anonymous == "write" or (self._anonymous == "read" and not writes)):
+            is_open_to_all = self._anonymous == "write" or (self._anonymous == "read" and not writes)
+            if not is_open_to_all and not caller.is_checked:
                 if not await self.needs_token():
                     raise NotAllowed(WRITES_NOT_ALLOWED if self._anonymous else BANK_UNPROTECTED)
                 if not token:
@@ -151,7 +152,8 @@ class Clients:
         """Ask a node whether it refuses a call without a token. Raises BankError if no node answers."""
         pool = self._pool()
         try:
-            await (pool.without_token or await self._open_without_token(pool)).client.cluster.node_status()
+            caller = pool.without_token or await self._open_without_token(pool)
+            await caller.client.cluster.node_status()
         except NotAllowed as error:
             if error.code is Code.UNAUTHENTICATED:
                 return True
@@ -171,7 +173,8 @@ class Clients:
 
     def _pool(self) -> _Pool:
         if (pool := self._pools.get(None)) is None:
-            self._pools.set(pool := _Pool())
+            pool = _Pool()
+            self._pools.set(pool)
         return pool
 
     async def _open_without_token(self, pool: _Pool) -> _Caller:
@@ -182,8 +185,9 @@ class Clients:
                     try:
                         await anyio.to_thread.run_sync(self._node.open)
                     except NodeError as error:
-                        raise Unavailable(Refusal(Code.UNAVAILABLE, error.reason, str(error), True)) from error
-                client = with_token(self._template)
+                        refusal = Refusal(Code.UNAVAILABLE, error.reason, str(error), retryable=True)
+                        raise Unavailable(refusal) from error
+                client = with_token(self._template)  # a copy of the template, with no token
                 await client.open()
                 pool.without_token = _Caller(client)
             return pool.without_token
@@ -219,7 +223,8 @@ class Clients:
         except BaseException:
             await client.aclose()
             raise
-        await client.aclose()  # Another request with this token was faster.
+        # Another request with this token was faster. Its client may be evicted while this one closes: then start over.
+        await client.aclose()
         return pool.callers.get(token.text) or await self._verify_and_add(pool, token)
 
 

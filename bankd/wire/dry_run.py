@@ -6,7 +6,8 @@ the client sends it back with the next request. This module encodes these *carri
 client, it validates every property that the ledger relies on.
 
 The state is a map with one key for each account, history row, hold or account opening. A request lists in `keep` the
-keys that later requests will need. An `Excerpt` is the decoded state: a partial copy of the ledger.
+keys that later requests will need. One more key has the currencies, together with bank-wide `Totals` such as the number
+of open holds. An `Excerpt` is the decoded state: a partial copy of the ledger.
 
 Each call and each answer travels in a protobuf `Part`, whose fields are named after the methods, in lower case.
 """
@@ -88,7 +89,7 @@ VALUE_BYTES_MAX: Final = 4096  # of a carried account, row, hold or request; the
 _CURRENCY_BYTES_MAX: Final = 32  # per currency in a carried value
 _COUNT_MAX: Final = 2**61  # of payments and of holds in a run; never reached, and far enough below 64 bits
 # The counters of one velocity limit: all fields of `Usage` but the limit itself.
-_USED_FIGURES: Final = len(Usage._fields) - 1
+_COUNTERS_PER_LIMIT: Final = len(Usage._fields) - 1
 _HOLD_FIELDS: Final = tuple(name for name in OpenHold._fields if name not in ("hold_id", "source", "target"))
 _NUMBER_COLUMNS: Final = frozenset(name for name, column in STORED.items() if column.kind.is_number)
 _TEXT_COLUMNS: Final = frozenset(STORED) - _NUMBER_COLUMNS
@@ -118,9 +119,11 @@ def decode_dry_run(request: pb.Request, read_call: Callable[[Method, bytes], Wri
     for call in request.calls:
         if (field := call.WhichOneof("body")) is None:
             raise ProtocolError("a call of this dry run is empty, or of a kind that this node does not know")
-        if isinstance(command := read_call(Method[field.upper()], getattr(call, field)), Refusal):
+        command = read_call(Method[field.upper()], getattr(call, field))
+        if isinstance(command, Refusal):
             return command
-        if (weight_left := weight_left - weight(command)) < 0:
+        weight_left -= weight(command)
+        if weight_left < 0:
             return _TOO_LARGE
         commands.append(command)
     return DryRun(commands, LogIndex(request.at_index), _decode_carried(request.carried), Names.of_keys(request.keep))
@@ -129,7 +132,7 @@ def decode_dry_run(request: pb.Request, read_call: Callable[[Method, bytes], Wri
 def encode_dry_run(
     query: DryRun, done: DryRunDone, write_answer: Callable[[Method, Outcome], bytes]
 ) -> bytes | Refusal:
-    """Return the answer, or a refusal if it would not fit into a frame: a short key may keep a long value."""
+    """Return the answer, or a refusal if the values that the request asks to `keep` make it too large for a frame."""
     response = pb.Response(index=done.index, denied=query.is_denied, carried=dict(_carried_values(done.kept)))
     for command, outcome in zip(query.commands, done.outcomes, strict=True):
         if isinstance(outcome, RequestConflict):
@@ -168,7 +171,8 @@ def decode_dry_response(body: bytes, methods: Sequence[Method]) -> DryResponse:
         raise ProtocolError(f"{len(response.answers)} answers to {len(methods)} calls")
     answers: list[bytes | RequestConflict] = []
     for method, answer in zip(methods, response.answers, strict=True):
-        if answer.WhichOneof("body") == (field := method.name.lower()):
+        field = method.name.lower()
+        if answer.WhichOneof("body") == field:
             answers.append(getattr(answer, field))
         elif method is Method.CREATE_ACCOUNT and answer.differs:
             answers.append(RequestConflict(tuple(answer.differs)))
@@ -202,7 +206,8 @@ def _decode_carried(values: Mapping[str, bytes]) -> Excerpt:
 
     def parsed(message_class: Any, key_prefix: str, ids: Iterable[Any]) -> Iterator[tuple[Any, Any]]:
         for id_ in ids:
-            _require(len(value := values[key_prefix + id_]) <= VALUE_BYTES_MAX)
+            value = values[key_prefix + id_]
+            _require(len(value) <= VALUE_BYTES_MAX)
             yield id_, parse(message_class, value)
 
     return Excerpt(
@@ -230,12 +235,12 @@ def _decode_currencies(value: bytes) -> tuple[tuple[Currency, ...], Totals]:
     _require(len(value) <= _CURRENCY_BYTES_MAX * CURRENCIES_MAX)
     message = parse(pb.Currencies, value)
     _require(0 < len(message.currencies) <= CURRENCIES_MAX)
-    default, *others = currencies = tuple([to_value(Currency, one) for one in message.currencies])
+    currencies = tuple([to_value(Currency, one) for one in message.currencies])
+    default, *others = currencies
     _require(default.is_default and all(one.code and not one.is_default for one in others))
     _require(len({one.code for one in currencies}) == len(currencies))
-    _require(
-        message.holds_placed <= _COUNT_MAX and max(0, message.open_holds, *message.callers_holds.values()) <= HOLDS_MAX
-    )
+    _require(message.holds_placed <= _COUNT_MAX)
+    _require(max([message.open_holds, *message.callers_holds.values()]) <= HOLDS_MAX)
     next_hold = FIRST_DRY_HOLD + message.holds_placed
     day = message.last_closed_day
     _require(not day or is_day(day))
@@ -244,7 +249,8 @@ def _decode_currencies(value: bytes) -> tuple[tuple[Currency, ...], Totals]:
 
 def _encode_account(account: AccountCopy) -> bytes:
     message = pb.Account()  # Assigning fields is twice as fast as passing them to the constructor.
-    message.balance, message.currency, bounds, message.labels, held, incoming, usages = account
+    balance, currency, bounds, labels, held, incoming, usages = account
+    message.balance, message.currency, message.labels = balance, currency, labels
     if bounds is not DEFAULT_BOUNDS:
         message.floor, message.ceiling, message.state = bounds.floor, bounds.ceiling, bounds.state
         if bounds.spend_until != NO_END:
@@ -253,7 +259,7 @@ def _encode_account(account: AccountCopy) -> bytes:
         message.held, message.incoming = held, incoming
     if usages:
         message.limits = pack_limits([usage.limit for usage in usages])
-        message.used.extend([figure for usage in usages for figure in usage[1:]])
+        message.used.extend([counter for usage in usages for counter in usage[1:]])
     return message.SerializeToString()
 
 
@@ -272,9 +278,9 @@ def _decode_account(message: pb.Account, codes: Container[str]) -> AccountCopy:
 
 
 def _decode_usages(packed: str, used: Sequence[int]) -> tuple[Usage, ...]:
-    _require(are_limits(packed) and len(used) == _USED_FIGURES * len(unpack_limits(packed)))
-    # `used` is flat: it has _USED_FIGURES counters for the first limit, then for the second, and so on.
-    columns = [used[offset::_USED_FIGURES] for offset in range(_USED_FIGURES)]
+    _require(are_limits(packed) and len(used) == _COUNTERS_PER_LIMIT * len(unpack_limits(packed)))
+    # `used` is flat: it has the counters of the first limit, then those of the second, and so on.
+    columns = [used[offset::_COUNTERS_PER_LIMIT] for offset in range(_COUNTERS_PER_LIMIT)]
     usages = tuple(map(Usage, unpack_limits(packed), *columns))
     _require(all(usage.amount <= BALANCE_MAX and usage.payments <= _COUNT_MAX for usage in usages))
     return usages
@@ -291,7 +297,7 @@ def _decode_hold(hold_id: TxId, message: pb.Hold) -> HoldCopy | None:
         return None
     # A carried hold names its accounts by id. The zeros are placeholders for the ledger's account numbers.
     hold = OpenHold(hold_id, source=0, target=0, **{name: getattr(message, name) for name in _HOLD_FIELDS})
-    _require(hold.held > 0 <= hold.captured and hold.held + hold.captured <= hold.amount)
+    _require(hold.held > 0 and hold.captured >= 0 and hold.held + hold.captured <= hold.amount)
     _require(hold.parts <= HOLD_PARTS_MAX and hold.extensions <= HOLD_EXTENSIONS_MAX)
     _require("\0" not in hold.caller and message.source != message.target)
     return AccountId(message.source), AccountId(message.target), hold
@@ -322,7 +328,8 @@ def _decode_row(tx_id: TxId, message: pb.Row) -> RecordedRow:
     _require(_TEXT_COLUMNS.issuperset(texts) and _NUMBER_COLUMNS.issuperset(numbers))
     _require(0 <= message.reversed <= message.amount)
     _require(values.get("kind") != LegKind.CURRENCY or values.keys() >= {"currency", "exponent"})
-    _require("exceeded" not in values or is_use(values["exceeded"]))  # A response may decode this velocity limit again.
+    # `exceeded` packs a velocity limit and its use. It must be well-formed, because a response may unpack it.
+    _require("exceeded" not in values or is_use(values["exceeded"]))
     reason = known(_REASONS, message.reason, "carried reason")
     record = TransferRecord(
         tx_id,

@@ -136,15 +136,17 @@ def encryption(tls: TlsSection, *, is_node: bool) -> Iterator[Conflict]:
     """
     files = {"tls.certificate": tls.certificate, "tls.key": tls.key, "tls.ca": tls.ca}
     missing = [key for key, path in files.items() if not path]
-    is_complete = not missing or (tls.ca and len(missing) == 2 and not is_node)
-    if not is_complete and (len(missing) < len(files) or tls.mode):
+    has_only_ca = missing == ["tls.certificate", "tls.key"]
+    is_complete = not missing or (has_only_ca and not is_node)
+    has_any_setting = any(files.values()) or tls.mode
+    if has_any_setting and not is_complete:
         needed = "certificate, key and ca" if is_node else "ca, and certificate and key together or not at all"
         yield Conflict((missing[0], *files, "tls.mode"), f"is missing (TLS needs {needed})")
 
 
 def timing(config: Config) -> Iterator[Conflict]:
     raft = config.raft
-    # In floats, three times 0.1 s is more than 0.3 s.
+    # Round both sides, because in floats three times 0.1 s is more than 0.3 s.
     heartbeat_ms_max = round(raft.election_timeout_s * 1000 / HEARTBEATS_PER_ELECTION_TIMEOUT, 6)
     if round(raft.heartbeat_s * 1000, 6) > heartbeat_ms_max:
         yield Conflict(
@@ -177,7 +179,9 @@ def grpc(config: Config, section: str, plain: str, encrypted: str, others: Colle
             (f"{section}.{encrypted}", "tls.certificate"),
             f"{values[encrypted]} needs a certificate (set certificate, key and ca in [tls])",
         )
-    for key, other in [(encrypted, plain), *((key, other) for key in (plain, encrypted) for other in others)]:
+    must_differ = [(encrypted, plain)]
+    must_differ += [(key, other) for key in (plain, encrypted) for other in others]
+    for key, other in must_differ:
         if is_taken(values[key], values[other]):
             why = f"is taken by {section}.{other} (use another port)"
             yield Conflict((f"{section}.{key}", f"{section}.{other}"), why)

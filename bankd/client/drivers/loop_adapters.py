@@ -53,7 +53,7 @@ class Transport:
 
     def __init__(self, stream: ByteStream) -> None:
         self._stream = stream
-        self._poller: Poller | None = None
+        self._poller: Poller | None = None  # None if the stream is not a plain socket
         if isinstance(stream, SocketStream):
             self._socket: socket = stream.extra(SocketAttribute.raw_socket)
             self._poller = new_poller()
@@ -259,5 +259,6 @@ class _FutureEvent:
         await self._future
 
 
-async def _wait_readable(loop: asyncio.AbstractEventLoop, signal: socket) -> None:
-    await loop.sock_recv(signal, 1)
+async def _wait_readable(loop: asyncio.AbstractEventLoop, wakeup_socket: socket) -> None:
+    """Wait until a socket is readable. This may consume a byte, so the socket must carry only wakeups."""
+    await loop.sock_recv(wakeup_socket, 1)

@@ -5,10 +5,10 @@ carries out the effects (docs/internals/architecture.md). One such cycle is a *t
 **one** log entry. Committed entries are applied immediately, in log order.
 
 Rules:
-- The clocks are parameters: `now_ns` is the driver's monotonic clock, `wall_ns` its wall clock. Entries get that time
+- The clocks are parameters: `now_ns` is the driver's monotonic clock, `wall_ns` its wall clock. Entries get `wall_ns`
   unless the clocks of the other voters contradict it (`clocks`). Timestamps strictly increase along the log (K15). So a
   leader proposes only after it has applied its own no-op: by then it knows every earlier timestamp.
-- Holds expire by the times of entries. When a hold is due and no entry is in flight, the leader proposes an empty
+- Only a log entry can expire a hold. When a hold is due and no entry is in flight, the leader proposes an empty
   entry. So expiries are proposed no faster than they are applied, and a write waits behind at most one empty entry.
 - When a leader is deposed, it immediately answers all proposed writes with "outcome unknown", and all others with "not
   leader". The client sends the same id to the new leader, and learns the outcome sooner than by waiting here. Writes
@@ -92,8 +92,9 @@ __all__ = ["Applied", "EntryCodec", "Replica", "SnapshotPolicy"]
 
 QUEUED_BYTES_MAX: Final = 64 * 1024 * 1024  # of writes that wait until a new leader can propose
 SWEEP_TICKS: Final = 4  # expired calls are looked for every few ticks
-COMPARE_TICKS: Final = 10 * SWEEP_TICKS  # 20 heartbeats, 2 s in bankd: a few dozen bytes between any two nodes
-# A follower *gathers* committed entries until the next tick, within these three limits.
+COMPARE_TICKS: Final = 10 * SWEEP_TICKS  # Digests are compared every 20 heartbeats (2 s), in a few dozen bytes.
+# The *backlog* is the committed entries that are not applied yet. A follower lets them gather until the next tick,
+# within these three limits.
 GATHERED_ENTRIES_MAX: Final = 32  # together they take less than 1 ms
 GATHERED_BYTES_MAX: Final = 4096  # of an entry: applying a larger one takes long enough by itself
 BACKLOG_BYTES_MAX: Final = 16 * 1024  # of the gathered entries, by estimate: applying them takes a few milliseconds
@@ -120,9 +121,11 @@ class Replica:
         version_of_all: int = CLUSTER_VERSION_FIRST,
         past: Past = Past.UNKNOWN,
     ) -> None:
-        """Join Raft and a ledger. `applied` says how far that ledger has come.
+        """Connect Raft to a ledger. `applied` says how much of the log that ledger has applied.
 
-        `snapshot` is the newest durable one, as passed to `raft`. `Upgrade` explains `version_of_all` and `past`.
+        `snapshot` is the newest durable one, as passed to `raft`. `near_read_rounds_max` limits the ReadIndex rounds in
+        flight while the round trip to the quorum is short. `version_of_all` and `past` help `Upgrade` to decide whether
+        it may raise the cluster version.
         """
         self.raft = raft
         self.ledger = ledger
@@ -133,7 +136,7 @@ class Replica:
         self.clocks = Clocks(raft, election_timeout_ns)
         self._proposer = Proposer(raft, codec, self._writes, entry_bytes_max)
         self._reads = Reads(waiting_calls_max, near_read_rounds_max)
-        self.distance = self._reads.distance  # to the quorum
+        self.distance = self._reads.distance  # whether round trips to the quorum are short or long
         self._leadership_transfer = LeadershipTransfer()
         self._member_changes = MembershipChanges(raft)
         self._upgrade = Upgrade(raft, codec.version_max, version_of_all, past)
@@ -157,7 +160,7 @@ class Replica:
 
     @property
     def last_proposed_ns(self) -> int:
-        """When this node proposed the last of its entries that is applied, by the monotonic clock; 0: there is none."""
+        """The monotonic time of this node's latest proposal that has been applied, or 0 if there is none."""
         return self._writes.last_proposed_ns
 
     @property
@@ -183,7 +186,7 @@ class Replica:
 
     @property
     def reads_wait_for_round(self) -> bool:
-        """Whether a linearizable read that comes now has to wait for the end of an earlier round."""
+        """Whether a linearizable read that comes now has to wait for the end of an earlier ReadIndex round."""
         return self._reads.must_wait_for_round
 
     @property
@@ -200,8 +203,8 @@ class Replica:
     def is_new_single_node(self) -> bool:
         """Whether this node has always been the only member, and its ledger is empty.
 
-        A change of the members records data directories in the configuration. The automatic upgrade of a new cluster
-        does not.
+        A cluster that has shrunk to one node fails the comparison below, because each membership change records data
+        directories in the configuration. The version is ignored, because a new cluster raises it by itself.
         """
         configuration, ledger = self.raft.configuration, self.ledger
         is_first = configuration == Configuration(frozenset({self.raft.node_id}), version=configuration.version)
@@ -229,7 +232,7 @@ class Replica:
         return min(due, SWEEP_TICKS - self._ticks % SWEEP_TICKS) if self.waiting_calls else due
 
     def expects_burst(self, now_ns: int) -> bool:
-        """Whether this leader gathers the small writes of several callers. Calls then need not be read at once."""
+        """Whether this leader gathers the small writes of several callers. If so, the driver may delay reading."""
         return self._may_propose and self._proposer.expects_burst(now_ns)
 
     def digest_at(self, index: LogIndex) -> bytes | None:
@@ -272,24 +275,28 @@ class Replica:
                 self.raft.set_takes_commands(takes_commands, catches_up=catches_up)
             case RefillMarkerRemoved():
                 self.raft.finish_refill()
-            case AgeWanted():
+            case AgeWanted():  # Find out how stale this node's state is.
                 self._reads.refresh_age(now_ns)
-            case DiskHangs():  # A refusal makes clients ask another node, and a timeout does not.
+            case DiskHangs():
+                # Refuse the reads that wait for further commits, and the snapshot calls. A refusal makes clients ask
+                # another node, and a timeout does not.
                 self._answer_all(self._reads.take_beyond(self.raft.commit_index), refusals.disk_hangs())
                 self.snapshots.refuse_calls(refusals.disk_hangs(), self._answer)
             case HistoryRead():
                 self._take_history(event)
-            case _:
+            case _:  # All other events are about snapshots.
                 self.snapshots.step(event, self._answer)
                 self.ledger = self._applier.ledger  # a snapshot from the leader replaces it
                 self._report_backlog()
 
     def _take_history(self, event: HistoryRead) -> None:
+        """Pass rows from history files to the reads and the entry that wait for them. No result means a failed read."""
         self._history.arrived(event.wanted)
         is_for_entry = event.wanted == self._applier.wanted
         if event.result is None:
             refusal = refusals.history_unreadable(self.raft.node_id)
             self._answer_all(self._reads.history_unreadable(event.wanted), refusal)
+            # If the request covered several entries, retry them singly: the first may not need the damaged file.
             if is_for_entry and self._applier.ask_one_by_one():
                 self._must_apply = True
             elif is_for_entry:
@@ -340,9 +347,7 @@ class Replica:
     def advance_ticks(self, ticks: int) -> None:
         """Advance the time by fewer ticks than `ticks_until_due`.
 
-        Cheaper than stepping `Ticked` for each, with the same result.
-
-        `ready` has nothing new to return afterwards.
+        Cheaper than stepping `Ticked` for each, with the same result. `ready` has nothing new to return afterwards.
         """
         self.raft.advance_ticks(ticks)
         self._ticks += ticks
@@ -410,18 +415,21 @@ class Replica:
             notices, differences = self._comparison.take_output()
             sends += notices
             events += differences
-        if self.snapshots.can_forget:
+        if self.snapshots.can_forget:  # Each turn frees the memory of some rows that are now in history files.
             self.snapshots.forget()
         more = bool(
             self._reads.answerable or (self._applier.backlog and not self._defers_apply) or self.snapshots.can_forget
         )
         self._has_ticked = False
-        due = self.snapshots.take(self.ledger) if self.snapshots.is_due else None
-        chunks, received = ready.chunks_wanted, ready.chunks_received
-        wanted = self._history.take() if self._history.asked else ()
+        snapshot = self.snapshots.take(self.ledger) if self.snapshots.is_due else None
+        chunks_out, chunks_in = ready.chunks_wanted, ready.chunks_received  # of snapshots that travel between nodes
+        history_wanted = self._history.take() if self._history.asked else ()
         replies = self._take_replies() if self._replies else ()
-        if sends or persists or replies or events or more or due or chunks or received or wanted:
-            return Effects(sends, persists, replies, events, due, chunks, received, more, None, wanted)
+        if sends or persists or replies or events or more or snapshot or chunks_out or chunks_in or history_wanted:
+            diverged = None
+            return Effects(
+                sends, persists, replies, events, snapshot, chunks_out, chunks_in, more, diverged, history_wanted
+            )
         return NO_EFFECTS
 
     @property
@@ -444,15 +452,13 @@ class Replica:
     def _defers_apply(self) -> bool:
         """Whether the backlog, which is not empty, can wait for the next tick, or must wait for history files."""
         backlog = self._applier.backlog
-        return self._applier.wanted is not None or not (
-            self.waiting_calls
-            or self._has_ticked
-            or self._must_apply
-            or len(backlog) >= GATHERED_ENTRIES_MAX
-            or (size := len(backlog[-1].body)) > GATHERED_BYTES_MAX
-            or size * len(backlog) > BACKLOG_BYTES_MAX
-            or self.leads
-        )
+        if self._applier.wanted is not None:
+            return True
+        if self.waiting_calls or self._has_ticked or self._must_apply or len(backlog) >= GATHERED_ENTRIES_MAX:
+            return False
+        last_entry_bytes = len(backlog[-1].body)
+        is_small = last_entry_bytes <= GATHERED_BYTES_MAX and last_entry_bytes * len(backlog) <= BACKLOG_BYTES_MAX
+        return is_small and not self.leads
 
     def _ready_in_quarantine(self) -> Effects:
         """Return the last effects of a replica whose state is wrong: answers that do not depend on the state.
@@ -478,6 +484,7 @@ class Replica:
             self._upgrade.follow(self._now_ns, self._answer)
         if self._may_propose:
             # A new cluster raises its version by itself. The rules differ once the log may have a client's write.
+            # It has none if all entries are applied, and none of them had a command.
             if not self._applier.commands_bytes and self.raft.last_index == self.ledger.applied_index:
                 self._upgrade.raise_before_first_write()
             elif self._upgrade.may_raise_late:
@@ -567,7 +574,7 @@ class Replica:
             result: Result | SpilledRead
             if isinstance(call, DigestCall):
                 result = self._applier.report_digest(call.index)
-            elif isinstance(call, SpilledRead):
+            elif isinstance(call, SpilledRead):  # The rows that it needed from history files have arrived.
                 if (spilled := self._reads.answer_spilled(call, self.ledger, self._now_ns, clock_ns)) is None:
                     unprepared.append(call.call)
                     self._answer_ns_left -= costs.PREPARE_NS
@@ -587,7 +594,9 @@ class Replica:
                 self._answer_ns_left -= costs.PREPARE_NS
                 continue
             rest = self._finish_read(call, result)
-            if rest is not None and isinstance(call, RestOfPage):  # Most pages have two parts. A third must wait.
+            # A page is built in parts, usually two. The second may follow in this loop, but later parts wait for the
+            # next call of this method.
+            if rest is not None and isinstance(call, RestOfPage):
                 unprepared.append(rest)
             elif rest is not None:
                 self._reads.put_back(rest)
@@ -606,7 +615,8 @@ class Replica:
             return None
         self._answer_ns_left -= costs.answering_ns(result, self.ledger.account_count)
         if isinstance(result, ReadDone) and not isinstance(call, DigestCall):
-            done_or_rest = with_part(call.call if isinstance(call, SpilledRead) else call, result, self._now_ns)
+            read_call = call.call if isinstance(call, SpilledRead) else call
+            done_or_rest = with_part(read_call, result, self._now_ns)
             if isinstance(done_or_rest, ReadCall):
                 return done_or_rest
             result = done_or_rest

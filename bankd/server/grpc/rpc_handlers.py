@@ -123,7 +123,7 @@ class RpcHandlers:
 
     def handle(self, method: Method, call: Call, body: bytes) -> None:
         token = token_of(call)
-        if token is None:
+        if token is None:  # `token_of` has failed the call.
             return
         in_flight = self._writes if method in WRITES else self._reads
         host = call.host.address
@@ -176,7 +176,8 @@ class _Waiting:
 
     def cancel(self) -> None:
         if self.call is not None:
-            forget, self.call, self.forget = self.forget, None, nothing
+            forget = self.forget
+            self.call, self.forget = None, nothing
             self._in_flight.release(self._caller, self._body_bytes)
             forget()
 
@@ -197,7 +198,7 @@ def token_of(call: Call) -> str | None:
 def bearer_token(value: bytes) -> str:
     """Return the token in `authorization: Bearer TOKEN` (RFC 6750), or "" if there is none.
 
-    Several such fields yield a token that no node knows.
+    If a call repeats the header, `value` has all its values joined. That yields a token that no node knows.
     """
     is_token = value[: len(BEARER)].lower() == BEARER
     return value[len(BEARER) :].strip().decode("ascii", "replace") if is_token else ""

@@ -35,6 +35,8 @@ from bankd.types import BALANCE_MAX, OPENING_ACCOUNT, AccountId, TransferStatus
 
 PROGRESS_BONUS: Final = 0.1  # Each ordered effect lowers the cost of a plan in the queue by this much.
 CANDIDATES_MAX: Final = 64  # `_enabling_write` examines at most this many writes.
+_RISE: Final = 1  # the directions in which a balance may have to change
+_FALL: Final = -1
 
 Order = tuple["Order", Effect, int] | None  # a linked list: the earlier effects, the last effect, and its time
 
@@ -92,8 +94,9 @@ class Ordering:
         for account, account_effects in accounts_of(ordering.effects).items():
             ordering.writes[account] = [effect.number for effect in account_effects if account in effect.changes]
             for effect, in_progress, moved in overlaps(account, account_effects):
-                if effect.seen is not None:
-                    if effect.seen[0] != account:
+                if effect.seen is not None:  # Its answer reports a balance.
+                    seen_account, _ = effect.seen
+                    if seen_account != account:
                         continue
                     reading = reading_of(effect, account, in_progress, moved)
                     ordering.ways[effect.number] = reading.ways()
@@ -106,17 +109,19 @@ class Ordering:
         """Return an order of all effects, or None if none was found within the budget."""
         # Each item is (priority, tie-breaker, plan). If some read has no set to pick, there is nothing to search.
         queue = [(0.0, 0, Plan())] if all(self.ways.values()) else []
-        seen: set[frozenset[tuple[int, int]]] = set()
+        tried_picks: set[frozenset[tuple[int, int]]] = set()
         while queue and self.steps_left > 0:
-            plan = heapq.heappop(queue)[2]
+            _, _, plan = heapq.heappop(queue)
             cycle = self._place_effects(plan)
             if cycle is None:
                 return plan.order
             for other in self._alternatives(cycle, plan):
                 picks = frozenset(other.picks.items())
-                if picks not in seen:
-                    seen.add(picks)
-                    heapq.heappush(queue, (other.cost - PROGRESS_BONUS * other.placed.bit_count(), -len(seen), other))
+                if picks not in tried_picks:
+                    tried_picks.add(picks)
+                    priority = other.cost - PROGRESS_BONUS * other.placed.bit_count()
+                    newest_first = -len(tried_picks)
+                    heapq.heappush(queue, (priority, newest_first, other))
         return None
 
     def _place_effects(self, plan: Plan) -> list[Effect] | None:
@@ -136,7 +141,9 @@ class Ordering:
         return None
 
     def _picked(self, read: Effect, plan: Plan) -> int:
-        return self.ways[read.number][plan.picks.get(read.number, 0)][1]
+        pick = plan.picks.get(read.number, 0)
+        _, writes_mask = self.ways[read.number][pick]
+        return writes_mask
 
     def _waits_for(self, waiting: Sequence[Effect], plan: Plan, first: Effect) -> Effect | None:
         """Return an effect that must precede the last one in `waiting`, or None if that one can be placed now.
@@ -158,9 +165,11 @@ class Ordering:
 
     def _held_back_by(self, write: Effect, plan: Plan) -> Iterator[Effect]:
         """Yield the unplaced reads and refusals that overlap this write, and have not picked it."""
-        for read in self.readers.get(write.number, ()) if write.changes else ():
-            picked = read.number in self.ways and self._picked(read, plan) >> write.number & 1
-            if not picked and not plan.placed >> read.number & 1:
+        if not write.changes:
+            return
+        for read in self.readers.get(write.number, ()):
+            has_picked_write = read.number in self.ways and (self._picked(read, plan) >> write.number) & 1
+            if not has_picked_write and not (plan.placed >> read.number) & 1:
                 yield read
 
     def _enabling_write(
@@ -175,7 +184,7 @@ class Ordering:
         candidate = None
         for write in [self.effects[number] for number in writes[begin : begin + CANDIDATES_MAX]]:
             fits = write.called <= first.due and write.changes[account] * sign >= 0
-            if fits and not plan.placed >> write.number & 1 and write not in waiting:
+            if fits and not (plan.placed >> write.number) & 1 and write not in waiting:
                 if not any(read.number in self.ways for read in self._held_back_by(write, plan)):
                     return write
                 candidate = candidate or write
@@ -184,32 +193,35 @@ class Ordering:
     def _needed_change(self, effect: Effect, plan: Plan) -> tuple[AccountId, int] | None:
         """Return None if the plan's balances give this effect its recorded outcome.
 
-        Otherwise return the account that is in the way, and whether its balance must rise (1) or fall (-1). An account
-        that must be opened first gets 1, and an account that must not exist gets -1.
+        Otherwise return the account that is in the way, and whether its balance must _RISE or _FALL. An account that
+        must be opened first gets _RISE, and an account that must not exist gets _FALL.
         """
         # Each row of a batch sees the rows before it, so a batch is applied to a copy.
         balances = plan.balances if len(effect.rows) == 1 else dict(plan.balances)
         for source_id, target_id, amount, status, available in effect.rows:
             source, target = balances.get(source_id), balances.get(target_id)
             if status == NO_ACCOUNT_READ or (source_id == OPENING_ACCOUNT and status in (None, OPENED)):
+                # The call found no such account, or opened it. So the account must not exist yet.
                 if target is not None:
-                    return target_id, -1
+                    return target_id, _FALL
             elif source_id == OPENING_ACCOUNT:
                 if status == ACCOUNT_EXISTED and target is None:
-                    return target_id, 1
+                    return target_id, _RISE
                 continue
             elif source is None or target is None:
                 if status != TransferStatus.COMMITTED_INVALID_ACCOUNT:
-                    return (source_id if source is None else target_id), 1
+                    return (source_id if source is None else target_id), _RISE
                 continue
             elif status == TransferStatus.COMMITTED_INSUFFICIENT_FUNDS:
                 if source >= amount or available not in (None, source):
-                    return source_id, 1 if available is not None and available > source else -1
+                    refusal_saw_more = available is not None and available > source
+                    return source_id, (_RISE if refusal_saw_more else _FALL)
                 continue
             elif source < amount:
-                return source_id, 1
+                return source_id, _RISE
             elif (target + amount > BALANCE_MAX) != (status == TransferStatus.COMMITTED_LIMIT_EXCEEDED):
-                return target_id, 1 if status == TransferStatus.COMMITTED_LIMIT_EXCEEDED else -1
+                # The target must overflow if, and only if, the answer says so.
+                return target_id, (_RISE if status == TransferStatus.COMMITTED_LIMIT_EXCEEDED else _FALL)
             if len(effect.rows) > 1 and status in (None, TransferStatus.COMMITTED_OK):
                 balances[source_id], balances[target_id] = (source or 0) - amount, (target or 0) + amount
         return None
@@ -221,22 +233,23 @@ class Ordering:
                 continue
             ways = self.ways[read.number]
             pick = plan.picks.get(read.number, 0)
-            picked = ways[pick][1]
+            picked_cost, picked = ways[pick]
             # The read waits for the next effect in the cycle, and the previous effect waits for the read.
             awaited_bit = 1 << cycle[(position + 1) % len(cycle)].number
             waiter_bit = 1 << cycle[position - 1].number
-            waiter_bit &= self.overlapping[read.number] & ~picked
+            waiter_bit &= self.overlapping[read.number] & ~picked  # 0 unless it is a write that the read could add
             for other_pick in range(pick + 1, len(ways)):
                 cost, alternative = ways[other_pick]
                 # The cycle breaks if the read drops the write that it waits for, or picks the write that waits for it.
                 if awaited_bit & picked & ~alternative or waiter_bit & alternative:
-                    yield self._with_pick(plan, read, other_pick, plan.cost + cost - ways[pick][0])
+                    yield self._with_pick(plan, read, other_pick, plan.cost + cost - picked_cost)
                     break
 
     def _with_pick(self, plan: Plan, read: Effect, pick: int, cost: float) -> Plan:
         """Copy the plan with another pick for this read. Undo effects until no write that it excludes is placed."""
         new_plan = Plan({**plan.picks, read.number: pick}, plan.placed, dict(plan.balances), plan.order, cost)
-        excluded_writes = self.overlapping[read.number] & ~self.ways[read.number][pick][1]
+        _, picked = self.ways[read.number][pick]
+        excluded_writes = self.overlapping[read.number] & ~picked
         while new_plan.placed & excluded_writes:
             new_plan.undo_last()
         return new_plan

@@ -33,14 +33,13 @@ def has_order(part: Part, steps_max: int) -> bool:
     """Return whether a linearization was found. False does not prove that there is none. Raises Contradiction."""
     effects = effects_of(part)
     for effect, possible in explained(effects):
-        if possible is False:
+        if possible is False:  # No set of writes adds up to the balance that was read. None means undecided.
             raise Contradiction("R1", UNEXPLAINED, effect.call)
+    few_tries, all_tries = steps_max // (10 * GUESS_STEPS), steps_max // GUESS_STEPS
     for variant in _with_and_without_indexes(effects):
         unknown = Unknown.of(variant)
         # Try a small budget before the full one, each with both models of how answers get lost: in bursts, or singly.
-        for tries, loss_model in product(
-            (steps_max // (10 * GUESS_STEPS), steps_max // GUESS_STEPS), (OUTAGES, SINGLE)
-        ):
+        for tries, loss_model in product((few_tries, all_tries), (OUTAGES, SINGLE)):
             for guess in islice(unknown.guesses(tries, loss_model), GUESSES_MAX):
                 order = Ordering.of(guess, steps_max // GUESSES_MAX).search()
                 if order is not None and gives_the_answers(_all_calls(part, order), part):
@@ -58,10 +57,10 @@ def _with_and_without_indexes(effects: list[Effect]) -> Iterator[list[Effect]]:
 def gives_the_answers(order: Sequence[HistoryCall], part: Part) -> bool:
     """Whether this order respects real time, has every answered call, and gives each its recorded answer."""
     bank = part.bank()
-    latest_call = order[0].call_ns if order else 0
+    latest_call_ns = order[0].call_ns if order else 0
     for call in order:
-        latest_call = max(latest_call, call.call_ns)
-        if call.return_ns is not None and call.return_ns < latest_call:
+        latest_call_ns = max(latest_call_ns, call.call_ns)
+        if call.return_ns is not None and call.return_ns < latest_call_ns:
             return False
         answer, bank = call.put_to(bank)
         if call.result is not None and not agrees(call.operation, call.result, answer):
@@ -80,7 +79,8 @@ def _all_calls(part: Part, order: Order) -> list[HistoryCall]:
     times_ns = [time_ns for _, time_ns in steps]
     decided: dict[Key, int] = {key: position for position, (effect, _) in enumerate(steps) for key in effect.keys}
     placed = {effect.call.number for effect, _ in steps}
-    # The second sort field puts an inserted call (0) before the effect (1) at the same position.
+    # Each item is (position, rank, time, call). At one position, the inserted calls (rank 0) come first, in the order
+    # of their times, and then the effect (rank 1).
     calls = [(position, 1, 0, effect.call) for position, (effect, _) in enumerate(steps)]
     for call in part.returns:
         if call.number not in placed:

@@ -39,7 +39,9 @@ async def account(visit: Visit) -> Values:
     conditions |= {"until_index": until_index, "at_least": shown_account.index}
     activity = await find_payments(bank, conditions, visit.text("page"), account=visit.id())
     # By default the chart has a point for each listed payment. A filtered list has gaps, so its chart is by day.
-    if days := DAYS_BACK.get(visit.text("span") or ("month" if is_filtered else "")):
+    default_span = "month" if is_filtered else ""
+    days = DAYS_BACK.get(visit.text("span") or default_span)
+    if days:
         points = await _balances_by_day(bank, shown_account, days)
     else:
         points = _balances_of_rows(shown_account, activity)
@@ -59,13 +61,13 @@ async def account(visit: Visit) -> Values:
         "chart": balance_chart(points),
         "is_by_day": bool(days),
         "holds": holds,
-        "changes": await _find_changes(bank, shown_account, "", PREVIEW_ROWS, 0),
+        "changes": await _find_changes(bank, shown_account, start="", limit=PREVIEW_ROWS, time_share=0),
     }
 
 
 async def settings(visit: Visit) -> Values:
     assert visit.account is not None
-    changes = await _find_changes(visit.bank, visit.account, visit.text("page"), ROWS, 1)
+    changes = await _find_changes(visit.bank, visit.account, start=visit.text("page"), limit=ROWS, time_share=1)
     return {"account": visit.account, "changes": changes}
 
 

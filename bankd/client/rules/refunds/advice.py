@@ -1,8 +1,14 @@
 """Suggest a call that would work, for the error message of a refused refund.
 
+For example, an order has paid a seller and a fee account. A refund with only an amount does not say which of them pays
+it back, so the advice is to add `pro_rata=True`.
+
 Each suggestion is first planned against the recorded transaction. If it would also refund other payers, the advice
 names them. The exception is an amount without a `payer`: only the caller knows who should get it, so the advice asks
 for a payer, and checks only the total that is left.
+
+A payer may also receive money in the same transaction, such as a *top-up* of its wallet. The error PRICE_UNCLEAR means
+that such money cannot be separated from the *price* that the payer has paid (price.py).
 """
 
 from collections.abc import Mapping, Sequence
@@ -58,7 +64,7 @@ class Adviser:
     def preview(self) -> str:
         return "plan_refund"
 
-    # The advice
+    # The advice. A method `on_x` returns the advice about x, and `_note_of_x` a clause to append to it, or "".
 
     def on_call(self, wanted: Refund, purpose: str = "") -> tuple[str, dict[str, str]]:
         """Return how to make this refund, and the arguments of that call as metadata."""
@@ -71,7 +77,8 @@ class Adviser:
             return f"{why}; {SEE_GUIDE}", {}
         except BankError as error:
             if error.reason == "PERMISSION_DENIED" and wanted.payer and wanted.amount and wanted.has_only_amount:
-                return self._on_payer_alone(wanted) + self.reminder(), {}  # A hidden leg rules out `pro_rata`.
+                # Some legs are hidden from the caller, so it cannot use `pro_rata`.
+                return self._on_payer_alone(wanted) + self.reminder(), {}
             if error.reason != "PRICE_UNCLEAR":
                 return SEE_GUIDE, {}
             return self._on_unclear_price(attrs.evolve(wanted, pro_rata=True)) or SEE_GUIDE, {}
@@ -94,8 +101,8 @@ class Adviser:
             advice = self._on_buyer()
         if not advice:
             return error
-        message = f"{error.refusal.message.removesuffix(f' ({SEE_GUIDE})')} ({advice})"
-        return type(error)(attrs.evolve(error.refusal, message=message))
+        problem = error.refusal.message.removesuffix(f" ({SEE_GUIDE})")
+        return type(error)(attrs.evolve(error.refusal, message=f"{problem} ({advice})"))
 
     def on_missing_amount(self, wanted: Refund) -> str:
         """Return the largest amount that works with these arguments, or why none does."""
@@ -103,8 +110,8 @@ class Adviser:
             return self._on_largest(wanted)
         except BankError as error:
             smallest = attrs.evolve(wanted, amount=1, pro_rata=True)
-            if error.reason == "PRICE_UNCLEAR" and (clear := self._with_clear_price(smallest)):
-                return f"for the legs of {clear[0].party.name}, {self._on_largest(clear[0])}"
+            if error.reason == "PRICE_UNCLEAR" and (variants := self._with_clear_price(smallest)):
+                return f"for the legs of {variants[0].party.name}, {self._on_largest(variants[0])}"
             return f"but no amount would work: {error}"
 
     def _with_side_effects(self, advice: str, refund: Refund) -> str:
@@ -114,7 +121,8 @@ class Adviser:
             return advice + losses
         effects = f"also refunds {_listed(others)}{self._note_of_other_top_ups(refund)}{losses}"
         alone = self._on_payer_alone(refund)
-        # An exchange has the same legs as a friend who pays in another currency, so state both cases.
+        # The legs do not show whether the payer has exchanged money, or another person has paid in another currency.
+        # So the advice covers both cases.
         if len({leg.currency for leg, _ in self._plan(refund)}) > 1:
             case = "if this is a currency exchange, or all legs should go back"
             return f"{case}: {advice}, which {effects}; otherwise, {alone}"
@@ -122,7 +130,7 @@ class Adviser:
 
     def _on_largest(self, wanted: Refund) -> str:
         """Return advice that names the largest refundable amount. If no amount works, raise that BankError."""
-        largest = BALANCE_MAX
+        largest = BALANCE_MAX  # Ask for too much, because the refusal says how much is left.
         try:
             self._plan(self._with_pro_rata(attrs.evolve(wanted, amount=largest)))
         except InvalidReversal as error:
@@ -132,7 +140,8 @@ class Adviser:
         most = f"the largest amount that works is {self._amount(largest, wanted)}"
         if wanted.payer is None:
             return f"{most}, which all payers share"
-        return f"{most}: {self.on_call(attrs.evolve(wanted, amount=largest))[0]}"
+        advice, _ = self.on_call(attrs.evolve(wanted, amount=largest))
+        return f"{most}: {advice}"
 
     def _on_buyer(self) -> str:
         """Suggest a refund to the only net payer of the selected legs, or return "" if that is not possible.
@@ -142,17 +151,18 @@ class Adviser:
         """
         payers = payers_of([*filter(is_charge, Part(self.original, self.given.party).paid)])
         if len(payers) == 1:
+            [payer] = payers
             with suppress(BankError):
                 advice = self._on_largest(attrs.evolve(self.given, payer=tuple(payers)))
-                buyer = f"if {min(payers)} is the buyer, and is to keep the refund"
-                return f"to waive a fee, reverse its leg; {buyer}, {advice}"
+                condition = f"if {payer} is the buyer, and is to keep the refund"
+                return f"to waive a fee, reverse its leg; {condition}, {advice}"
         return ""
 
     def _on_unclear_price(self, wanted: Refund) -> str:
-        if not (clear := self._with_clear_price(wanted)):
+        if not (variants := self._with_clear_price(wanted)):
             return ""
-        advice, _ = self.on_call(clear[0], f"to refund only the legs of {clear[0].party.name}")
-        others = [refund.party.name for refund in clear[1:] if not self._other_payers(refund)]
+        advice, _ = self.on_call(variants[0], f"to refund only the legs of {variants[0].party.name}")
+        others = [refund.party.name for refund in variants[1:] if not self._other_payers(refund)]
         return f"{advice}; the account may also be {_listed(others, 'or')}" if others else advice
 
     def _with_clear_price(self, wanted: Refund) -> list[Refund]:
@@ -160,7 +170,8 @@ class Adviser:
 
         A variant that covers the whole price comes first.
         """
-        if wanted.party != WHOLE_BANK:  # Another account would refund another seller's part.
+        # If the caller has already selected an account or a prefix, another one would refund another seller's part.
+        if wanted.party != WHOLE_BANK:
             return []
         paid = paid_by(wanted.payers_in(self.original), [*filter(is_charge, self.original.legs)])
         payees = [*dict.fromkeys(leg.target for leg in paid)]
@@ -172,11 +183,14 @@ class Adviser:
         return [own, *working] if own is not None and self._works(own) else working
 
     def _on_payer_alone(self, refund: Refund) -> str:
+        """Say how to refund this payer and no other: by selecting its legs, or else by reversing them one by one."""
         assert refund.amount is not None, "a refund with a payer has an amount"
-        if (own := _limited_to_payer(refund)) is not None and self._works(own) and not self._other_payers(own):
+        own = _limited_to_payer(refund)
+        if own is not None and self._works(own) and not self._other_payers(own):
             return f"to refund this payer alone, {self.call(own)}"
-        part, unit = select(self.original, refund), self._unit(refund)
-        legs = [leg for leg in paid_by(part.payers, part.paid[::-1]) if leg.currency == unit.currency]
+        part = select(self.original, refund)
+        currency = self._unit(refund).currency
+        legs = [leg for leg in paid_by(part.payers, part.paid[::-1]) if leg.currency == currency]
         legs = [leg for leg in legs if leg.reversed < leg.amount]
         if not legs:
             return "each leg of this payer that the caller can see is refunded"
@@ -210,6 +224,7 @@ class Adviser:
         return f"; that takes {_listed(taken)}, whose top-up goes back" if taken else ""
 
     def _note_of_inner_top_up(self, refund: Refund) -> str:
+        """Warn about the payer's own accounts that would lose money, as when one had topped up another."""
         payers = refund.payers_in(self.original)
         taken = [f"{money} from {name}" for name, gain, money in self._gains(refund) if gain < 0 and name in payers]
         return (
@@ -217,7 +232,10 @@ class Adviser:
         )
 
     def _note_of_pass_throughs(self, refund: Refund) -> str:
-        """Warn about accounts that passed on all they got, but would lose money, as after a refund of one leg."""
+        """Warn about accounts that passed on all they got, but would lose money.
+
+        That can happen if one of their legs has already been refunded by itself.
+        """
         charged = add_up([*filter(is_charge, self.original.legs)])
         netted = {name for sums in charged for name in sums.got if sums.change(name) == 0}
         netted -= refund.payers_in(self.original)  # `_note_of_inner_top_up` names these.
@@ -261,9 +279,12 @@ class Adviser:
         return attrs.evolve(wanted, pro_rata=True) if is_needed else wanted
 
     def _workable(self, wanted: Refund) -> Refund:
-        """Add `pro_rata` if the amount needs it. Raises the error that this refund would get, whatever its payer is."""
+        """Add `pro_rata` if the amount needs it, and raise the error that the refund would then get, if any.
+
+        An amount without a `payer` is only compared with the total that is left.
+        """
         wanted = self._with_pro_rata(wanted)
-        part = select(self.original, wanted)  # A tenant may be allowed an amount, but not `pro_rata`.
+        part = select(self.original, wanted)  # Select again, because `pro_rata` may be denied to a tenant.
         charges = [leg for leg in part.paid if is_charge(leg) and leg.reversed < leg.amount]
         if wanted.amount is not None and wanted.payer is None and payers_of(charges):
             left, *other_currencies = add_up(charges, lambda leg: leg.amount - leg.reversed)
@@ -284,7 +305,9 @@ def _limited_to_payer(refund: Refund) -> Refund | None:
 
 
 def _listed(items: Sequence[str], conjunction: str = "and") -> str:
-    *first, last = [*items[:NAMED_MAX], f"{len(items) - NAMED_MAX} more"] if len(items) > NAMED_MAX else items
+    if len(items) > NAMED_MAX:
+        items = [*items[:NAMED_MAX], f"{len(items) - NAMED_MAX} more"]
+    *first, last = items
     return f"{', '.join(first)} {conjunction} {last}" if first else last
 
 
@@ -305,7 +328,10 @@ def several_targets(part: Part, adviser: Adviser) -> InvalidArgument:
 
 
 def part_of_payment(original: Transaction, party: Party, refund: Refund) -> InvalidArgument:
-    """Return the error for a line that shows only a part of `original`, whose refund would pay others back."""
+    """Return the error for refunding a line of `party`'s list of payments that shows only a part of `original`.
+
+    The line has the id of the whole transaction, so the refund would reverse the legs of others, too.
+    """
     of_line = attrs.evolve(refund, account=party.account or None, prefix=None if party.account else party.prefix)
     advice, metadata = Adviser(original, refund).on_call(of_line)
     message = (

@@ -35,7 +35,7 @@ Figures: TypeAlias = tuple[int, int, int, int]
 def map_pairs(function: Callable[[int, int], int], firsts: array[int], seconds: array[int]) -> array[int]:
     """Like `map(function, firsts, seconds)`, but with one call per distinct pair. `seconds` must not be negative."""
     # Pack each pair into one 64-bit integer, so that `unique` can find the distinct pairs.
-    pairs, inverse = np.unique(np.asarray(firsts, np.int64) << _LOW_BITS | np.asarray(seconds), return_inverse=True)
+    pairs, inverse = np.unique((np.asarray(firsts, np.int64) << _LOW_BITS) | np.asarray(seconds), return_inverse=True)
     results = np.array([function(pair >> _LOW_BITS, pair & _LOW_MASK) for pair in pairs.tolist()], "i")
     return array("i", results[inverse].tobytes())
 
@@ -76,8 +76,9 @@ class TurnoverColumns:
 
     Args:
       boundaries: where the period begins, where it is split, and where it ends.
-      recorded: what each account held at the beginning, by record time. Later accounts may be missing.
-      line_of: the line of each account. If the period is split, each of the `lines` gets its change in each part.
+      recorded: each account's balance when the period began, ignoring value dates. Newer accounts may be missing.
+      line_of: the line of each account.
+      lines: the number of lines. If the period is split, each line's net change is kept for each part.
     """
 
     def __init__(
@@ -91,7 +92,8 @@ class TurnoverColumns:
         self._recorded[: len(recorded)] = recorded
         # `_corrections` turns the opening balances by record time into those by value date.
         self._corrections, self._debits, self._credits = [WideSums(len(line_of)) for _ in range(3)]
-        self._has_earlier_payment = np.zeros(len(line_of), np.uint8)  # recorded later, and dated before the period
+        # 1 for each account with a payment that is backdated to before the period.
+        self._has_earlier_payment = np.zeros(len(line_of), np.uint8)
         # A flattened matrix with one sum per line and part.
         self._changes = WideSums(lines * self._parts if self._parts > 1 else 0)
 
@@ -124,7 +126,7 @@ class TurnoverColumns:
             if self._parts > 1:
                 self._changes.add(self._line_of[accounts] * self._parts + parts, amounts, sign)
 
-    def figures(self, numbers: slice | list[int]) -> Iterator[tuple[int, int, int, int]]:
+    def figures(self, numbers: slice | list[int]) -> Iterator[Figures]:
         """Return the opening balance, the debits, the credits and their count, for each of these accounts."""
         openings = zip(self._recorded[numbers].tolist(), self._corrections.values(numbers), strict=True)
         others = (self._debits.values(numbers), self._credits.values(numbers), self._counts[numbers].tolist())
@@ -137,33 +139,34 @@ class TurnoverColumns:
         for each line. Line 0 has the accounts that the query does not select, which are never listed. Accounts from the
         number `opened` on were opened after the period, and are listed only if one of their figures is not 0.
         """
-        span, later = slice(numbers.start, numbers.stop), slice(max(numbers.start, opened), numbers.stop)
+        span = slice(numbers.start, numbers.stop)
+        opened_later = slice(max(numbers.start, opened), numbers.stop)
         is_listed = self._line_of[span] != 0
-        is_listed[later.start - span.start :] &= np.array([*map(any, self.figures(later))], bool)
+        has_figures = np.array([*map(any, self.figures(opened_later))], bool)
+        is_listed[opened_later.start - span.start :] &= has_figures
         # Sort the listed accounts by line, so that `reduceat` can sum each line as one contiguous segment.
         offsets = np.flatnonzero(is_listed)
         offsets = offsets[self._line_of[span][offsets].argsort(kind="stable")]
         lines, line_starts, accounts = np.unique(self._line_of[span][offsets], return_index=True, return_counts=True)
 
-        def sums(high: _Column, low: _Column) -> list[int]:
+        def sum_by_line(high: _Column, low: _Column) -> list[int]:
             halves = (np.add.reduceat(half[offsets], line_starts).tolist() for half in (high, low))
             return [(upper << _LOW_BITS) + lower for upper, lower in zip(*halves, strict=True)]
 
         high, low = self._corrections.halves(span)
         recorded = self._recorded[span]
-        openings = sums(high + (recorded >> _LOW_BITS), low + (recorded & _LOW_MASK))
+        openings = sum_by_line(high + (recorded >> _LOW_BITS), low + (recorded & _LOW_MASK))
         counts = np.add.reduceat(self._counts[span][offsets], line_starts).tolist()
-        figures = zip(
-            openings, sums(*self._debits.halves(span)), sums(*self._credits.halves(span)), counts, strict=True
-        )
+        debit_sums = sum_by_line(*self._debits.halves(span))
+        credit_sums = sum_by_line(*self._credits.halves(span))
+        figures = zip(openings, debit_sums, credit_sums, counts, strict=True)
         return is_listed.tobytes(), [*zip(lines.tolist(), figures, accounts.tolist(), strict=True)]
 
     def with_dated_payments(self, numbers: range) -> list[int]:
         """Of accounts that were opened after the period, return those with a payment that counts in it or before it."""
         span = slice(numbers.start, numbers.stop)
-        return [
-            numbers[offset] for offset in np.flatnonzero(self._counts[span] + self._has_earlier_payment[span]).tolist()
-        ]
+        offsets = np.flatnonzero(self._counts[span] + self._has_earlier_payment[span]).tolist()
+        return [numbers[offset] for offset in offsets]
 
     def changes(self, line: int) -> tuple[int, ...]:
         """Return the credits less the debits of a line in each part, or nothing if the period is not split."""

@@ -41,11 +41,11 @@ from bankd.server.process.descriptors import grpc_connections_max
 from bankd.server.process.memory import read_share_bytes
 from bankd.status import SecurityStatus
 
-SLICE_S: Final = 0.01  # a tenth of a heartbeat
+SLICE_S: Final = 0.01  # how long clients are read before other tasks run: a tenth of a heartbeat
 RECEIVE_BYTES: Final = 8 * 1024  # the size of one read: some eighty calls, which take a few milliseconds
 ELECTION_SHARE: Final = 8  # SLICE_S and RECEIVE_BYTES are divided by this while writes wait for a leader
 CERTIFICATE_INTERVAL_S: Final = 5.0  # the time between two checks of the certificate's files
-# The limit for each of writes, reads, open calls and unread answers. The ledger needs the rest of the memory.
+# Writes, reads, open calls and unread answers may each take this much memory. The ledger needs the rest.
 HELD_BYTES_MAX: Final = 64 * 2**20
 LAST_ANSWERS_S_MAX: Final = 1.0  # the time to send the errors of calls that did not end in time
 
@@ -117,6 +117,7 @@ class _NodeServer:
             if config.listen.grpc_tls
             else None
         )
+        # `together` batches the responses that `work` produces. The lambda is needed because `_server` is made below.
         self._calls = NodeCalls(self.node_health, lambda work: self._server.together(work))
         self._fair_queue = GrpcFairQueue(self._calls.flush, self._calls.awaits_leader)
         share_bytes = read_share_bytes(config.limits.memory_bytes)  # a fixed fraction of the process's memory
@@ -145,7 +146,7 @@ class _NodeServer:
         """Return whether a token ("" for none) is accepted. That may be undecided until the node has started."""
         auth = self._config.auth
         node = self.node_health.node
-        if not auth.tokens or not (token or auth.required):
+        if not auth.tokens or (not token and not auth.required):
             return Standing.HAS_RIGHTS
         if node is None:
             return Standing.UNDECIDED
@@ -156,7 +157,7 @@ class _NodeServer:
         return "" if node is None else node.access.find_caller(token)[0]
 
     def add_plaintext(self, status: SecurityStatus) -> SecurityStatus:
-        """Return what the node reports about its own port, with the plain text at `listen.grpc` added."""
+        """Add the unencrypted port `listen.grpc` and its clients to the node's security status."""
         if not (address := self._config.listen.grpc):
             return status
         return attrs.evolve(
@@ -193,7 +194,7 @@ class _NodeServer:
             await trio.sleep(self._config.gateway.drain_delay_s)
         with trio.move_on_after(self._config.limits.drain_timeout_s):
             await self._server.drain()
-        self._calls.close()
+        self._calls.close()  # This fails the remaining calls, and the second drain sends their errors.
         with trio.move_on_after(LAST_ANSWERS_S_MAX):
             await self._server.drain()
         drained.set()
@@ -221,6 +222,7 @@ class _NodeServer:
             self._calls.notice_restart()
             self._audit.flush()
             failure = self.node_health.why_not_ready()
-            if not failure or previous_failure or not self._health.is_serving:
+            is_first_failure = failure and not previous_failure and self._health.is_serving
+            if not is_first_failure:
                 await self._health.set_serving(not failure, failure)
             previous_failure = failure

@@ -71,11 +71,12 @@ class Claims:
     drift_ppm_max: int = 0
     findings: list[Finding] = attrs.field(factory=list)
     unindexed: int = 0  # how many answers name no log index
-    # The rows that may have decided an id. Of equal calls, only the first is here.
+    # By id: the calls that may have decided it. Of equal calls, only the first is here.
     _senders: dict[Name, list[Sender]] = attrs.field(factory=lambda: defaultdict(list))
     # By id: the log index at which it was decided, and the first call whose answer says so.
     _decided: dict[Name, tuple[int, HistoryCall]] = attrs.field(factory=dict)
-    _claimed: dict[Name, list[HistoryCall]] = attrs.field(factory=dict)  # each different answer, as a call of its own
+    # By id: each distinct claim about it, as a call that has only this id.
+    _claimed: dict[Name, list[HistoryCall]] = attrs.field(factory=dict)
     # Each item has a place, the call that the search runs there, and the call of the history that it comes from.
     _exact: list[tuple[int, HistoryCall, HistoryCall]] = attrs.field(factory=list)
     # calls without a known place, each with its call in the history
@@ -86,7 +87,7 @@ class Claims:
         sent_rows: dict[Operation, set[tuple[int, Name]]] = defaultdict(set)
         for call in self.part.calls:
             known = sent_rows[call.operation]
-            for row, (key, asked) in enumerate(zip(_keys(call), _units(call.operation), strict=False)):
+            for row, (key, asked) in enumerate(zip(_keys(call), _split_by_id(call.operation), strict=False)):
                 if (row, key) not in known and not _is_conflict(call, row):
                     known.add((row, key))
                     self._senders[key].append(Sender(call, asked))
@@ -100,13 +101,13 @@ class Claims:
                 self._unplaced.append((call, call))
 
     def placed(self, bounds: Bounds) -> Placed:
-        """Give each call the range of log positions at which it can have happened.
+        """Give each call the range of places at which it can have happened.
 
         `bounds` must come from `real_time` after all parts have added to it.
         """
         # Each item has the first and the last place, the call to run, and the call of the history.
         ranged: list[tuple[int, int | None, HistoryCall, HistoryCall]]
-        ranged = [(position, position, call, origin) for position, call, origin in _with_reads_joined(self._exact)]
+        ranged = [(place, place, call, origin) for place, call, origin in _with_reads_joined(self._exact)]
         for call, origin in self._unplaced:
             if call.return_ns is None:
                 ranged.append((2 * bounds.write_min(call.call_ns), None, call, origin))
@@ -118,7 +119,7 @@ class Claims:
             attrs.evolve(call, number=number, call_ns=first, return_ns=last)
             for number, (first, last, call, _) in enumerate(ranged)
         ]
-        claims = frozenset(number for number, span in enumerate(ranged) if span[2] in self._claims)
+        claims = frozenset(number for number, (_, _, call, _) in enumerate(ranged) if call in self._claims)
         return Placed(Part(calls, self.part.times), [origin for _, _, _, origin in ranged], claims)
 
     # Writes
@@ -129,11 +130,12 @@ class Claims:
         new: list[tuple[int, int, HistoryCall]] = []  # the row, where it was decided, the row as a call
         for row, (key, (index, row_call)) in enumerate(zip(_keys(call), _answers(call), strict=True)):
             if index == UNDECIDED:
-                self._add(row_call, call)
+                self._add_without_claim(row_call, call)
                 continue
-            self._decide(key, index, call, self._senders[key][0].call.call_ns)
+            first_sent_ns = self._senders[key][0].call.call_ns
+            self._decide(key, index, call, first_sent_ns)
             if _differ_in_codes(row_call, self._senders[key]):
-                self._add(row_call, call)
+                self._add_without_claim(row_call, call)
                 continue
             known = self._claimed.setdefault(key, [])
             if not any((row_call.operation, row_call.result) == (other.operation, other.result) for other in known):
@@ -149,18 +151,21 @@ class Claims:
             and len({index for _, index, _ in new}) == 1
             and all(len(id_senders) == 1 for id_senders in senders)
         ):
-            claims = [(new[0][1], rows_of(call, [row for row, _, _ in new]), senders[0][0].call)]
+            _, common_index, _ = new[0]
+            batch = rows_of(call, [row for row, _, _ in new])
+            [only_sender] = senders[0]
+            claims = [(common_index, batch, only_sender.call)]
         else:
             claims = [
-                (index, row_call, _first_with(row_call, id_senders))
+                (index, row_call, _first_sender_of(row_call, id_senders))
                 for (_, index, row_call), id_senders in zip(new, senders, strict=True)
             ]
         for index, claim, origin in claims:
             self._claims.add(claim)
             self._exact.append((2 * index, claim, origin))
 
-    def _decide(self, key: Name, index: int, call: HistoryCall, called: int) -> None:
-        """Note that an answer gives this index for an id. `called` is when the id was first sent."""
+    def _decide(self, key: Name, index: int, call: HistoryCall, first_sent_ns: int) -> None:
+        """Note that the answer to `call` says that an id was decided at `index`, and report any contradiction."""
         first_index, first = self._decided.setdefault(key, (index, call))
         if index != first_index:
             self._report(
@@ -170,13 +175,14 @@ class Claims:
             self._report(
                 "R1", f"{key[0]} {key[1]} was answered from index {call.index}, but decided later, at {index}", call
             )
-        self.real_time.add(2 * index, called, call.return_ns, call.number)
+        self.real_time.add(2 * index, first_sent_ns, call.return_ns, call.number)
 
-    def _add(self, call: HistoryCall, origin: HistoryCall) -> None:
+    def _add_without_claim(self, call: HistoryCall, origin: HistoryCall) -> None:
         """Add an answer that is no claim: an id conflict, or an answer that does not say where its id was decided."""
         if call.index is not None:
-            # The bool adds 1 for a read, whose place is after the writes of its index.
-            self._exact.append((2 * call.index + isinstance(call.operation, Balance | OutcomeOf), call, origin))
+            is_read = isinstance(call.operation, Balance | OutcomeOf)
+            place = 2 * call.index + 1 if is_read else 2 * call.index
+            self._exact.append((place, call, origin))
         else:
             self.unindexed += 1
             self._unplaced.append((call, origin))
@@ -191,13 +197,14 @@ class Claims:
             since = seen_since(call.call_ns, mode, self.drift_ppm_max)
             self.real_time.add(2 * index + 1, since, call.return_ns, call.number)
         if isinstance(operation, OutcomeOf) and isinstance(call.result, OutcomeFound):
-            # A recorded outcome never changes, so it is enough that the id is there from this index on, and not before.
+            # A recorded outcome never changes, so two reads can replace this one: a read just before the decision
+            # must not find the id, and a read just after it must find this outcome.
             decided = call.result.decided
             self._decide(("transfer", operation.tx_id), decided, call, LONG_AGO)
             self._exact.append((2 * decided - 1, attrs.evolve(call, result=NotFound()), call))
             self._exact.append((2 * decided + 1, call, call))
         elif index is not None or isinstance(mode, Linearizable | Lease):
-            self._add(call, call)
+            self._add_without_claim(call, call)
         else:
             self.unindexed += 1
 
@@ -235,21 +242,21 @@ def _answers(call: HistoryCall) -> Iterator[tuple[int, HistoryCall]]:
             yield UNDECIDED, call
 
 
-def _first_with(claim: HistoryCall, senders: Sequence[Sender]) -> HistoryCall:
+def _first_sender_of(claim: HistoryCall, senders: Sequence[Sender]) -> HistoryCall:
     """Return the first of these calls that has the same fields as the claim."""
-    [own] = _units(claim.operation)
+    [own] = _split_by_id(claim.operation)
     return next(call for call, asked in senders if asked == own)
 
 
 def _differ_in_codes(answered: HistoryCall, senders: Sequence[Sender]) -> bool:
     """Whether the id of this call was also sent with fields that differ only in currency codes.
 
-    Such a call is a retry once the default currency has that code (K25). Before, the two calls are decided differently,
-    and no answer says which of them came first.
+    For example, one call names no currency, and the other names EUR. Once the default currency has the code EUR, each
+    is a retry of the other (K25). Until then, they are decided differently, and no answer says which came first.
     """
     if len(senders) == 1 or isinstance(answered.operation, Open):
         return False
-    [own] = _units(answered.operation)
+    [own] = _split_by_id(answered.operation)
     return any(asked != own and _without_codes(asked) == _without_codes(own) for _, asked in senders)
 
 
@@ -257,7 +264,7 @@ def _without_codes(unit: Operation) -> object:
     return isinstance(unit, Transact) and (unit.tx_id, [attrs.evolve(leg, currency="") for leg in unit.legs])
 
 
-def _units(operation: Operation) -> list[Operation]:
+def _split_by_id(operation: Operation) -> list[Operation]:
     """Split an operation into one operation for each id: each row of a batch becomes a transaction."""
     return list(transactions_of(operation)) if isinstance(operation, Move | Transact) else [operation]
 
@@ -266,14 +273,11 @@ def _with_reads_joined(
     exact: Sequence[tuple[int, HistoryCall, HistoryCall]],
 ) -> Iterator[tuple[int, HistoryCall, HistoryCall]]:
     """Sort the calls by place, and join the reads of each place into one call."""
-    for position, group in groupby(sorted(exact, key=lambda claim: claim[0]), key=lambda claim: claim[0]):
-        if position % 2 == 0:
+    for place, group in groupby(sorted(exact, key=lambda item: item[0]), key=lambda item: item[0]):
+        if place % 2 == 0:  # writes
             yield from group
             continue
         (_, first, origin), *others = group
         reads = tuple([call for _, call, _ in others])
-        yield (
-            position,
-            attrs.evolve(first, together=reads, names=first.names.union(*[read.names for read in reads])),
-            origin,
-        )
+        names = first.names.union(*[read.names for read in reads])
+        yield place, attrs.evolve(first, together=reads, names=names), origin

@@ -7,10 +7,10 @@ two cases:
 - The bank has lost the hold. Resending it starts a new lifetime. If the original lifetime is over, the repair inserts a
   `Release` among the resent payments, at the point where the hold had expired.
 - The hold is a *survivor*: the restored bank has it. But it may have expired since, and the bank would then refuse the
-  lost legs that name it. So they are *adapted*. A capture gets `beyond_hold`, and takes the same money under the same
-  id, where refunds find it. A release or an extension is replaced by a check that always passes. If a lost payment had
-  ended the hold, the repair also writes a marker transaction with the id `lost_end_id(hold)`. `settle` looks for that
-  marker, and does not charge again.
+  lost legs that name it. So they are *adapted*. A capture gets `beyond_hold`, which lets it pay without an open hold.
+  It keeps its amount and its id, so refunds still find it. A release or an extension is replaced by a check that always
+  passes. If a lost payment had ended the hold, the repair also writes a marker transaction with the id
+  `lost_end_id(hold)`. The client's `settle` looks for that marker, and does not charge again.
 
 Two kinds of rows in `bankd_checkpoints` keep what a later run could not work out:
 
@@ -99,7 +99,8 @@ class Expiries:
                     self._changes.setdefault(hold, {})[tx_id] = change
         for position, entry in enumerate(self._lost):
             for _, hold, leg in _legs_of_holds(entry):
-                history, paid_ns = await self._history_of(hold, leg, position), self._paid_ns(entry, hold)
+                history = await self._history_of(hold, leg, position)
+                paid_ns = self._paid_ns(entry, hold)
                 _apply(history, leg, paid_ns)
                 if paid_ns < history.due_ns:
                     history.last_open_position = position
@@ -120,7 +121,8 @@ class Expiries:
         """Return the history of a hold. At the first call, start it from the bank's record and the stored changes."""
         if hold not in self._histories:
             survivor = await self._bank.get_hold(hold)
-            due_ns = 0 if survivor is None else survivor.expires_ns or _NEVER_NS
+            # A lost hold gets its expiry later, from the leg that places it.
+            due_ns = 0 if survivor is None else (survivor.expires_ns or _NEVER_NS)
             history = self._histories[hold] = _HoldHistory(leg, position, survivor, due_ns)
             for tx_id, change in self._changes.get(hold, {}).items():
                 history.taken[tx_id] = change["taken"]
@@ -142,6 +144,7 @@ class Expiries:
                 if row["after"] in lost_ids:
                     releases.setdefault(row["after"], []).append(_release(hold, row))
                 elif (placed := await self._bank.get_hold(hold)) is not None and placed.state == HoldState.OPEN:
+                    # The bank has the payment that the release should follow, but not the release.
                     releases.setdefault("", []).append(_release(hold, row))
         return releases
 
@@ -155,12 +158,16 @@ class Expiries:
         new = {}
         for hold, history in self._histories.items():
             is_placed_again = history.survivor is None and history.leg.kind is LegKind.HOLD
-            has_expired = not history.is_ended and history.due_ns <= max(self._now_ns, times[-1])
+            is_overdue = not history.is_ended and history.due_ns <= max(self._now_ns, times[-1])
             is_stored = hold in stored and stored[hold]["after"] in lost_ids
-            if is_placed_again and has_expired and not is_stored and self._lost[lost[history.position]] is sender:
+            if not is_placed_again or not is_overdue or is_stored:
+                continue
+            placing_payment = lost[history.position]
+            if self._lost[placing_payment] is sender:
                 # The release follows the last payment before the hold was due, but never precedes one that found it
                 # open.
-                last_before = lost[bisect_left(times, history.due_ns, history.last_open_position + 1) - 1]
+                release_position = bisect_left(times, history.due_ns, history.last_open_position + 1)
+                last_before = lost[release_position - 1]
                 accounts = {"source": history.leg.source, "target": history.leg.target}
                 new[hold] = {"after": last_before.tx_id, "currency": history.leg.values.get("currency", ""), **accounts}
         await self._store(sender, _RELEASE_PREFIX, new)
@@ -184,6 +191,7 @@ class Expiries:
 
     async def left_for_pending(self, hold: Hold) -> int:
         """Return what a pending entry could capture of a hold if the hold had not expired."""
+        # If a repair has replaced the expiry by a `Release`, that has released all that was left.
         released = sum(row.released or 0 for row in hold.rows if row.memo == REPEATED_EXPIRY_MEMO)
         return released or await self._left(hold)
 
@@ -222,6 +230,7 @@ class Expiries:
         if is_pending and any(leg.kind is LegKind.CAPTURE and "rest" in leg.values for leg in expired.values()):
             return entry  # It captures the rest, and neither store knows how much that was.
         amounts = [] if is_pending else json.loads(entry.amounts_json)
+        # A check needs an account. If the caller is a tenant, use one of its own.
         accounts = {number: self._run.own_account([leg]) or leg.source for number, leg in expired.items()}
         return _without_holds(entry, accounts, amounts)
 
@@ -247,8 +256,9 @@ class Expiries:
                 self._ended.add(hold)
                 check = legs.check(self._run.own_account(hold_legs) or hold_legs[0].source, balance_max=BALANCE_MAX)
                 markers.append(TransactionRequest([check], lost_end_id(hold), "a hold had ended before a restore"))
-        for result in await self._bank.submit_many(markers) if markers and not self._run.is_dry else ():
-            requests.decided(result)
+        if markers and not self._run.is_dry:
+            for result in await self._bank.submit_many(markers):
+                requests.decided(result)  # raises if the bank has given no outcome
 
     def _adapted_legs_by_hold(self, entry: Entry) -> dict[str, list[Leg]]:
         """Return the legs of a payment that need adapting, by hold, if the hold was open at the original time.
@@ -309,7 +319,10 @@ async def _captured_holds(bank: Bank, entry: Entry) -> list[str]:
 
 
 def _charged_reservation(entry: Entry) -> str:
-    """Return the reservation that an entry's call of `settle` charges, or "" if it has legs or another call."""
+    """Return the id of the reservation that an entry charges with `settle`, or "" if it does something else.
+
+    An entry stores either legs or a call of the client. A reservation is a transaction that has placed holds.
+    """
     if '"reservation":' not in entry.request or requests.has_legs(entry):
         return ""
     call = requests.call_of(entry)
@@ -357,7 +370,8 @@ def _legs_of_holds(entry: Entry) -> Iterator[tuple[int, str, Leg]]:
     for number, leg in enumerate(entry_legs):
         if leg.kind is LegKind.HOLD:
             # A hold has the id of the leg that placed it: "order#2", or just "order" if that is the only leg.
-            yield number, f"{entry.tx_id}#{number + 1}" if len(entry_legs) > 1 else entry.tx_id, leg
+            hold_id = f"{entry.tx_id}#{number + 1}" if len(entry_legs) > 1 else entry.tx_id
+            yield number, hold_id, leg
         elif "hold" in leg.values:
             yield number, leg.values["hold"], leg
 
@@ -367,7 +381,8 @@ def _apply(history: _HoldHistory, leg: Leg, time_ns: int) -> None:
     if leg.values.get("never_expires"):
         history.due_ns = _NEVER_NS
     elif leg.kind is LegKind.HOLD or "expires_in_ms" in leg.values:
-        history.due_ns = max(history.due_ns, time_ns + leg.values.get("expires_in_ms", EXPIRES_IN_MS_DEFAULT) * 10**6)
+        lifetime_ns = leg.values.get("expires_in_ms", EXPIRES_IN_MS_DEFAULT) * 10**6
+        history.due_ns = max(history.due_ns, time_ns + lifetime_ns)
     elif time_ns < history.due_ns:  # With `beyond_hold`, a capture may have come after the expiry.
         history.is_ended |= _is_final(leg)
 
@@ -375,7 +390,8 @@ def _apply(history: _HoldHistory, leg: Leg, time_ns: int) -> None:
 def _left_of(hold: Hold, taken: Mapping[str, int]) -> int:
     """Return what a hold had when it expired, less the amounts in `taken` that the bank has not yet subtracted."""
     counted = {transaction_id(row) for row in hold.rows}
-    return (hold.held or hold.expired) - sum(amount for tx_id, amount in taken.items() if tx_id not in counted)
+    held_at_expiry = hold.held or hold.expired  # The amount moves to `expired` when the bank records the expiry.
+    return held_at_expiry - sum(amount for tx_id, amount in taken.items() if tx_id not in counted)
 
 
 def _taken_by(leg: Leg) -> int:

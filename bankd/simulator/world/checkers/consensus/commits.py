@@ -59,10 +59,10 @@ class Commits:
     def check_kept(self) -> None:
         """Check that the committed entries are still on the disks of a majority.
 
-        Data that the plan destroyed counts as still present.
+        Data that the simulation has destroyed on purpose counts as still present.
         """
         members = self._cluster.members
-        kept = max(self._kept_by(half) for half in (members.voters, members.voters_outgoing) if half)
+        kept = max(self._kept_by(voters) for voters in (members.voters, members.voters_outgoing) if voters)
         if kept < len(self._chain):
             lost = name(self._chain[kept])
             raise Violation("S1", f"{lost} is committed, and neither logs nor snapshots of a majority hold it any more")
@@ -70,7 +70,8 @@ class Commits:
     def _kept_by(self, voters: frozenset[NodeId]) -> int:
         """Return the index up to which a majority of these voters holds the chain."""
         cluster = self._cluster
-        # Sort the voters by how much of the chain they have. A majority has at least the lower median.
+        # `counted` has a voter's disk contents, including destroyed ones, and `reach` says how much of the chain one
+        # has. Sort the voters by their best disk. A majority has at least the lower median.
         reached = sorted(max(map(cluster.reach, cluster.nodes[voter].counted), default=0) for voter in voters)
         return reached[(len(reached) - 1) // 2]
 
@@ -87,10 +88,9 @@ class Commits:
 
     def _check_quorum(self, node: NodeRecord, last: Entry) -> None:
         if last.term != node.led:  # `led` is the last term that this process led, or 0.
-            why = f"by counting, and leads term {node.led}" if node.led else "which no leader has committed"
-            raise node.violation("S4", f"commits {name(last)}{' ' if node.led else ', '}{why}")
+            why = f" by counting, and leads term {node.led}" if node.led else ", which no leader has committed"
+            raise node.violation("S4", f"commits {name(last)}{why}")
         holders = self._cluster.holders(last)
-        if not any(
-            is_quorum(logged.members, holders) for logged in node.log.configurations_since(node.configuration_index)
-        ):
+        configurations_of_turn = node.log.configurations_since(node.configuration_index)
+        if not any(is_quorum(configuration.members, holders) for configuration in configurations_of_turn):
             raise node.violation("S1", f"commits {name(last)}, which is durable on {holders or 'no node'} alone")
