@@ -102,7 +102,8 @@ def test_captured_hold_is_pointed_out_once_unless_its_capture_is_reversed(app, l
         ledger.reverse("reversed")
         refund(app)
     assert pointed_out(result := app.outbox.repair()) == ["order:1:royalty", "order:1:a", "order:1:paid"]
-    assert f"order:1:a  {ADVICE}; its hold was captured by payout\n" in str(result)
+    assert f"order:1:a  its hold was captured by payout; {ADVICE}\n" in str(result)
+    assert str(result).endswith(": 3 payments that may have to be taken back")
 
 
 @once

@@ -49,7 +49,7 @@ async def _warnings(run: Run, sender: Sender[Any]) -> dict[str, str]:
         # A capture that belongs to an affected follow-up gets that payment's warning, and is not named twice.
         captures = [capture for capture in await _paid_captures(sender, holds) if capture not in their_legs]
         if captures:
-            warnings[tx_id] = f"{cause} {TAKE_BACK_ADVICE}; its hold was captured by {', '.join(captures)}"
+            warnings[tx_id] = f"its hold was captured by {', '.join(captures)}; {cause} {TAKE_BACK_ADVICE}"
         elif any(map(_is_paid, payment.legs)) or any(hold.held for hold in holds):
             warnings[tx_id] = f"{cause} {TAKE_BACK_ADVICE}"
     return warnings
