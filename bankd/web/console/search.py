@@ -71,7 +71,10 @@ async def search(visit: Visit) -> Values:
             await results.read_as_words(text, None)  # In "Black Friday", the day is a word of the memo.
         if not any(part.found.rows for part in results.parts):
             await results.read_as_name_and_words(rest, day)
-            await results.read_as_words_and_amount(rest, day)
+            if not results.names_customer:  # `ann 21.60` must not find an annual fee.
+                await results.read_as_words_and_amount(rest, day)
+            if day is not None:
+                await results.read_as_words_and_amount(text, None)  # as in "Black Friday 21.60"
     return {
         "text": text,
         "parts": [part for part in results.parts if part.found.rows],
@@ -89,8 +92,8 @@ class _Results:
     visit: Visit
     parts: list[Part] = attrs.field(factory=list)
     unread: list[str] = attrs.field(factory=list)  # hints for the user about text that could not be parsed
+    names_customer: bool = False  # A word of the text has matched the name of an account.
     _shown: set[str] = attrs.field(factory=set)  # the ids of the payments in `parts`
-    _names_customer: bool = False  # A word of the text has matched the name of an account.
 
     async def read_as_name(self, text: str) -> None:
         """Search for the text as a transaction id, an account name or prefix, a reference, and a label."""
@@ -176,8 +179,8 @@ class _Results:
                 )
 
     async def read_as_words_and_amount(self, text: str, day: date | None) -> None:
-        """Search `water 21.60` and `21.60 water` by the memo and the total. `ann 21.60` must not find an annual fee."""
-        if self._names_customer or self._is_amount(text):
+        """Search `water 21.60` and `21.60 water` by the memo and the total."""
+        if self._is_amount(text):
             return
         amount, words = self._split_amount(text)
         if amount:
@@ -208,7 +211,7 @@ class _Results:
         """Search the payments of each owner with this name. Return whether there is such an owner."""
         named = await self._with_whole_name(name, ROWS)
         owners = _owners(named, name)
-        self._names_customer |= bool(owners)
+        self.names_customer |= bool(owners)
         for owner in owners:
             query = {"prefix" if owner.endswith(":") else "id": owner, **wanted}
             await self._search_payments(f"{description} for {owner}", query, day, TOTALS_SHARE / len(owners))

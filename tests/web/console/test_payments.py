@@ -240,6 +240,17 @@ def test_search_says_how_to_write_a_day(web, day):
     assert "Write a day as" in read(web, "/search", q=f"49.90 {day}")
 
 
+@pytest.mark.parametrize("text", ["Black Friday 49.90", "49.90 black friday"])
+def test_weekday_beside_an_amount_may_be_a_word_of_the_memo(web, bank, monkeypatch, text):
+    later = bank.get_transaction("paid").time.date() + timedelta(days=30)
+    monkeypatch.setattr(notation, "today", lambda: later)
+    assert ids(lines(web.get("/search", params={"q": text}))) == "paid"
+
+
+def test_search_without_results_does_not_deny_the_payment(web):
+    assert "The payment may still exist" in read(web, "/search", q="crimson shoes 49.90")
+
+
 def test_search_without_time_for_all_totals_still_finds_a_single_leg(web, monkeypatch):
     take_small_steps(monkeypatch)
     answer = web.get("/search?q=100")
