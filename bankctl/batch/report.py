@@ -33,7 +33,8 @@ DAY_CHARS: Final = 10  # the length of the date at the start of an RFC 3339 time
 
 def _status_cell(status: str, row: Row) -> str:
     """Format the status for a table. It includes the refund, but not the advice in parentheses, which is too long."""
-    return with_refund(STATUS.cell(status, row), row).partition(" (")[0]
+    prefix = "would be " if row.get("is_predicted") else ""  # Only a dry run sets this key.
+    return prefix + with_refund(STATUS.cell(status, row), row).partition(" (")[0]
 
 
 FIRST_COLUMNS: Final = (

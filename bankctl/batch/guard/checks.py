@@ -64,6 +64,7 @@ class Verdict:
     details: Sequence[str] = ()
     refusal: CommandFailed | None = None  # the error that `enforce` raises; None if the file may be sent
     free_batch_id: str | None = None  # The file's batch id, if no list is recorded under it yet.
+    found_only_refunded: bool = False  # A complete search found twins, and all of them are wholly refunded.
 
     def warn(self, context: CommandContext) -> None:
         for message in self.warnings:
@@ -100,18 +101,16 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
         raise other_prefix(batch_id, paid.time_ns, prefix)
     refunded = Refunds(context, index).read([one.tx_id for one in lookalikes.payments])
     earlier = still_paid_first(lookalikes.payments, refunded)
-    warnings = [
-        *filter(
-            None, [describe(lookalikes, earlier), describe_unchecked(plan, lookalikes, recent, was_thorough=is_strict)]
-        )
-    ]
+    unchecked = describe_unchecked(plan, lookalikes, recent, was_thorough=is_strict)
+    warnings = [*filter(None, [describe(lookalikes, earlier), unchecked])]
     details = [*describe_rows(lookalikes, refunded)] if context.printer.verbose else []
     failed = None if options.allows_lookalikes else refuse_paid_file(lookalikes, earlier, options.run)
     if failed is None and is_strict and warnings:
         why = "some rows look like recent payments" if lookalikes.rows else "the check for look-alikes is incomplete"
         state = "is still paid" if refunded else "was paid"
         failed = refusal("LOOKALIKES", why, f"if you are sure that no row {state}, add --allow-lookalikes")
-    return Verdict(warnings, details, failed, free_batch_id)
+    found_only_refunded = bool(earlier) and not unchecked and all(map(is_wholly_refunded, earlier))
+    return Verdict(warnings, details, failed, free_batch_id, found_only_refunded)
 
 
 def refusal(reason: str, message: str, advice: str) -> CommandFailed:
@@ -157,14 +156,17 @@ def unexpected_totals(plan: Plan, expected: Sequence[str]) -> Iterator[str]:
 
 
 def still_paid_first(listed: Sequence[Transfer], refunded: Mapping[str, Transfer]) -> list[Transfer]:
-    """Sort payments so that the wholly refunded ones come last. The others are at risk of being paid twice.
+    """Sort payments by the risk of paying them twice: those still paid, then refunds, then the wholly refunded ones.
 
     Rows from a history listing do not show refunds, so each is replaced by its record in `refunded`, if there is one.
     """
-    return sorted((refunded.get(one.tx_id, one) for one in listed), key=is_wholly_refunded)
+    payments = (refunded.get(one.tx_id, one) for one in listed)
+    return sorted(payments, key=lambda one: (is_wholly_refunded(one), bool(one.reverses)))
 
 
 def refund_mark(payment: Transfer) -> str:
+    if payment.reverses:
+        return f" (itself a refund of {payment.reverses})"
     return f" ({refund_words(payment)})" if payment.reversed else ""
 
 

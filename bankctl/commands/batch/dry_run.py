@@ -61,6 +61,8 @@ DENIED: Final = (
     "PERMISSION_DENIED: this caller may not send this file, and the outcomes are those for a caller that may"
 )
 CORRECT_IN_PLACE: Final = "correct the file or the accounts, and run the same command again"
+# A mistyped row matches no payment, so only its correction can show that an undo has left it paid.
+CORRECT_AND_CHECK: Final = f"{CORRECT_IN_PLACE}, first with --dry-run to check the corrected rows for duplicates"
 MAY_BE_PAID: Final = (
     "rows of this file may have been paid before: for a correction, send only the unpaid rows; "
     "send the whole file again only if all its payments are new"
@@ -94,14 +96,14 @@ def print_dry_run(
 
     def rows() -> Iterator[Row]:
         for step, result in zip(plan.steps(), results, strict=True):
-            # Only a recorded row has a real index and time.
-            cleared = {} if result.repeated else {"index": None, "time": None}
+            # Only a recorded row has a real index and time. An id conflict has no status to predict.
+            unsent = {} if result.repeated else {"index": None, "time": None, "is_predicted": result.reason is not None}
             shown = rows_of(step, result, {}, refunds, is_repeated=result.repeated)
             if result.ok and not result.repeated:  # most rows, and they have no cause to name
-                yield from [{**row, **cleared, "words": kind_of(result)} for row in shown]
+                yield from [{**row, **unsent, "words": kind_of(result)} for row in shown]
                 continue
             for row, transfer in zip(shown, transfers_of(step, result), strict=True):
-                yield {**row, **cleared, "words": words_of(result, transfer, row)}
+                yield {**row, **unsent, "words": words_of(result, transfer, row)}
 
     context.printer.listing(Listing("rows", ROWS, rows(), line_of, head_of(as_of), is_wide=plan.is_wide))
     context.printer.flush()
@@ -150,7 +152,10 @@ def require_every_row(
             faults.append(fault_of(step, result, refunds))
     if faults:
         error = BatchInvalid(faults)
-        error.warning = MAY_BE_PAID if verdict.warnings else CORRECT_IN_PLACE
+        if verdict.found_only_refunded:
+            error.warning = CORRECT_AND_CHECK
+        else:
+            error.warning = MAY_BE_PAID if verdict.warnings else CORRECT_IN_PLACE
         raise refuse_moved_ids(context, plan, dry_result.index) or refuse_file(context, file, error)
 
 

@@ -157,6 +157,7 @@ def _warnings(plan: UndoPlan, *, holds: bool, keep_dates: bool) -> Iterator[str]
         hint = "--keep-dates gives each the value date of its payment"
         if keep_dates:
             hint = "their days are closed, or they were refunded earlier"
+        hint += "; a corrected payment must count on the same day as its reversal, or reports can count both payments"
         yield f"some payments count in {', '.join(plan.other_months)}, but their reversals in another month ({hint})"
 
 

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from bankctl.batch.guard.recent import Recent
 from bankctl.ledger import lookups
 from bankd.client.toolkit import reads
 from bankd.client.toolkit.answers import NOT_SENT
@@ -226,3 +227,37 @@ def test_refunded_row_does_not_advise_the_edit_that_pays_a_file_without_ids_twic
     send(without_ann(PLAIN) if "leave" in ran.out + ran.err else PLAIN)
     assert received(bank) == LEFT
     assert f"refunded since (nothing is owed {SETTLED};" in ran.out
+
+
+def test_table_of_a_dry_run_tells_unpaid_rows_from_paid_ones(bank, send):
+    bank.transfer("club", "ann", 10_00, tx_id="01")
+    _, paid, unpaid, mistyped = send(WITH_IDS.replace("cem", "cme"), "--dry-run -o table").lines
+    assert "  committed" in paid
+    assert "  would be committed" in unpaid
+    assert "  would be refused" in mistyped
+
+
+def test_duplicate_that_is_a_refund_says_so_and_hides_no_payment(bank, send):
+    bank.transfer("club", "ann", 10_00, tx_id="paid")
+    bank.transfer("ann", "club", 10_00, tx_id="swapped")
+    bank.reverse("swapped", tx_id="back")
+    ran = send(PLAIN, "--refuse-lookalikes")
+    assert (ran.exit, "under paid and back (itself a refund of swapped)" in ran.err) == (Exit.USAGE, True)
+
+
+@pytest.mark.parametrize(
+    ("refunded", "is_search_complete", "advice"),
+    [
+        (10_00, True, "run the same command again, first with --dry-run"),
+        (9_99, True, "send only the unpaid rows"),
+        (10_00, False, "send only the unpaid rows"),
+    ],
+)
+def test_typo_is_corrected_in_place_if_no_duplicate_can_be_still_paid(
+    bank, send, monkeypatch, refunded, is_search_complete, advice
+):
+    bank.reverse(bank.transfer("club", "ann", 10_00).tx_id, refunded)
+    if not is_search_complete:
+        monkeypatch.setattr(Recent, "search", lambda recent, _: recent._list_page("ann"))
+    ran = send(PLAIN.replace("ben", "bne"), "--batch-id b")
+    assert (ran.exit, advice in ran.err.splitlines()[-1]) == (Exit.USAGE, True)

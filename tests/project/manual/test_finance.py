@@ -186,3 +186,19 @@ def test_steps_also_pay_the_rows_that_an_interrupted_run_never_paid(tmp_path, mo
         bank.submit([legs.update("cem", ceiling=45_00)])
         assert reader.type(pay)[0] is Exit.OK
         assert [bank.get_balance(name).balance / 100 for name in ACCOUNTS] == [9845, 10, 19, 45, 81]
+
+
+def test_corrected_row_of_a_closed_month_counts_once_on_the_day_of_its_reversal(tmp_path, monkeypatch, time_machine):
+    monkeypatch.chdir(tmp_path)
+    Path("a.csv").write_text("from,to,amount,value_date\nfirm,ann,100.00,2026-10-21\n")
+    Path("b.csv").write_text("from,to,amount,value_date\nfirm,ann,90.00,2026-12-02\n")
+    with Books().nodes() as [server]:
+        reader = reader_of(ROOT / "docs/finance/batch.md", server, time_machine)
+        reader.type("bankctl batch a.csv --batch-id a --label batch=a")
+        reader.type("bankctl period close 2026-10")
+        _, screen = reader.type("bankctl reverse --label batch=a --keep-dates --yes")
+        assert "a corrected payment must count on the same day as its reversal" in " ".join(screen.split())
+        reader.type("bankctl batch b.csv --batch-id b --label batch=b")
+        reader.wait_until("2026-12-04T09:00")
+        for day, balance in {"2026-12-02": "100.00", "2026-12-03": "90.00"}.items():
+            assert balance in reader.type(f"bankctl balance ann --at {day} --by value-date")[1].split()
