@@ -33,7 +33,8 @@ from bankd.types import AccountId, LogIndex
 from bankd.wire.methods import Method
 from bankd.wire.tracing.setup import is_on
 
-LINGER_S: Final = 0.002  # This is also the longest extra wait of a worker thread that reports to the event loop.
+# How long the node's thread lingers. A worker thread's report to the event loop may be delayed by as much.
+LINGER_S: Final = 0.002
 SERVE_S_MAX: Final = 0.01  # Then the event loop gets a pass, even if calls keep coming.
 # trio runs the tasks of a pass in random order, and its statistics leave out those that come later in this pass. So
 # once the loop has had other work, it gets this many passes without lingering.
@@ -151,7 +152,7 @@ class Inbox:
     # The node's thread
 
     def attach(self, node: Node) -> None:
-        """Pass calls to this node from now on. A node that restarts within its `Run` replaces the one before."""
+        """Pass calls to this node from now on. After an in-process restart, the new node replaces the old one."""
         self._node = node
 
     async def run(self) -> None:
@@ -169,8 +170,10 @@ class Inbox:
         self._is_serving = True
         until_s = real_monotonic() + SERVE_S_MAX
         wait_s = 0.0
-        while self._submit_next(wait_s) and (wait_s := self._linger_s(until_s)) > 0:
-            pass
+        while self._submit_next(wait_s):
+            wait_s = self._linger_s(until_s)
+            if wait_s <= 0:
+                break
         self._is_serving = False
         self._busy_passes_left = max(self._busy_passes_left - 1, 0)
         if not self._queue.empty():  # A caller saw `_is_serving` still set, and so did not wake us.

@@ -1,12 +1,16 @@
 """Accept an archive for a bank, and continue the bank's timeline in it or begin a new one.
 
-A *timeline* is one gapless history in the backup archive, a *base* is a snapshot in it, and a *head* is a timeline that
-no other supersedes. Names in capitals are objects of the archive. BANK says whose archive it is. Each timeline's ORIGIN
-says how it began. FORKS lists rival timelines, and CHOICE the one that an operator has picked with `bankctl backup
-keep`. A *folder* is the data directory of an embedded bank.
+A *timeline* is one gapless history in the backup archive. Say it ends at log index 900 when the shipper starts. The
+bank continues it only if its own digest at 900 is the archive's, and a node still has the entries from 901 on.
+Otherwise the bank needs a new timeline. So histories are never mixed.
 
-A bank continues a timeline only if its digest at the timeline's last index is the archive's, and a node still has the
-entries after that. So histories are never mixed.
+A *base* is a snapshot in a timeline, and a *head* is a timeline that no other supersedes. A *folder* is the data
+directory of an embedded bank. These objects of the archive matter here:
+
+- BANK says whose archive it is.
+- Each timeline's ORIGIN says how it began.
+- FORKS lists pairs of rival timelines, and CHOICE names the timeline that an operator has picked with
+  `bankctl backup keep`. Together they are the `marks`.
 
 Invariant: a shipper that has seen a later timeline records that in FORKS before it appends to its own.
 """
@@ -71,13 +75,15 @@ class Joiner:
     is_opening: bool = True
     is_kept: bool = False  # An operator has chosen this bank with `keep`, so it is never refused.
     damaged: int = 0  # the number of a timeline with damage between its ends, which must not be continued; 0: none
-    conflict: NodeError | None = None  # why a restore does not give this bank
-    dormant_at: Point | None = None  # the bank's newest state, while it is dormant (`ArchiveComparison.is_dormant`)
+    conflict: NodeError | None = None  # why a restore from the archive would not yield this copy of the bank
+    # The bank's newest state while it is dormant. A dormant bank uploads nothing, because it has no unshipped write,
+    # and its timeline is not a head.
+    dormant_at: Point | None = None
     _joined: ArchiveComparison | None = None  # the archive as this shipper has last accepted it
     _is_probed: bool = False  # The store has passed the test of its conditional puts.
     # The location is empty and usable. Only the bank is polled until it has an account.
     _waits_for_account: bool = False
-    _stalled: tuple[int, float] = (0, 0.0)  # the last index of a COMPACTED timeline, and when it was first seen
+    _stalled: tuple[int, float] = (0, 0.0)  # for `_may_still_grow`: a timeline's last index, and since when it has it
 
     # Accepting the archive
 
@@ -92,16 +98,17 @@ class Joiner:
             return None
         # The archive is read first. Otherwise another shipper could begin it after this one saw an empty bank.
         archived = yield from self._read_bank()
-        own = yield from self._first_account()
-        require_same_bank(self._catalog.store.location, archived, own)
+        first_account = yield from self._first_account()
+        require_same_bank(self._catalog.store.location, archived, first_account)
         if archived is None:
             self._require_not_replaced()
-            yield from self._begin_archive(own)
-        self._waits_for_account = own is None
-        if own is None:
+            yield from self._begin_archive(first_account)
+        self._waits_for_account = first_account is None
+        if first_account is None:
             return None
         comparison = yield from self._compare()
-        if (replacement := (yield from self._update_refusal(comparison))) is not None:
+        replacement = yield from self._update_refusal(comparison)
+        if replacement is not None:
             self.conflict = error_of(replacement, comparison)
             error = error_of(replacement, comparison)
             error.can_restore = yield from can_restore(self._catalog, comparison)
@@ -140,17 +147,17 @@ class Joiner:
         except ArchiveDamaged:
             if not self._must_repair:
                 raise
-        own = yield from self._first_account()
+        first_account = yield from self._first_account()
         comparison = yield from self._compare()
-        if own is None or (comparison.timelines and comparison.own is None and not self._notes.has_shipped):
+        if first_account is None or (comparison.timelines and comparison.own is None and not self._notes.has_shipped):
             raise ArchiveForeign(
                 f"{objects.BANK} in {self._catalog.store.location} is damaged, and no timeline there has the history "
                 "of this bank (repair the archive from its own bank, or give this bank another archive)"
             )
-        yield from self._catalog.replace(objects.BANK, objects.encode(Bank(objects.FORMAT, own)))
-        return Bank(objects.FORMAT, own)
+        yield from self._catalog.replace(objects.BANK, objects.encode(Bank(objects.FORMAT, first_account)))
+        return Bank(objects.FORMAT, first_account)
 
-    def _begin_archive(self, own: FirstAccount | None) -> Work[None]:
+    def _begin_archive(self, first_account: FirstAccount | None) -> Work[None]:
         location = self._catalog.store.location
         # A new archive below an empty mount point would pass every check, and be lost with the bank's own disk.
         if not self._must_repair and (mount := (yield from io_step(self._notes.missing_mount))):
@@ -160,10 +167,11 @@ class Joiner:
             )
         yield from probe(self._catalog)
         self._is_probed = True
-        if own is None:
+        if first_account is None:
             return
-        if not (yield from self._catalog.create(objects.BANK, objects.encode(Bank(objects.FORMAT, own)))):
-            require_same_bank(location, (yield from self._catalog.bank()), own)
+        is_created = yield from self._catalog.create(objects.BANK, objects.encode(Bank(objects.FORMAT, first_account)))
+        if not is_created:  # Another shipper was faster.
+            require_same_bank(location, (yield from self._catalog.bank()), first_account)
         elif self._notes.has_shipped:
             self._warn(f"the archive in {location} is gone, so a new one begins, without the earlier moments")
 
@@ -198,32 +206,39 @@ class Joiner:
                 return own
             if comparison.relations[own.number] is Relation.COMPACTED and self._may_still_grow(own):
                 return None
-        # `keep` needs a folder or a timeline, and a server whose timeline a copy has continued has neither. So an
-        # operator may force a new timeline with a repair (`--new-base`), and then keep that one.
+        # Say a copy of a server's bank has continued the server's timeline, but the operator wants to keep the server.
+        # `backup keep` takes a folder or a timeline, and the server now has neither. So the operator may force a new
+        # timeline with a repair (`--new-base`), and then keep that one.
         is_asked_for = self.is_kept or (self._must_repair and own is None and comparison.verdict is Verdict.OUTDATED)
-        if isinstance(conflict := conflict_of(comparison), BankReplaced) and not is_asked_for:
+        conflict = conflict_of(comparison)
+        if isinstance(conflict, BankReplaced) and not is_asked_for:
             raise conflict  # A new timeline would compete with the bank that has replaced this one.
         comparison = yield from self._accept(comparison)
         return (yield from self._begin(comparison, _reason(comparison, is_damaged)))
 
     def _has_damage(self, comparison: ArchiveComparison) -> bool:
         own = comparison.own
-        has_lost_origin = any(one.origin is None and not one.is_replaced for one in comparison.timelines[-1:])
+        last = comparison.timelines[-1] if comparison.timelines else None
+        has_lost_origin = last is not None and last.origin is None and not last.is_replaced
         return has_lost_origin or (own is not None and (bool(own.damages) or own.number == self.damaged))
 
     def _may_still_grow(self, timeline: Timeline) -> bool:
         """Whether another shipper may yet store the entries that the nodes have dropped, and so avoid a gap."""
         now_s = self._clocks.monotonic_s()
-        if timeline.end.index != self._stalled[0]:
-            self._stalled = timeline.end.index, now_s
-        return now_s < self._stalled[1] + PATIENCE_S
+        stalled_index, since_s = self._stalled
+        if timeline.end.index != stalled_index:
+            since_s = now_s
+            self._stalled = timeline.end.index, since_s
+        return now_s < since_s + PATIENCE_S
 
     def _begin(self, comparison: ArchiveComparison, reason: str) -> Work[Timeline | None]:
         """Create the next timeline. Return None if another shipper wins the race, so that the next round retries."""
         start, page = yield from newest_since(self._source, comparison.now, self._clocks.wall_ns())
         require_same_bank(self._catalog.store.location, (yield from self._catalog.bank()), page.first_account)
         number = comparison.next_number
-        origin = Origin(reason, start, _earlier_ends(comparison), self._notes.site, comparison.restore is not None)
+        origin = Origin(
+            reason, start, _earlier_ends(comparison), self._notes.site, has_restore_note=comparison.restore is not None
+        )
         if not (yield from self._catalog.create(objects.origin_name(number), objects.encode(origin))):
             return None
         if reason in _CAUSES and not self._must_repair:
@@ -231,7 +246,7 @@ class Joiner:
             cause = f"{_CAUSES[reason]}; {comparison.decision}"
             self._warn(f"{where} begins with the reason {reason!r}: {cause} (see bankctl backup list)")
         for head in comparison.heads:
-            if comparison.row_of(head) is Row.BACK_TO_FILE:
+            if comparison.row_of(head) is Row.BACK_TO_FILE:  # A restore from a file gave up this head's writes.
                 self._warn(loss_of(head, comparison))
         self._must_repair = False
         self.damaged = 0
@@ -252,6 +267,7 @@ class Joiner:
         FORKS also tells other shippers which timelines to read besides the newest.
         """
         head_numbers = [head.number for head in comparison.heads_after]
+        # `reports` pairs this bank's timeline with each later rival. Any two heads are rivals, too.
         seen = comparison.reports | {Fork(*pair) for pair in combinations(head_numbers, 2)}
         # A timeline with a lost ORIGIN looks like a fork until it is repaired. Do not record it as one.
         without_origin = {one.number for one in comparison.timelines if one.origin is None}
@@ -297,7 +313,7 @@ class Joiner:
         listed = objects.numbers_in((yield from self._catalog.names(objects.TIMELINES)))
         if max(listed, default=0) < joined.next_number:
             return False
-        return joined.next_number in (yield from self._catalog.numbers())  # That ignores an empty folder.
+        return joined.next_number in (yield from self._catalog.numbers())  # `numbers` skips empty directories.
 
     def _has_base(self, timeline: Timeline) -> Work[bool]:
         return bool((yield from self._catalog.bases(timeline.number)))

@@ -40,6 +40,7 @@ Committed = tuple[int, int, Mapping[str, int]]  # an entry's index and time, and
 SHORT_BYTES_MAX: Final = 123
 TRANSFER_TEXTS: Final = ("memo", "reference", "reverses", "currency")  # the columns that `encode_fast_transfer` knows
 _LEGS_MAX: Final = 16
+# `_LENGTHS[n]` is the length n, encoded in advance.
 _LENGTHS: Final = [varint(size) for size in range(max(MEMO_BYTES_MAX, REFERENCE_BYTES_MAX) + 1)]
 _CURRENCIES_BYTES_MAX: Final = 128  # a longer tail of a response is not cached, because it may have megabytes
 _VARINT_BYTES_MAX: Final = 9  # 63 bits: a longer one is a negative number, or too large for an index
@@ -62,6 +63,8 @@ _COMMITTED: Final = bytes_field(
     bytes_tag(SubmitTransfersResponse.OUTCOMES_FIELD_NUMBER), bytes([TransferStatus.COMMITTED_OK])
 )
 
+# This and the later templates with `%%` are filled in twice. The tags go in here, which leaves `%%c` and `%%b` as the
+# `%c` and `%b` for each request.
 _BALANCE_TEMPLATE: Final = b"%b%%c%b%%c%%b%b" % (
     bytes_tag(GetBalanceRequest.ACCOUNT_FIELD_NUMBER),
     bytes_tag(AccountId.ID_FIELD_NUMBER),
@@ -95,7 +98,8 @@ _KIND_TAGS: Final = {
     for kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE)
 }
 _TRANSFER_KIND: Final = LegKind.TRANSFER  # A global is faster than a member of an enum.
-# The lengths of the leg and of the transfer in it, the two accounts, and the amount with the fields after it.
+# This template takes the length of the leg, the length of the transfer in it, the length and the id of each account,
+# and last the amount together with any fields after it.
 _TRANSFER_LEG: Final = _LEGS + b"%c" + _KIND_TAGS[_TRANSFER_KIND] + b"%c" + _ACCOUNTS_TEMPLATE + _AMOUNT + b"%b"
 _TRANSFER_LEG_BYTES: Final = len(_SOURCE + _TARGET + _AMOUNT) + 2  # the tags and the lengths within the transfer
 
@@ -109,7 +113,8 @@ def encode_fast_transfer(
         and source
         and target
         and source != target
-        and source[0] != SYSTEM_PREFIX != target[0]
+        and source[0] != SYSTEM_PREFIX
+        and target[0] != SYSTEM_PREFIX
         and 0 < amount <= BALANCE_MAX
         and f"{tx_id}{source}{target}{memo}{reference}{reverses}".isprintable()  # no control character or surrogate
     ):
@@ -166,7 +171,8 @@ def _transfer_leg(leg: Leg) -> bytes | None:
         and source
         and target
         and source != target
-        and source[0] != SYSTEM_PREFIX != target[0]
+        and source[0] != SYSTEM_PREFIX
+        and target[0] != SYSTEM_PREFIX
         and 0 < amount <= BALANCE_MAX
         and (source + target).isprintable()
     ):
@@ -176,10 +182,14 @@ def _transfer_leg(leg: Leg) -> bytes | None:
         return None
     if values:
         code = values.get("currency")
-        if len(values) > 1 or type(code) is not str or (field := _currency_field(_CURRENCY, code)) is None:
+        if len(values) > 1 or type(code) is not str:
+            return None
+        field = _currency_field(_CURRENCY, code)
+        if field is None:
             return None
         tail += field
-    if (size := len(payer + payee + tail) + _TRANSFER_LEG_BYTES) > SHORT_BYTES_MAX:
+    size = len(payer + payee + tail) + _TRANSFER_LEG_BYTES
+    if size > SHORT_BYTES_MAX:
         return None
     return _TRANSFER_LEG % (size + 2, size, len(payer), payer, len(payee), payee, tail)
 
@@ -199,11 +209,10 @@ def decode_committed(body: bytes) -> Committed | None:
         return None
     index, end = _read_varint(body, 1)
     time_start = end + 1
-    if not end or body[end:time_start] != _TIME or not body.startswith(_COMMITTED, time_start + 8):
+    time_end = time_start + 8
+    if not end or body[end:time_start] != _TIME or not body.startswith(_COMMITTED, time_end):
         return None
-    return _committed(
-        SubmitTransfersResponse, index, body[time_start : time_start + 8], body[time_start + 8 + len(_COMMITTED) :]
-    )
+    return _committed(SubmitTransfersResponse, index, body[time_start:time_end], body[time_end + len(_COMMITTED) :])
 
 
 def decode_committed_transaction(body: bytes) -> Committed | None:
@@ -216,7 +225,9 @@ def decode_committed_transaction(body: bytes) -> Committed | None:
     index, end = _read_varint(body, 2 + len(_OK_AT_INDEX))
     time_start = end + 1
     outcome_end = 2 + body[1]  # The outcome follows its tag and its length, of one byte each.
-    if not end or body[end:time_start] != _OUTCOME_TIME or not time_start + 8 == outcome_end <= len(body):
+    if not end or body[end:time_start] != _OUTCOME_TIME:
+        return None
+    if time_start + 8 != outcome_end or outcome_end > len(body):  # The time must be complete, and end the outcome.
         return None
     return _committed(SubmitTransactionsResponse, index, body[time_start:outcome_end], body[outcome_end:])
 

@@ -63,10 +63,10 @@ COLUMNS: Final = (
     Column("available", MONEY),
     Column("missing", TEXT, in_table=False),  # accounts that were not there, with commas between
     Column("repeated", YES_NO, in_table=False),  # the id was recorded before, and nothing moved now; absent: it was not
-    *optional_columns(TEXT),
+    *optional_columns(TEXT),  # memo, reference and reverses
     Column("reversed", MONEY),  # the amount that has been refunded
     Column("reversals", TEXT),  # the ids of the refunds, separated by commas
-    *optional_columns(TEXT, later=True),
+    *optional_columns(TEXT, later=True),  # the newer optional fields, placed here so that no released column moves
     *leg_columns(TEXT),
     Column("kind", WORD, rare=True),  # "empty" if it found nothing to move, or one of the kinds of holds
     *HOLD_COLUMNS,
@@ -83,7 +83,7 @@ PAST_TENSE: Final = {
     LegKind.CAPTURE: "paid",
     LegKind.RELEASE: "released",
 }
-# What the line of a transfer names after its id.
+# The fields that the text output prints after the id of a transfer, each with its name.
 NAMED: Final = [
     *optional_columns(TEXT),
     *(column for column in leg_columns(TEXT) if column.key in ("leg", "value_date", "labels", "caller")),
@@ -158,7 +158,7 @@ def send_once(
     context: CommandContext, tx_id: str | None, send: Callable[[str], Transfer], kind: LegKind = LegKind.TRANSFER
 ) -> Exit:
     """Send one transfer, or one leg of another kind, and print its outcome. `tx_id`: the id that the user gave it."""
-    sent_id, last_index = begin(context, kind, tx_id)
+    sent_id, index_before_send = begin(context, kind, tx_id)
     stopwatch = Stopwatch()
     with context.writing(f"{kind} {sent_id}", resume_hint=send_again(sent_id), metadata={"client_tx_id": sent_id}):
         result = send(sent_id)
@@ -166,7 +166,7 @@ def send_once(
             raise id_conflict(result.error, kind)
         if result.error is not None and not isinstance(result.error, TransferRefused):
             raise result.error
-    is_repeated = result.index <= last_index
+    is_repeated = result.index <= index_before_send
     if result.error is not None:
         raise refusal(context, result, result.error, is_repeated=is_repeated)
     when = context.printer.details(str(stopwatch))
@@ -212,7 +212,8 @@ def refusal(context: CommandContext, result: Transfer, error: BankError, *, is_r
 def lack_of_funds(result: Transfer, background: Background) -> str:
     """Return the message for insufficient funds, as in "ann has 5.00, 12.50 needed; 20.00 is held"."""
     assert isinstance(result.error, InsufficientFunds), f"{result.error!r} is no lack of funds"
-    has, needed = money_of(result, result.error.available), money_of(result, result.error.needed)
+    has = money_of(result, result.error.available)
+    needed = money_of(result, result.error.needed)
     up_to = "up to " if "needed_is_max" in result.error.metadata else ""
     source = background.account(result.source)
     held = f"; {money_of(source, source.held)} is held" if source and source.held else ""
@@ -248,13 +249,14 @@ def not_recorded(tx_id: str, hint: str, read: ReadMode = LINEARIZABLE) -> Comman
         message = f"transfer {tx_id} is not recorded on the node that answered, which may be behind"
         hint += "; to be sure, use --read linearizable"
     return CommandFailed(
-        Failure(Exit.NOT_FOUND, Code.NOT_FOUND, "TRANSFER_NOT_FOUND", message, hint, False, {"client_tx_id": tx_id})
+        Failure(Exit.NOT_FOUND, Code.NOT_FOUND, "TRANSFER_NOT_FOUND", message, hint, metadata={"client_tx_id": tx_id})
     )
 
 
 def text_of(
     context: CommandContext, result: Transfer, missing: tuple[str, ...] = (), background: Background = NOTHING_KNOWN
 ) -> str:
+    """Return a transfer and its outcome as one line for people."""
     returned = (
         [f"reversed {money_of(result, result.reversed)} by {', '.join(result.reversals)}"] if result.reversed else []
     )

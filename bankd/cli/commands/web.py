@@ -82,7 +82,8 @@ def web(options: argparse.Namespace) -> int:
     except ValueError as error:
         raise UsageError(str(error)) from None
     _check_certificate(options.tls_certificate, options.tls_key)
-    arguments["anonymous"] = _anonymous_access(options, False if is_folder else _needs_token(options.bank))
+    needs_token = False if is_folder else _needs_token(options.bank)
+    arguments["anonymous"] = _anonymous_access(options, needs_token)
     _check_port(host, port)
     raise_open_files_max()
     with _open_folder(options) if is_folder else nullcontext():
@@ -169,9 +170,9 @@ def _anonymous_access(options: argparse.Namespace, needs_token: bool | None) -> 
             "127.0.0.1, or give the bank tokens, or pass --allow-remote-anonymous)"
         )
     # If anonymous access is ruled out, callers will send tokens, and those must not cross the network unencrypted.
-    if (needs_token or not allows_anonymous) and not (
-        is_local or options.tls_certificate or options.allow_remote_plaintext
-    ):
+    expects_tokens = needs_token or not allows_anonymous
+    may_take_tokens = is_local or options.tls_certificate or options.allow_remote_plaintext
+    if expects_tokens and not may_take_tokens:
         raise UsageError(
             f"tokens would reach {options.listen} in plain text (pass --tls-certificate and --tls-key, or "
             "--allow-remote-plaintext if a proxy does TLS)"
@@ -180,7 +181,9 @@ def _anonymous_access(options: argparse.Namespace, needs_token: bool | None) -> 
         for flag in ("allow_writes", "allow_remote_anonymous"):
             if getattr(options, flag):
                 warn_ignored(f"--{flag.replace('_', '-')}", "the bank has tokens, and their rights decide")
-    return None if needs_token or not allows_anonymous else "write" if options.allow_writes else "read"
+    if expects_tokens:
+        return None
+    return "write" if options.allow_writes else "read"
 
 
 def _check_certificate(certificate: str | None, key: str | None) -> None:

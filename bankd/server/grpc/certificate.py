@@ -90,9 +90,11 @@ class ServerCertificate:
             if self._protocols:
                 context.set_alpn_protocols(list(self._protocols))
                 check_certificate(context, self._certificate, self._ca)
-            self.context, self.first_expiry, self._contents = context, find_first_expiry(context, self._ca), contents
+            first_expiry = find_first_expiry(context, self._ca)
+            self.context, self.first_expiry, self._contents = context, first_expiry, contents
         elif self.first_expiry is not None and self.first_expiry.has_expired:
-            self.first_expiry = find_first_expiry(self.context, self._ca)  # As in `Credentials.refresh`.
+            # The CA file may have a newer certificate for the same key, which OpenSSL uses from now on.
+            self.first_expiry = find_first_expiry(self.context, self._ca)
 
     def _warn(self) -> None:
         if self._expiry_warnings is not None:

@@ -8,8 +8,8 @@ not, the search runs other calls in progress, as few as possible, until the retu
 fails, the search backtracks to an earlier return. It never enters a state twice.
 
 These rules prune the search without missing an order:
-- Parts of the history that share no account and no id are searched separately; so are, at a return,
-  the operations in progress.
+- At a return, the search tries only the calls in progress that share an account or an id with the returning call,
+  directly or through other such calls (`Part.related`). The rest can run later.
 - A call that changes nothing, and gets its recorded answer in the current state, runs at once.
 - With plain transfers, the bank depends only on which calls have run and on their answers. So a state is identified by
   the numbers of these calls, and by the answers guessed for calls of unknown outcome. With transactions, the bank also
@@ -71,6 +71,7 @@ class AllOrders:
             return True
         bank = self.last.bank
         # If the bank had to guess the timestamp of a write, say near a hold's expiry, the failed search proves nothing.
+        # `doubt.from_ns` is the log time from which a correct ledger may differ from this bank, or else NEVER.
         if isinstance(bank, FullBank) and bank.doubt.from_ns <= min(self._latest_ns(), NEVER - 1):
             raise WorkExhausted
         return False
@@ -99,25 +100,27 @@ class AllOrders:
                 stack.append(self._states_after(len(stack), state))
         return False
 
-    def _states_after(self, number: int, state: State) -> Iterator[State]:
+    def _states_after(self, return_index: int, state: State) -> Iterator[State]:
         """Yield the states in which this return can be passed. Those that have run the fewest calls come first."""
-        call = self.part.returns[number]
-        if number > self.farthest:
-            self.farthest, self.last = number, state
+        call = self.part.returns[return_index]
+        if return_index > self.farthest:
+            self.farthest, self.last = return_index, state
             self.work_left += self.work_earned
         if call.number in state.ordered:
             yield self._without(call, state)
             return
-        in_progress = self.part.related(number)
+        in_progress = self.part.related(return_index)
         tried = {state.identity}
         queue = deque([state])
         while queue:
             before = self._run_no_ops(queue.popleft(), in_progress)
-            last = self._run_call(before, call)
-            if last is not None:
-                yield self._without(call, last)
+            passed = self._run_call(before, call)
+            if passed is not None:
+                yield self._without(call, passed)
             for other in in_progress:
-                after = None if other is call or other.number in before.ordered else self._run_call(before, other)
+                if other is call or other.number in before.ordered:
+                    continue
+                after = self._run_call(before, other)
                 # A call that changes nothing returns the same bank object, and cannot help the returning call.
                 if after is not None and after.bank is not before.bank and after.identity not in tried:
                     tried.add(after.identity)
@@ -159,7 +162,7 @@ class AllOrders:
         if self.work_left < 0:
             raise WorkExhausted
         answer, bank = call.put_to(state.bank)
-        if call.result is None:
+        if call.result is None:  # Its outcome is unknown, so it is worth running only if it has an effect.
             if not call.changes_something(answer):
                 return None
             return State(bank, state.ordered | {call.number}, state.guessed | {(call.number, answer)})

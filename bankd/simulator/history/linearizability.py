@@ -76,14 +76,15 @@ def search(records: Sequence[Record], *, work_max: int = WORK_MAX) -> Searched:
             undecided = True
             continue
         if wrong is not None:
-            return Searched(Verdict.VIOLATED, *wrong, passed_over)
+            window, shown_records = wrong
+            return Searched(Verdict.VIOLATED, window, shown_records, passed_over)
     return Searched(Verdict.UNDECIDED if undecided else Verdict.LINEARIZABLE, passed_over=passed_over)
 
 
 def _violation_in(part: Part, work_max: int) -> Explanation | None:
     """Explain why this part has no linearization, or return None if it has one. Raises WorkExhausted."""
     if work_max > EASY_WORK:
-        orders = AllOrders(part, EASY_WORK, EASY_WORK_EACH)
+        orders = AllOrders(part, work_left=EASY_WORK, work_earned=EASY_WORK_EACH)
         with suppress(WorkExhausted):
             return None if orders.has_right_order() else explained(orders)
     try:
@@ -96,8 +97,8 @@ def _violation_in(part: Part, work_max: int) -> Explanation | None:
 
 
 def _proposal_succeeds(part: Part, work_max: int) -> bool:
-    """Whether a right order was found. Raises Contradiction."""
-    if part.is_plain:
+    """Do step 2, and return whether the proposed order gives the recorded answers. Raises Contradiction."""
+    if part.is_plain:  # It has no transactions, holds, currencies or reversals, so balances alone decide.
         return has_order(part, work_max)
     return gives_the_answers(proposed_order(part, work_max // 4), part)
 
@@ -105,10 +106,9 @@ def _proposal_succeeds(part: Part, work_max: int) -> bool:
 def explained(orders: AllOrders) -> Explanation:
     """Describe the return at which every order fails, and the calls that were in progress then."""
     part = orders.part
-    number = orders.farthest
     ordered = orders.last.ordered
-    returning = part.returns[number]
-    in_progress = part.related(number)
+    returning = part.returns[orders.farthest]
+    in_progress = part.related(orders.farthest)
     accounts = sorted({id_ for call in in_progress for kind, id_ in call.names if kind == "account"})
     began = min(call.call_ns for call in in_progress)
     lines = [f"no order of these gives record {returning.number} its answer (times from {began} ns)"]

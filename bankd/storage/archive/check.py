@@ -54,7 +54,7 @@ class Findings:
 def check_archive(catalog: Catalog) -> Findings:
     """Check both ends of each timeline, and that all objects for the latest state exist. Raises as `Store` does."""
     timelines, damages = run_requests(catalog.survey())
-    findings = Findings([timeline for timeline in timelines if timeline.has_had_base], damages)
+    findings = Findings([timeline for timeline in timelines if timeline.has_had_base], faults=damages)
     if forked := forks(timelines):
         findings.faults.append(str(fork_error(forked)))
     for timeline in timelines:
@@ -66,8 +66,11 @@ def check_archive(catalog: Catalog) -> Findings:
         )
         return findings
     _check_newest(catalog, newest, findings)
-    # Skip timelines without a log, or a dropped timeline would cause the same warning at every check.
-    findings.warnings += passed_over([timeline for timeline in timelines if timeline.last_object], newest)
+    # Warn of later timelines whose writes cannot be restored for lack of a base. Skip those without a log, or a dropped
+    # timeline would cause the same warning at every check.
+    with_log = [timeline for timeline in timelines if timeline.last_object]
+    findings.warnings += passed_over(with_log, newest)
+    # `choice.time_ns` is when an operator picked the timeline to keep, which replaced its rivals.
     findings.warnings += [
         f"timeline {timeline.number} was replaced, but its bank has run since then (stop it: see bankctl backup list)"
         for timeline in findings.timelines
@@ -102,6 +105,7 @@ def require_sound_base(catalog: Catalog, timeline: int, index: int, in_place_of:
     run_steps(require_files(catalog, header.files))
     later_files = set(header.files)
     with suppress(ArchiveDamaged):
-        later_files -= set(run_steps(catalog.base_header(in_place_of.timeline, in_place_of.bases[0])).files)
+        oldest_deleted = run_steps(catalog.base_header(in_place_of.timeline, in_place_of.bases[0]))
+        later_files -= set(oldest_deleted.files)
     for _ in parallel_map(partial(get_history_file, catalog), later_files):
-        pass
+        pass  # Each download checks the file's hash. The contents are not needed.

@@ -41,13 +41,12 @@ def read_payments(reader: HistoryReader, wanted: PaymentsWanted, period: range, 
         return wanted.by_value_date and reader.may_have_value_date(first, *dates)
 
     stop = min(reader.end_row, end)
-    block_starts = list(
-        islice(filter(may_count, range(reader.block_rows(wanted.row).start, stop, ROWS_MAX)), BLOCKS_STEP)
-    )
+    remaining_starts = range(reader.block_rows(wanted.row).start, stop, ROWS_MAX)
+    block_starts = list(islice(filter(may_count, remaining_starts), BLOCKS_STEP))
     if len(block_starts) == BLOCKS_STEP:
         stop = min(block_starts[-1] + ROWS_MAX, stop)
     # Optional columns are slow to decode, so read them only for the blocks that have any value date.
-    dated = reader.with_value_dates(block_starts, "", "") if wanted.by_value_date else ()
+    dated = reader.with_value_dates(block_starts, date_min="", date_max="") if wanted.by_value_date else ()
     blocks = [reader.block(first) if first in dated else reader.bare_blocks(first, 1)[0] for first in block_starts]
     return PaymentsRead(wanted, _payments(blocks, wanted, stop) if blocks else None, stop)
 
@@ -57,7 +56,9 @@ def _payments(blocks: Sequence[HistoryBlock], wanted: PaymentsWanted, stop: int)
     offsets = [0, *accumulate(map(len, blocks))]  # where each block starts in the joined columns
     amounts = joined([block.amounts for block in blocks])
     amounts[: max(wanted.row - blocks[0].first_row, 0)] = 0
-    amounts[offsets[-2] + stop - blocks[-1].first_row :] = 0
+    last_block_offset = offsets[-2]  # `offsets` ends with the total length.
+    stop_in_last_block = stop - blocks[-1].first_row
+    amounts[last_block_offset + stop_in_last_block :] = 0
     # A time is stored once for each run of rows, with the run's first row. Convert those rows to offsets in the joined
     # columns. The blocks need not be adjacent, so each has its own shift.
     shifts = [offset - block.first_row for offset, block in zip(offsets, blocks, strict=False)]
@@ -95,8 +96,7 @@ def _value_dates(columns: Mapping[int, SparseColumn]) -> dict[str, npt.NDArray[A
         date_indexes.append(column.values.places)
         dictionary_starts.append(len(days))
         days += map(day_number, column.values.distinct.values())
-    is_dated = np.unpackbits(
-        np.frombuffer(bits.to_bytes(bits.bit_length() // 8 + 1, "little"), np.uint8), bitorder="little"
-    )
-    day_of_row = joined(date_indexes) + np.repeat(dictionary_starts, list(map(len, date_indexes)))
-    return {"dated_rows": np.flatnonzero(is_dated), "days": np.array(days)[day_of_row]}
+    bitmap = bits.to_bytes(bits.bit_length() // 8 + 1, "little")
+    is_dated = np.unpackbits(np.frombuffer(bitmap, np.uint8), bitorder="little")
+    indexes_into_days = joined(date_indexes) + np.repeat(dictionary_starts, list(map(len, date_indexes)))
+    return {"dated_rows": np.flatnonzero(is_dated), "days": np.array(days)[indexes_into_days]}

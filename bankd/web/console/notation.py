@@ -69,7 +69,8 @@ def places_by_currency(rows: Sequence[InCurrency], name: str) -> dict[str, int]:
 
 def places_of(amounts: Iterable[tuple[int, int]]) -> int:
     """Return the decimals that these amounts need. Each is given as its minor units and its exponent."""
-    return max([2, *(len(number(*amount).partition(".")[2]) for amount in amounts)])
+    fractions = (number(minor_units, exponent).partition(".")[2] for minor_units, exponent in amounts)
+    return max([2, *map(len, fractions)])
 
 
 def money(holder: InCurrency, minor_units: int, places: int = 2) -> str:
@@ -100,7 +101,8 @@ def moment_utc(time_ns: int) -> str:
 
 def limit_text(holder: InCurrency, limit: Limit) -> str:
     """Return words such as `500.00 EUR out per day`."""
-    figures = used_text(LimitUse(limit, limit.amount or 0, limit.count or 0, 0), partial(money, holder))
+    fully_used = LimitUse(limit, limit.amount or 0, limit.count or 0, resets_ns=0)
+    figures = used_text(fully_used, partial(money, holder))
     return f"{figures} {limit.direction} per {limit.period}"
 
 
@@ -138,7 +140,7 @@ def leg_amount(leg: Transfer, places: int = 2) -> str:
     That amount is therefore shown as "up to".
     """
     # A refused leg without an amount had asked for all that was left.
-    if not (leg.ok or leg.kind is LegKind.EXTEND or figure(leg)):
+    if not leg.ok and leg.kind is not LegKind.EXTEND and figure(leg) == 0:
         return "the rest"
     return f"{'up to ' if _is_shown_as_bound(leg) else ''}{money(leg, _shown_amount(leg), places)}"
 

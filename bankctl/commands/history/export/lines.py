@@ -100,7 +100,7 @@ def export_lines(
                 if not file_format.is_wide:
                     run.continue_narrow(file)
                 elif existing_format or wide:
-                    run.write_wide(CHANGES[len(file_format.columns) :], file)
+                    run.write_wide(lacking=CHANGES[len(file_format.columns) :], name=file)
                 else:
                     run.write_new(wide_format)
             finally:
@@ -163,14 +163,16 @@ class Run:
         has_warned = False
         for changes in self._source.pages(self.position, self._until_ns):
             fitting = [one for one in changes if one.transfer is None or one.transfer.kind in PAYMENT_KINDS]
-            other = next((one for one in fitting if self._source.other_currency(one)), None)
-            if other is not None:
-                fitting = fitting[: start_of_transaction(fitting, fitting.index(other))]
+            foreign = next((one for one in fitting if self._source.other_currency(one)), None)
+            if foreign is not None:
+                fitting = fitting[: start_of_transaction(fitting, fitting.index(foreign))]
             self._write([*map(as_narrow, self._source.rows(fitting))])
-            if other is not None:
-                code = self._source.other_currency(other)
+            if foreign is not None:
+                code = self._source.other_currency(foreign)
                 added = f"{self.added} changes were added before it"
-                message = f"{name} has no column for currencies, and the change {other.position} is in {code}; {added}"
+                message = (
+                    f"{name} has no column for currencies, and the change {foreign.position} is in {code}; {added}"
+                )
                 raise usage(message, NEW_FILE)
             if not has_warned and has_rare_values(WORTH_A_WARNING, self._source.rows(changes)):
                 has_warned = True
@@ -178,6 +180,7 @@ class Run:
                 self._context.printer.warn(f"{name} keeps its columns, {lacks} (for all of it, {NEW_FILE})")
 
     def _write(self, rows: Sequence[Row]) -> None:
+        # An error or Ctrl-C reports `reached`. It is set before the write, too, because even the first one may fail.
         self._context.reached = self._cut_short()
         self._file.write(rows)
         self.added += len(rows)
@@ -193,10 +196,18 @@ def as_narrow(row: Row) -> Row:
     return {**row, "change": LegKind.TRANSFER.value} if row["change"] == LegKind.CAPTURE else row
 
 
+def _blanked(row: Row, columns: Sequence[Column]) -> Row:
+    """Return a copy of the row with None in these columns."""
+    return {**row, **dict.fromkeys([column.key for column in columns])}
+
+
 def start_of_transaction(changes: Sequence[Change], offset: int) -> int:
     """Return the list index of the first change that is in the same transaction as the one at `offset`."""
     row = changes[offset].transfer
-    while row and offset and (before := changes[offset - 1].transfer) and transaction_id(before) == transaction_id(row):
+    while row and offset:
+        before = changes[offset - 1].transfer
+        if not before or transaction_id(before) != transaction_id(row):
+            break
         offset -= 1
     return offset
 
@@ -206,7 +217,7 @@ class ChangeFeed:
 
     def __init__(self, context: CommandContext, account: str | None, read: ReadMode) -> None:
         self.checked_ns = 0  # the time of the line that was checked last
-        self.lacking_code = ""  # of the default currency, if a checked line was written before it had one
+        self.lacking_code = ""  # the default currency's code, if a checked line was written before it got that code
         self._context = context
         self._account = account
         self._read = read
@@ -244,13 +255,13 @@ class ChangeFeed:
         # Use the line's own position: the line or the node may be of an earlier release, whose positions lack a suffix.
         rows: list[Row] = [{**NO_CODE, **row, "position": lines.position_of(line)} for row in self.rows(found)]
         rows = rows if lines.is_wide else [*map(as_narrow, rows)]
-        # Earlier releases left out the columns that cluster versions 10 to 12 added. Without the columns of version 11,
-        # a single leg also had no `asked`.
-        rows += [{**row, **dict.fromkeys([column.key for column in CARD_COLUMNS])} for row in rows]
+        # Earlier releases left out the columns for cards, waterfalls and spending, which cluster versions 12, 11 and 10
+        # added. A release without the waterfall columns also left out `asked` for a single leg.
+        rows += [_blanked(row, CARD_COLUMNS) for row in rows]
         if has_rare_values(WATERFALL_COLUMNS, rows):
-            earlier = [{**row, **dict.fromkeys([column.key for column in WATERFALL_COLUMNS])} for row in rows]
+            earlier = [_blanked(row, WATERFALL_COLUMNS) for row in rows]
             rows += earlier + [{**row, "asked": None} for row in earlier]
-        rows += [{**row, **dict.fromkeys([column.key for column in SPENDING_COLUMNS])} for row in rows]
+        rows += [_blanked(row, SPENDING_COLUMNS) for row in rows]
         # Up to 0.10.0, a balance had the decimals of its row's currency, even if the account has another one.
         rows += [{**row, "balance_currency": None} for row in rows]
 
@@ -292,10 +303,9 @@ class ChangeFeed:
         end = self._context.last_index(read=self._read)
         more = True
         pending: list[Change] = []
-        # `last_index` is only for the progress bar, so the search is skipped without a terminal.
-        last_index = (
-            end if until_ns is None or not self._context.printer.host.stderr.isatty() else int(self.find(until_ns))
-        )
+        progress_end: int = end
+        if until_ns is not None and self._context.printer.host.stderr.isatty():  # Only a terminal shows progress.
+            progress_end = int(self.find(until_ns))
 
         def is_too_late(change: Change) -> bool:
             return change.index > end or (until_ns is not None and change.time_ns >= until_ns)
@@ -316,7 +326,7 @@ class ChangeFeed:
                 yield pending[:ready_count]
                 del pending[:ready_count]
                 if changes:
-                    progress.reach(changes[-1].index - begin, last_index - begin, "log entries")
+                    progress.reach(changes[-1].index - begin, progress_end - begin, "log entries")
 
     def _first_after(self, position: str) -> Sequence[Change]:
         """Return the next change, if there is one. A page may be empty although there are more."""

@@ -93,6 +93,7 @@ class DryRuns:
                 run.result = run.steps.send(None if run.result is None else self._state.transfers.read_back)
             except StopIteration as end:
                 run.result = end.value
+        # If the run asks for the rows that are loaded already, it only needs another step.
         return None if run.result == supplied else run.result
 
     def _steps(self, query: DryRun, clock_ns: int) -> Steps[DryRunDone]:
@@ -100,8 +101,9 @@ class DryRuns:
         for command in query.commands:
             names.add(command)
         yield None
-        while (copy := (yield from self._copy(query, names, clock_ns))) is None:
-            pass
+        copy: _Copy | None = None
+        while copy is None:
+            copy = yield from self._copy(query, names, clock_ns)
         excerpt, index = copy.excerpt, copy.index
         if copy.due.holds:
             # An entry without commands only expires the due holds.
@@ -167,10 +169,9 @@ class DryRuns:
             if source in excerpt.accounts and target in excerpt.accounts and not is_due(hold.expires_ns, time_ns):
                 excerpt.holds[id_] = source, target, hold
         due = state.holds.due(time_ns, EXPIRIES_MAX)
-        freed = state.copy_accounts({number for hold in due for number in (hold.source, hold.target)}, gains)
-        return _Copy(
-            excerpt, Excerpt(excerpt.currencies, freed, holds={**state.copy_holds(due)}, totals=totals), index, end
-        )
+        due_accounts = state.copy_accounts({number for hold in due for number in (hold.source, hold.target)}, gains)
+        due_excerpt = Excerpt(excerpt.currencies, due_accounts, holds={**state.copy_holds(due)}, totals=totals)
+        return _Copy(excerpt, due_excerpt, index, end)
 
     def _can_rewind(self, index: LogIndex, numbers: Sequence[int]) -> bool:
         """Whether these accounts can be rebuilt as of this log index.
@@ -179,13 +180,16 @@ class DryRuns:
         usage of velocity limits must not have changed since.
         """
         accounts, transfers = self._state.accounts, self._state.transfers
-        row, count = transfers.first_row_behind(index), accounts.first_opened_at(index + 1)
-        existing = {number for number in numbers if number < count}
+        first_later_row = transfers.first_row_behind(index)
+        account_count = accounts.first_opened_at(index + 1)  # as of `index`
+        existing = {number for number in numbers if number < account_count}
+        later_rows = len(transfers) - first_later_row
+        later_accounts = len(accounts.ids) - account_count
         return (
-            (transfers.spilled is None or row > transfers.spilled.rows)
-            and len(transfers) - row + len(accounts.ids) - count <= UNDONE_ROWS_MAX
+            (transfers.spilled is None or first_later_row > transfers.spilled.rows)
+            and later_rows + later_accounts <= UNDONE_ROWS_MAX
             and all(accounts.settings.updated_indexes[number] <= index for number in existing)
-            and not self._have_holds_or_usages_changed(existing, row)
+            and not self._have_holds_or_usages_changed(existing, first_later_row)
         )
 
     def _have_holds_or_usages_changed(self, numbers: set[int], begin: int) -> bool:
@@ -196,14 +200,15 @@ class DryRuns:
         of_holds = transfers.block("held", begin, len(transfers))
         pairs = list(transfers.accounts_of(begin, len(transfers))) if limited or of_holds else []
         is_counted = not limited.isdisjoint(chain.from_iterable(pairs))
-        return is_counted or not numbers.isdisjoint(chain.from_iterable(map(pairs.__getitem__, of_holds)))
+        accounts_of_holds = chain.from_iterable(map(pairs.__getitem__, of_holds))
+        return is_counted or not numbers.isdisjoint(accounts_of_holds)
 
 
 def _read_files(spilled: Spilled, names: Names) -> Steps[ReadBack]:
     """Look up these row ids and request ids in the history files."""
     ids: list[str] = []
     for chunk in cut(sorted(names.rows), STEP_ACCOUNTS):
-        ids += spilled.ids.in_doubt(chunk)
+        ids += spilled.ids.in_doubt(chunk)  # those that a file may have; the others are certainly in none
         yield None
     request_ids = spilled.request_ids.in_doubt(sorted(names.requests))
     if not ids and not request_ids:

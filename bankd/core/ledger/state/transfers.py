@@ -2,13 +2,15 @@
 
 Rows are numbered from 0 since the bank began. The appliers `add` the ids of a Raft log entry and then `record` its
 rows, and the modules in reads/ query them. Old rows are *spilled* to history files on disk, and then evicted from
-memory (`forget`). So row `r` is at offset `r - index.base` in the columns. A `begin` and an `end` are a half-open range
-of rows, and a `number` identifies an account.
+memory (`forget`). The columns begin at row `self.index.base`, so row `r` is at offset `r - base`. They are trimmed only
+now and then, so `base` may be below `first_row`. A `begin` and an `end` are a half-open range of rows, and a `number`
+identifies an account.
 
 A transfer is a row in a few columns, which an index finds by its id. There is no object for each transfer, so the
 garbage collector has nothing to visit. With an id of 36 characters, a transfer takes 175 to 200 bytes of memory: 96 for
-the id, 32 for the row number, 20 to 40 for the dict, 8 for the list of ids, and 18 for the columns. In a sorted run
-(`SortedRuns`) it needs neither row number nor dict. An entry takes 24 more.
+the id, 32 for the row number, 20 to 40 for the dict, 8 for the list of ids, and 18 for the columns. A batch of
+ascending ids can be indexed as a *sorted run* (`SortedRuns`), which needs neither row numbers nor the dict. Each log
+entry takes another 24 bytes.
 
 Invariants
 - Rows are in the order in which the transfers were decided, and never change. Those before `first_row` are in history
@@ -90,7 +92,8 @@ class RowsByHold:
     """
 
     def __init__(self) -> None:
-        # Tuples take the least memory. They are cheap to copy, because at most 201 rows change one hold (K39, K61).
+        # Tuples take the least memory. They are cheap to copy, because at most 201 rows change one hold: 100 partial
+        # captures or releases (K39), 100 extensions (K61), and the row that ends it.
         self._rows: dict[str, tuple[int, ...]] = {}
 
     def find(self, hold_id: str) -> tuple[int, ...]:
@@ -144,8 +147,8 @@ class Transfers:
     spilled: Spilled | None = None
     # The count of rows that are neither transfers nor captures, history files included.
     other_rows: int = attrs.field(init=False, default=0)
-    runs: EntryRuns = attrs.field(init=False, factory=EntryRuns)
-    index: TransferIndex = attrs.field(init=False)
+    runs: EntryRuns = attrs.field(init=False, factory=EntryRuns)  # the first row, log index and time of each entry
+    index: TransferIndex = attrs.field(init=False)  # finds a row by its id
     _sources: "array[int]" = attrs.field(init=False, factory=lambda: array("I"))
     _targets: "array[int]" = attrs.field(init=False, factory=lambda: array("I"))
     _amounts: "array[int]" = attrs.field(init=False, factory=lambda: array("q"))
@@ -203,16 +206,16 @@ class Transfers:
         balances = self.first_balances
         balances += self._accounts.initial_balances(len(balances))
         self.replay(balances, begin, end)
-        for row in places(statuses, *WITH_AVAILABLE):
-            del self._available[begin + row]
-        for row in named_rows(statuses, self._sources[rows], self._targets[rows]):
-            del self._unknown_pairs[begin + row]
-        for row, original in self.block("reverses", begin, end).items():
-            if statuses[row] == _OK:
-                self._reversals[original].remove(begin + row)
+        for offset in places(statuses, *WITH_AVAILABLE):
+            del self._available[begin + offset]
+        for offset in named_rows(statuses, self._sources[rows], self._targets[rows]):
+            del self._unknown_pairs[begin + offset]
+        for offset, original in self.block("reverses", begin, end).items():
+            if statuses[offset] == _OK:
+                self._reversals[original].remove(begin + offset)
                 if not self._reversals[original]:
                     del self._reversals[original]
-        self._by_hold.forget([id_ for row, id_ in self.block("hold", begin, end).items() if statuses[row] == _OK])
+        self._by_hold.forget([id_ for offset, id_ in self.block("hold", begin, end).items() if statuses[offset] == _OK])
         for optional in self._optional.values():
             optional.forget(end)
         self.runs.forget(end)
@@ -261,9 +264,9 @@ class Transfers:
         return self.index.add(tx_ids)
 
     def add_each(self, batches: Sequence[Sequence[TxId]]) -> list[bool] | None:
-        """Like `add` with the ids of all batches. The ids of one batch may ascend even if all together do not."""
+        """Like `add` with the ids of all batches. Each is added separately, so that it may become a sorted run."""
         added = list(map(self.add, batches))
-        if not any(added):
+        if not any(added):  # Every result is None, so all ids are new.
             return None
         return list(chain.from_iterable([new or [True] * len(ids) for new, ids in zip(added, batches, strict=True)]))
 
@@ -277,7 +280,8 @@ class Transfers:
         is_large = len(tx_ids) >= min(self._accounts.large_batch_rows, RUN_ROWS_MIN)
         if is_large and spilled.isdisjoint(tx_ids) and index.add_as_run(tx_ids):
             return None
-        added, is_new = dict.fromkeys(tx_ids), None
+        added = dict.fromkeys(tx_ids)  # an ordered set
+        is_new: list[bool] | None = None
         # Go through the transactions one by one only if an id occurs twice, or is already recorded.
         if len(added) < len(tx_ids) or not spilled.isdisjoint(added) or index.has_any(added):
             added, is_new = {}, []
@@ -343,10 +347,11 @@ class Transfers:
                 if self.spilled is None or not self.spilled.ids.in_doubt((reverses,)):
                     return False
             else:
-                original = None if row >= first + offset else self.original(row)
-                if original is None or rows.amounts[offset] > original.left_for(
-                    rows.sources[offset], rows.targets[offset]
-                ):
+                precedes_reversal = row < first + offset
+                original = self.original(row) if precedes_reversal else None
+                if original is None:
+                    return False
+                if rows.amounts[offset] > original.left_for(rows.sources[offset], rows.targets[offset]):
                     return False
             self._reversals.setdefault(reverses, []).append(first + offset)
         return True
@@ -382,7 +387,8 @@ class Transfers:
         if row < self.first_row:
             spilled = self.read_back.rows[row]
             record, source, target = spilled.record, spilled.source, spilled.target
-            tx_id, amount, can_be_reversed = record.tx_id, record.amount, record.status == _OK and not record.reverses
+            tx_id, amount = record.tx_id, record.amount
+            can_be_reversed = record.status == _OK and not record.reverses
         else:
             place = row - self.index.base
             source, target, amount = self._sources[place], self._targets[place], self._amounts[place]
@@ -460,9 +466,11 @@ class Transfers:
         """Return a row of a history file with what only the ledger knows: its accounts' ids, and its currency."""
         record = spilled.record
         names = (record.source, record.target) if record.source or record.target else None
-        numbers, status, moment = (spilled.source, spilled.target), int(record.reason), (record.index, record.time_ns)
+        numbers = (spilled.source, spilled.target)
+        status_byte = int(record.reason)
+        moment = (record.index, record.time_ns)
         return self._make_record(
-            record.tx_id, numbers, names, record.amount, status, moment, record.available, record.optional
+            record.tx_id, numbers, names, record.amount, status_byte, moment, record.available, record.optional
         )
 
     def _make_record(
@@ -486,6 +494,7 @@ class Transfers:
         missing = missing_accounts(names, source, target, values) if reason is _INVALID_ACCOUNT else ()
         is_default = "currency" not in values and "kind" not in values
         currency = self._accounts.currencies.by_number[0] if is_default else self._currency(source, values)
+        # The arguments are positional for speed. `0, ()` are `reversed` and `reversals`, which `find` fills in.
         return TransferRecord(
             tx_id, source_id, target_id, amount, status, index, time_ns, available, values, 0, (), missing, reason,
             currency,
@@ -555,16 +564,16 @@ class Transfers:
 
         If the result is `first_row`, the row may be an earlier one in a history file.
         """
-        return self._in_memory(self.runs.first_row_at(time_ns))
+        return self._clamp_to_memory(self.runs.first_row_at(time_ns))
 
     def first_row_behind(self, index: LogIndex) -> int:
         """Return the first row that was recorded after this log index, or the number of rows if there is none.
 
         If the result is `first_row`, the row may be an earlier one in a history file.
         """
-        return self._in_memory(self.runs.first_row_behind(index))
+        return self._clamp_to_memory(self.runs.first_row_behind(index))
 
-    def _in_memory(self, row: int | None) -> int:
+    def _clamp_to_memory(self, row: int | None) -> int:
         return len(self) if row is None else max(row, self.first_row)
 
     def accounts_of(self, begin: int, end: int) -> Iterator[tuple[int, int]]:
@@ -603,7 +612,7 @@ class Transfers:
 def missing_accounts(
     names: tuple[AccountId, AccountId], source: int, target: int, values: Values = NO_VALUES
 ) -> tuple[AccountId, ...]:
-    """Return the accounts that did not exist, of a row that was refused for that.
+    """Return which accounts did not exist when a row was refused with INVALID_ACCOUNT.
 
     The column `undone` marks a side (1: source, 2: target) that the same transaction had opened. That account lost its
     number only in the rollback, so it is not reported as missing.
@@ -615,7 +624,7 @@ def missing_accounts(
 
 
 def named_rows(statuses: bytes | bytearray, sources: Sequence[int], targets: Sequence[int]) -> list[int]:
-    """Return the rows that store the ids of their accounts: the refused ones that lack an account number."""
+    """Return the offsets of the refused rows that lack an account number, and so store their accounts' ids."""
     if statuses.count(_OK) == len(statuses):
         return []
     rows = enumerate(zip(statuses, sources, targets, strict=True))

@@ -9,7 +9,10 @@ A turn has no await, and whatever it hands on is queued without blocking, within
 Under load, this sleep batches the work: all events that other tasks post before the loop runs again join one turn.
 While at most one call is waiting, there is nothing to batch, so `post_now` takes the turn in the caller's task. That
 saves one pass of the scheduler at every hop. A single-node cluster commits with its own sync, so `post_now` also takes
-the turn that responds. The same shortcut applies while the receiver defers reading from clients (io/receiver.py).
+the turn that responds.
+
+While a leader gathers writes for its next entry, the receiver *defers* clients: it lets their calls pile up, and reads
+them together (io/receiver.py). They are batched already, so `post_now` then takes the turn however many calls wait.
 
 A failed turn or write ends the node in one place, whichever task noticed it: the loop's task raises the error. A
 replica whose effects were carried out only in part must not continue, and a connection must not treat the error as its
@@ -76,8 +79,8 @@ class ReplicaLoop:
         self.commits = RecentDurations()  # the times from the proposal of an entry until it takes effect
         self.disk = DiskWriter(durable=self._durable, failed=self.fail)
         self.is_running = False  # from the start of `run` until it is cancelled, or until the first failure
-        self.defer_clients: Callable[[bool], None] = lambda _: None  # tells the receiver whether clients may wake it
-        self._defers_clients = False
+        self.defer_clients: Callable[[bool], None] = lambda _: None  # turns the receiver's deferring on or off
+        self._defers_clients = False  # the last value passed to `defer_clients`
         self._watch = watch
         self._wall_ns = wall_ns
         self._last_proposed_ns = replica.last_proposed_ns  # identifies the last commit that was counted
@@ -85,7 +88,7 @@ class ReplicaLoop:
         self._tick_timer = trio.CancelScope()
         self._appends_timer = trio.CancelScope()
         self._failure: Exception | None = None
-        self._is_posting = False  # `post_now` takes a turn
+        self._is_posting = False  # True during the first turn that `post_now` takes.
         self._needs_turn = False  # That turn has finished a write or a read of files, so the replica has more to do.
 
     def post(self, event: Event) -> None:
@@ -112,7 +115,8 @@ class ReplicaLoop:
         if self.replica.waiting_calls > INLINE_CALLS_MAX and not self._defers_clients:
             self._wake.set()
             return
-        self._is_posting, self._needs_turn = True, False
+        self._is_posting = True
+        self._needs_turn = False
         has_more = self._turn()
         self._is_posting = False
         if self._needs_turn:
@@ -189,9 +193,10 @@ class ReplicaLoop:
         effects = replica.ready(self._wall_ns(), now_ns)
         if self._watch is not None:
             self._watch(stepped, effects)
-        if replica.expects_burst(now_ns) is not self._defers_clients:
-            self._defers_clients = not self._defers_clients
-            self.defer_clients(self._defers_clients)
+        should_defer = replica.expects_burst(now_ns)
+        if should_defer != self._defers_clients:
+            self._defers_clients = should_defer
+            self.defer_clients(should_defer)
         if replica.ledger.applied_index != applied_index:
             self.applying.add(perf_counter() - began_s)
             if (proposed_ns := replica.last_proposed_ns) != self._last_proposed_ns:
@@ -211,7 +216,8 @@ class ReplicaLoop:
             self.disk.submit(persist, SYNC_S_MAX_BUSY if is_busy else SYNC_S_MAX_ALONE)
 
     def tick_at(self, at_ns: int) -> None:
-        # Under load a turn may count a tick before trio looks at the timer. The node must still wake for that tick.
+        # Never postpone the timer. Under load, a turn may count a due tick and ask for the next one before trio has
+        # looked at the timer. `wait_tick` must still return for the due tick.
         self._tick_timer.deadline = min(self._tick_timer.deadline, _deadline_s(at_ns))
 
     def release_appends_at(self, at_ns: int) -> None:

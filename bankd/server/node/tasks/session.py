@@ -118,7 +118,8 @@ class Session:
         origin = call.origin
         within: Within = ()  # the account prefixes that the caller may read; () means all
         if denied is None and self.rights is not None:
-            request, origin = self._authorize(call, rights := self.rights())
+            rights = self.rights()
+            request, origin = self._authorize(call, rights)
             within = () if rights is None else rights.read_prefixes
         if self.peer is not None and self.peer not in node.book.addresses:
             # The peer has a node's certificate but is no member, so no member has checked the call.
@@ -142,7 +143,9 @@ class Session:
         request = request or decode_request(call.method, call.body, node.replica.versions, origin)
         if isinstance(request, Refusal):
             return request
-        self._submit(self._reserve(call, request, limiter, within), int((now_s + call.deadline_s) * 1e9))
+        pending = self._reserve(call, request, limiter, within)
+        deadline_ns = int((now_s + call.deadline_s) * 1e9)
+        self._submit(pending, deadline_ns)
         return None
 
     def refuse(self, call: IncomingCall, refusal: Refusal) -> None:
@@ -152,7 +155,8 @@ class Session:
         if refusal.reason == CLUSTER_VERSION_TOO_LOW and self.node.replica.awaits_first_raise:
             refusal = refusals.first_raise_pending()
             self.node.loop.wake()
-        self._refuse(call, refusal, self._audit_and_trace(call)[0])
+        note, _ = self._audit_and_trace(call)
+        self._refuse(call, refusal, note)
 
     def refuse_probe(self, call: IncomingCall) -> None:
         """Refuse the health probe of a gateway, which has no token and only wants to know whether there is a leader.
@@ -187,8 +191,9 @@ class Session:
     def _forward(self, call: IncomingCall, origin: bytes, request: Request | None, within: Within) -> None:
         """Forward a call to the leader, or refuse it if that is not possible.
 
-        The origin goes to every leader that knows origins, because the cluster version may be raised before the call
-        arrives. An older leader records no callers, and gets no transactions.
+        The origin is sent whenever the leader's release can read it, even if the cluster version does not record
+        callers yet: the version may be raised before the call arrives. A leader of an older release needs no origin,
+        because it records no callers, and gets no transactions.
         """
         link = self.node.leader_link
         note, trace = self._audit_and_trace(call)
@@ -200,9 +205,10 @@ class Session:
             if origin and leader is not None and leader.cluster_version_max >= TRANSACTIONS_SINCE:
                 kind, body = CHECKED, join_checked(origin, body)
             frame = Frame(kind, call.flags, call.method, call.deadline_ms, call.call_id, body)
+            # If the caller may read only some accounts, the leader's response is filtered on its way back.
             as_seen = partial(forwarded_as_seen, within, request) if within else None
             refusal = link.forward(frame, self.replies, trio.current_time() + call.deadline_s, note, trace, as_seen)
-            self.node.receiver.unsent[link] = None
+            self.node.receiver.unsent[link] = None  # `unsent` is an ordered set of what the receiver must flush.
         if refusal is not None:
             self._refuse(call, refusal, note)
 
@@ -211,7 +217,9 @@ class Session:
         replies = self.replies
         method = call.method
         answer_bytes = RPCS[call.method].estimate_answer_bytes(request)
-        note = None if call.trace is None and method not in AUDITED_METHODS else self._audit_and_trace(call)[0]
+        note: Note | None = None
+        if call.trace is not None or method in AUDITED_METHODS:
+            note, _ = self._audit_and_trace(call)
         replies.expect_answer(answer_bytes, method in WRITES)
         limiter.take(replies.caller, replies.calls)
         # The rights for a read are checked again when it is answered. But a call that may have changed something always
@@ -250,7 +258,8 @@ class Session:
                 calls.append(TransferLeadershipCall(call, request.target, deadline_ns))
             case ChangeMembers() if node.is_shared and request.add:  # Several processes take turns on this directory.
                 node.answer(call, refusals.folder_is_shared())
-            # A node with peers ignores the marker of a replaced bank, so adding one would allow writes again.
+            # Another copy has replaced this bank, so it refuses writes. Only a node without peers enforces that, so
+            # adding a member would allow writes again.
             case ChangeMembers() if node.write_gate.replaced is not None:
                 node.answer(call, node.write_gate.replaced)
             case ChangeMembers():

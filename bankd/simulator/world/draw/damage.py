@@ -48,12 +48,13 @@ Kind = Callable[[Stream, NodeId, int], Iterator[Fault]]
 
 def rots(stream: Stream, node: NodeId, safety_ns: int) -> Iterator[Fault]:
     for _ in range(stream.between(1, ROTS_MAX)):
-        yield Rot(stream.below(safety_ns), stream.below(safety_ns // DOWNTIME_DIVISOR), node)
+        yield Rot(at_ns=stream.below(safety_ns), for_ns=stream.below(safety_ns // DOWNTIME_DIVISOR), node=node)
 
 
 def older_copies(stream: Stream, node: NodeId, safety_ns: int) -> Iterator[Fault]:
     """Restart the node, and later replace its directory by copies from before that start."""
     quiet_ns = safety_ns // QUIET_TIME_DIVISOR
+    # The node is back within three quarters of the quiet time, so that its peers can see the new start.
     at_ns = stream.between(quiet_ns // 4, quiet_ns // 2)
     for_ns = stream.between(1, quiet_ns // 4)
     yield Crash(at_ns, for_ns, node, power=stream.chance(PPM // 2))
@@ -70,6 +71,7 @@ def wipes(stream: Stream, node: NodeId, safety_ns: int) -> Iterator[Fault]:
         yield Wipe(at_ns, stream.below(safety_ns // DOWNTIME_DIVISOR), node)
 
 
+# A run picks one of these combinations. Rot alone is listed three times, so that half of the runs get it.
 KINDS: Final[tuple[tuple[Kind, ...], ...]] = (
     (rots,),
     (rots,),

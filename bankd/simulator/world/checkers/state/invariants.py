@@ -8,7 +8,8 @@ what the hold still reserves afterwards, and `beyond` is the part of a capture t
 that took nothing from its hold has `named_hold` instead of `hold`. A chain is a run of legs that share one amount: each
 leg takes what the earlier legs left. A waterfall is a chain that fills its targets up to their ceilings.
 
-Limits: a row does not say which accounts its caller manages, so a forced leg may pass the rules of both.
+Limits: `force` skips only the rules of the accounts that the caller manages. A row does not say which those are, so
+this checker lets a forced leg skip the rules of both its accounts.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -59,7 +60,8 @@ def _broken_transactions(rows: Sequence[TransferRecord]) -> Broken:
             legs = [
                 (leg.tx_id, leg.index, leg.reason is Reason.OK) for leg in rows[position + 1 : position + 1 + count]
             ]
-            if legs != [(f"{header.tx_id}#{number}", header.index, took_effect) for number in range(1, count + 1)]:
+            expected = [(f"{header.tx_id}#{number}", header.index, took_effect) for number in range(1, count + 1)]
+            if legs != expected:
                 yield "M5", f"{header.tx_id} has {count} legs and is {header.reason.name}, and is followed by {legs}"
 
 
@@ -103,16 +105,16 @@ class _Tracker:
         for row in rows:
             if row.reason is not Reason.OK or not row.source:
                 continue
-            if not self._accounts.keys() >= {row.source, row.target or row.source}:
+            if row.source not in self._accounts or (row.target and row.target not in self._accounts):
                 yield "M6", f"{row.tx_id} took effect with an account that was never opened: {row}"
             elif row.target and not self._currencies[row.source] == self._currencies[row.target] == row.currency:
                 yield "M6", f"{row.tx_id} moved {row.currency} between accounts of another currency"
             elif row.kind is LegKind.TRANSFER or "named_hold" in row.optional:
-                yield from self._change(row, 0)
+                yield from self._move_and_reserve(row, 0)
                 yield from self._check_bounds_and_limits(_Payment(row, row.amount))
             elif row.kind is LegKind.HOLD and (held := row.optional["held"]):
                 self._holds[row.tx_id] = _Payment(row, held, held, _lifetime(row).expiry_ns(row.time_ns))
-                yield from self._change(row, held)
+                yield from self._move_and_reserve(row, held)
                 yield from self._check_bounds_and_limits(self._holds[row.tx_id])
             elif "hold" in row.optional:
                 yield from self._change_hold(row)
@@ -151,7 +153,7 @@ class _Tracker:
             source is None
             or source["state"] == "closed"
             or _credit_has_expired(source, row)
-            or self._counted.get(row.source)
+            or self._counted.get(row.source)  # A velocity limit may have kept it from giving more.
         ):
             return ""
         return row.source if source["balance"] - source["held"] > max(source["floor"], 0) else ""
@@ -171,6 +173,7 @@ class _Tracker:
         """Check the bounds and the limits of the accounts, which the payment has changed already."""
         row = payment.row
         source, target = self._accounts[row.source], self._accounts[row.target]
+        # Reversals and forced legs are not counted, except for the part of a capture that goes beyond its hold.
         if not (row.reverses or row.optional.get("force")) or "beyond" in row.optional:
             yield from self._count_in_limits(payment, row.source, "out")
             yield from self._count_in_limits(payment, row.target, "in")
@@ -193,9 +196,9 @@ class _Tracker:
             separate = [paid for paid in payments if paid.amount and not _is_counted_with_hold(paid, payments)]
             amounts = [paid.amount for paid in separate]
             count = sum([paid.adds_to is None for paid in separate])
-            passes_amount = limit.amount is not None and sum(amounts) > limit.amount
-            passes_count = limit.count is not None and count > limit.count and payment.adds_to is None
-            if (passes_amount or passes_count) and not payment.row.optional.get("force"):
+            exceeds_amount = limit.amount is not None and sum(amounts) > limit.amount
+            exceeds_count = limit.count is not None and count > limit.count and payment.adds_to is None
+            if (exceeds_amount or exceeds_count) and not payment.row.optional.get("force"):
                 yield "M10", f"{payment.row.tx_id} takes {name} to the payments {amounts}, and it has {limit}"
 
     def _change_hold(self, row: TransferRecord) -> Broken:
@@ -209,7 +212,8 @@ class _Tracker:
         expires_ns = hold.expires_ns
         beyond = row.optional.get("beyond", 0)
         # From its expiry time on, a hold can only expire. Before that time, it must not.
-        if (expires_ns is not None and expires_ns <= row.time_ns) != (row.kind is LegKind.EXPIRE):
+        is_due = expires_ns is not None and expires_ns <= row.time_ns
+        if is_due != (row.kind is LegKind.EXPIRE):
             yield "M9", f"{row_name} has the time {row.time_ns}, and {hold_id} is due at {expires_ns or 'no time'}"
         added = row.optional.get("asked", 0) if row.kind is LegKind.EXTEND else beyond
         growth = added - row.amount - released
@@ -217,13 +221,14 @@ class _Tracker:
             yield "M9", f"{hold_id} held {hold.held} before {row}"
         if beyond and (released or row.optional["held"]):
             yield "K62", f"{row_name} goes beyond {hold_id}, and does not take all that it held"
-        hold.amount, hold.held = hold.amount + added - released, row.optional["held"]
+        hold.amount += added - released
+        hold.held = row.optional["held"]
         hold.expires_ns = _lifetime(row).extended_ns(expires_ns, row.time_ns)
-        yield from self._change(row, growth)
+        yield from self._move_and_reserve(row, growth)
         if added:
             yield from self._check_bounds_and_limits(_Payment(row, added, adds_to=hold))
 
-    def _change(self, row: TransferRecord, reserved: int) -> Broken:
+    def _move_and_reserve(self, row: TransferRecord, reserved: int) -> Broken:
         """Move the money of a row, and change what is reserved. Check that the states of its accounts allow this."""
         source, target = self._accounts[row.source], self._accounts[row.target]
         source["balance"] -= row.amount
