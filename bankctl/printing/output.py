@@ -70,8 +70,9 @@ class Listing:
     last row, such as their sums. In JSON, the footer has its own key. After a table it is printed as text. In the other
     formats all lines must have the same shape, so the footer becomes a note on stderr.
 
-    CSV and tab-separated cells get their columns before the rows are known. They have the `rare` columns (those of
-    features that many banks do not use) only if `is_wide`, and otherwise a warning says if a value is left out.
+    Some columns are `rare`: they belong to features that many banks do not use. CSV and tab-separated output must
+    choose its columns before the rows are known, so it has the rare ones only if `is_wide`. Otherwise a warning is
+    printed if a row has a value in one of them.
     """
 
     name: str
@@ -110,7 +111,7 @@ class Printer:
                 self._json(to_json(record.columns, record.row))
             case Format.CSV:
                 is_wide = has_rare_values(record.columns, [record.row])
-                self._csv(*self._fix_columns(record.columns, [record.row], is_wide=is_wide))
+                self._csv(*self._choose_columns(record.columns, [record.row], is_wide=is_wide))
 
     def listing(self, listing: Listing) -> None:
         match self.format:
@@ -121,12 +122,13 @@ class Printer:
             case Format.JSON:
                 head = to_json(listing.head.columns, listing.head.row) if listing.head else {}
                 rows = _json_rows(listing)
-                self._json({**head, **rows, **(_json_rows(listing.foot()) if listing.foot else {})})
+                foot = _json_rows(listing.foot()) if listing.foot else {}
+                self._json({**head, **rows, **foot})
             case Format.JSONL:
                 for row in listing.rows:
                     self._json(to_json(listing.columns, row))
             case Format.CSV:
-                self._csv(*self._fix_columns(listing.columns, listing.rows, is_wide=listing.is_wide))
+                self._csv(*self._choose_columns(listing.columns, listing.rows, is_wide=listing.is_wide))
         if listing.foot and self.format is not Format.JSON:
             self._foot(listing.foot())
 
@@ -140,7 +142,7 @@ class Printer:
         self.raw(wrap(text, self._line_width))
 
     def details(self, *fields: str) -> tuple[str, ...]:
-        """Return the fields of a line that a terminal shows only with -v. A pipe always gets them, for scripts."""
+        """Return these minor fields of a result line, or () on a terminal without -v. A pipe always gets them."""
         return fields if self.verbose or not self._is_terminal else ()
 
     def use_utf8(self) -> None:
@@ -226,9 +228,8 @@ class Printer:
     def failure(self, failure: Failure) -> None:
         if self.for_programs:
             warnings = {"warning": "; ".join(self._warnings)} if self._warnings else {}
-            self._to_stderr(
-                dump(attrs.evolve(failure, metadata={**failure.metadata, **warnings}).as_json(), self.host.stderr)
-            )
+            with_warnings = attrs.evolve(failure, metadata={**failure.metadata, **warnings})
+            self._to_stderr(dump(with_warnings.as_json(), self.host.stderr))
             return
         label = styled("error:", f"{BOLD};{RED}", self.colored(self.host.stderr))
         self._to_stderr(f"{label} {failure.reason}: {one_line(failure.sentence)}")
@@ -284,7 +285,7 @@ class Printer:
             self._table(listing.columns, listing.rows)
         else:
             in_table = [column for column in listing.columns if column.in_table]
-            shown, rows = self._fix_columns(in_table, listing.rows, is_wide=listing.is_wide)
+            shown, rows = self._choose_columns(in_table, listing.rows, is_wide=listing.is_wide)
             for row in rows:
                 self._line("\t".join(map(visible, to_cells(shown, row))))
 
@@ -300,7 +301,7 @@ class Printer:
     def _wrapped(self, text: str) -> None:
         self._line(wrap(visible_lines(text), self._line_width))
 
-    def _fix_columns(
+    def _choose_columns(
         self, columns: Sequence[Column], rows: Iterable[Row], *, is_wide: bool
     ) -> tuple[Sequence[Column], Iterable[Row]]:
         """Return the columns and rows for a format in which all rows have the same columns."""
@@ -321,8 +322,8 @@ class Printer:
 
     def _table(self, every_column: Sequence[Column], rows: Iterable[Row]) -> None:
         columns = [column for column in every_column if column.in_table]
-        lines = table_lines(columns, ((row, [*map(visible, to_cells(columns, row))]) for row in rows), self._line_width)
-        for line, has_headings in lines:
+        rows_with_cells = ((row, [*map(visible, to_cells(columns, row))]) for row in rows)
+        for line, has_headings in table_lines(columns, rows_with_cells, self._line_width):
             self._line(styled(line, BOLD, has_headings and self.colored(self.host.stdout)))
 
 
@@ -342,7 +343,8 @@ def dump(value: object, stream: TextIO) -> str:
     text = json.dumps(value, ensure_ascii=not is_utf8, separators=(",", ":"))
     if not text.isprintable():
         for character in filter(lambda one: category(one) in HIDDEN, set(text)):
-            text = text.replace(character, json.dumps(character)[1:-1])
+            escaped = json.dumps(character)[1:-1]  # without the quotes
+            text = text.replace(character, escaped)
     return text
 
 

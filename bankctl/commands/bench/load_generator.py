@@ -81,7 +81,8 @@ class Plan:
 class Interval:
     """The figures of one reporting interval.
 
-    `ops` and `latencies` are those of the interval, `errors` and `ops_total` those since the start.
+    `ops` counts acknowledged transfers. It and `latencies` cover the interval. `errors` and `ops_total` count from the
+    start of the run.
     """
 
     elapsed_s: float  # since the start
@@ -94,19 +95,16 @@ class Interval:
 
 @attrs.frozen
 class Verdict:
-    """The result of checking the ledger after a run.
+    """The result of checking the ledger after a run."""
 
-    `wrong` counts accounts with a wrong balance; `changed` is the error of their sum.
-    """
-
-    changed: int
+    changed: int  # the sum of all balances, minus the expected sum
     lost: int  # sampled transfers that were acknowledged, but are not recorded as committed
     doubled: int  # sampled transfers whose retry did not return the log index of the original
-    wrong: int
+    wrong: int  # accounts with a wrong balance
 
     @property
     def passed(self) -> bool:
-        return not (self.lost or self.doubled or self.wrong)  # if the sum is wrong, a balance is
+        return not (self.lost or self.doubled or self.wrong)  # `changed` needs no test: it implies a wrong balance
 
 
 class Load:
@@ -148,7 +146,9 @@ class Load:
             nursery.cancel_scope.cancel()
         reported.merge(self._latencies)
         elapsed_s = trio.current_time() - started_at
-        return Interval(elapsed_s, elapsed_s, self._errors, self._ops, self._ops, reported)
+        return Interval(
+            elapsed_s, length_s=elapsed_s, errors=self._errors, ops=self._ops, ops_total=self._ops, latencies=reported
+        )
 
     async def _stop_on_interrupt(self, scope: trio.CancelScope, *, task_status: trio.TaskStatus[None]) -> None:
         with trio.open_signal_receiver(signal.SIGINT) as signals:
@@ -165,11 +165,15 @@ class Load:
             await trio.sleep_until(started_at + second)
             latencies, self._latencies = self._latencies, Latencies()
             now = trio.current_time()
-            report(
-                Interval(
-                    now - started_at, now - reported_at, self._errors, self._ops - ops_reported, self._ops, latencies
-                )
+            interval = Interval(
+                elapsed_s=now - started_at,
+                length_s=now - reported_at,
+                errors=self._errors,
+                ops=self._ops - ops_reported,
+                ops_total=self._ops,
+                latencies=latencies,
             )
+            report(interval)
             reported.merge(latencies)
             ops_reported, reported_at = self._ops, now
 
@@ -232,7 +236,8 @@ class Load:
         await for_each(self._sample.values(), check)
         balances = await self._balances()
         wrong = sum(balances.get(account) != balance for account, balance in self._expected.items())
-        return Verdict(sum(balances.values()) - sum(self._expected.values()), len(lost), len(doubled), wrong)
+        changed = sum(balances.values()) - sum(self._expected.values())
+        return Verdict(changed=changed, lost=len(lost), doubled=len(doubled), wrong=wrong)
 
     async def _settle(self, request: TransferRequest) -> None:
         """Resolve an unknown outcome by sending the transfer again under the same id."""

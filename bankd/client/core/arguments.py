@@ -49,7 +49,10 @@ NEVER: Final = Never.NEVER
 
 
 def packed_labels(labels: object, *, may_remove: bool = False) -> str:
-    """Return labels as rows store them, or "" for None. With `may_remove`, a value may be None. Raises TypeError."""
+    """Return labels as rows store them, or "" for None. Raises TypeError.
+
+    With `may_remove`, a label's value may be None. That is stored as "", which makes an update remove the label.
+    """
     if labels is None:
         return ""
     if not isinstance(labels, Mapping):
@@ -75,7 +78,7 @@ def names_lifetime(values: Mapping[str, Any]) -> bool:
 
 
 def lifetime(expires_in: object) -> dict[str, Any]:
-    """Return the values that say when a hold expires. The default has none. Raises TypeError or ValueError."""
+    """Return the values that say when a hold expires, or {} for the default. Raises TypeError or ValueError."""
     if expires_in is NEVER:
         return {"never_expires": True}
     if not isinstance(expires_in, timedelta):
@@ -114,12 +117,13 @@ def _limit(given: object) -> Limit:
     period = one_of("the period of a limit", given.period, PERIODS)
     amount = None if given.amount is None else money("the amount of a limit", given.amount)
     count = None if given.count is None else whole("the count of a limit", given.count)
-    if amount is count is None:
+    if amount is None and count is None:
         raise ValueError("a limit needs an amount, a count or both (to remove all limits, pass velocity=[])")
     for name, figure in (("amount", amount), ("count", count)):
         if figure is not None and not 0 <= figure <= BALANCE_MAX:
             raise ValueError(f"the {name} of a limit must be 0 to {BALANCE_MAX}")
-    if (offset := whole("utc_offset_minutes", given.utc_offset_minutes)) not in UTC_OFFSETS_MINUTES:
+    offset = whole("utc_offset_minutes", given.utc_offset_minutes)
+    if offset not in UTC_OFFSETS_MINUTES:
         raise ValueError(f"utc_offset_minutes must be {UTC_OFFSETS_MINUTES[0]} to {UTC_OFFSETS_MINUTES[-1]}")
     return Limit(direction, period, amount, count, offset)
 
@@ -161,9 +165,10 @@ def end_of_spending(spend_until: object) -> int:
 def read_mode(read: ReadMode | None, at_least: IntLike | None, default: ReadMode) -> ReadMode:
     """Return the mode of a read. `at_least` wins over `read`, and `read` wins over `default`."""
     if at_least is not None:
-        if (seen := whole("at_least", at_least)) < 0:
-            raise ValueError(f"at_least must be 0 or more, not {seen}")
-        return AtLeast(LogIndex(seen))
+        index = whole("at_least", at_least)
+        if index < 0:
+            raise ValueError(f"at_least must be 0 or more, not {index}")
+        return AtLeast(LogIndex(index))
     if read is None:
         return default
     if not isinstance(read, ReadMode):

@@ -6,11 +6,12 @@ and a single caller never waits. It is Nagle's algorithm (RFC 896), one layer up
 away, waiting would cost a long round trip, so more requests may be in progress (core/distance.py).
 
 Callers that get their responses together tend to send their next transfers together, in a *burst*. If the whole burst
-shared one request, the client and the cluster would take turns instead of working in parallel, and the second request
-slot would spend a log entry on a straggler. So a burst is pipelined in two halves. A driver may send as soon as half of
-the burst is queued, and while a request is in flight, the next one waits for more than a quarter of it.
+shared one request, the client and the cluster would take turns instead of working in parallel. And one late caller
+would get the second request, and so a log entry, to itself. So a burst is pipelined in two halves. With 100 callers, a
+request may leave as soon as 50 transfers are queued. While it is in flight, the next one waits for more than 25.
 
-Transactions do the same, in requests of their own. Here both are called rows (batches.py).
+Transactions are gathered in the same way, in requests of their own. A *row* is a transfer or a transaction that waits
+here (batches.py).
 
 Every caller gets the answer that it would get alone. A node refuses a request as a whole, perhaps because of one row.
 So after a refusal that the rows might not get alone, they are sent again separately (`split_size_after`, `split`).
@@ -83,16 +84,19 @@ class Coalescer:
     def split(self, refused: Request, rows_max: int) -> list[Request]:
         """Return requests of at most `rows_max` rows for the callers that still wait, in order.
 
-        The refused try does not count, since a single caller would not have made it. Earlier tries do: if one may have
-        taken effect, that holds for each row.
+        The new requests inherit the tries of the refused one, except for the last, which a single caller would not have
+        made. They also inherit `in_doubt`: if an earlier try may have taken effect, that is true of each row.
         """
         rows = [row for row in cast("Sequence[AnyRow]", refused.pendings) if not row.done]
         parts = [rows[first : first + rows_max] for first in range(0, len(rows), rows_max)]
         requests = [self._request(_batch_of(part).call(), part) for part in parts]
         for request in requests:
-            request.tries, request.in_doubt = refused.tries - 1, refused.in_doubt
+            request.tries = refused.tries - 1
+            request.in_doubt = refused.in_doubt
             if refused.refusal is not None and refused.refusal.retryable:
-                request.refusal = refused.refusal  # it waits again, so callers that time out meanwhile must be left out
+                # The request will wait for its retry. With a refusal set, it is rebuilt before it is sent, without the
+                # callers that have timed out meanwhile.
+                request.refusal = refused.refusal
         return requests
 
     def _request(self, call: ClientCall[list[Any]], rows: Sequence[AnyRow]) -> Request:
@@ -103,14 +107,15 @@ class Coalescer:
     def _take_rows(self) -> list[AnyRow]:
         """Remove and return the next rows that have the kind of the first one, and need the same cluster version.
 
-        Others are never sent with them, because a cluster that does not accept memos yet refuses the whole request.
+        Versions are not mixed. For example, a cluster that is too old for memos would refuse the whole request because
+        of one row with a memo.
         """
         rows = self.rows[:GATHERED_ROWS_MAX]
         del self.rows[:GATHERED_ROWS_MAX]
-        kind, since = type(rows[0]), rows[0].since
-        others = [row for row in rows if row.since != since or type(row) is not kind]
+        kind, version = type(rows[0]), rows[0].since
+        others = [row for row in rows if row.since != version or type(row) is not kind]
         if others:
-            rows = [row for row in rows if row.since == since and type(row) is kind]
+            rows = [row for row in rows if row.since == version and type(row) is kind]
         count = kind.fitting(rows)
         self.rows[:0] = others + rows[count:]  # The rest returns to the front of the queue.
         return rows[:count]
@@ -124,7 +129,8 @@ class Coalescer:
     def ended(self) -> None:
         """Record that a shared request was answered or given up."""
         assert self._in_flight, "a request ended that was not in progress"
-        # If two requests end together, the second misses the callers of the first. So the greater count is used.
+        # If two requests end together, the callers of the first have not queued their next rows when the second ends.
+        # That count is too low, so the greater of the last two counts is used.
         callers = sum(self._in_flight) + len(self.rows)
         recent_callers = min(max(callers, self._previous_callers), 2 * GATHERED_ROWS_MAX)
         self._previous_callers = callers
@@ -139,7 +145,7 @@ def split_size_after(refusal: Refusal, request: Request) -> int | None:
         return None
     if not refusal.retryable:
         return 1
-    # A node may have room for small requests only. More requests than needed would add to its load.
+    # An overloaded node may still have room for small requests. Only halve a large one, since each request adds load.
     is_too_large = refusal.reason == "OVERLOADED" and HEADER_BYTES + len(request.call.body) > SMALL_FRAME_BYTES_MAX
     return (rows + 1) // 2 if is_too_large else None
 

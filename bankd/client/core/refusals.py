@@ -1,7 +1,7 @@
 """Make the errors for what the ledger decided about a row: a refusal that it recorded, or an id conflict.
 
-The messages are in the past tense, since a retry gets the recorded refusal whatever the accounts hold by then. Each
-amount in them comes with its unit.
+An example of a message is "leg 2 of 3: ann had 300, 500 needed (minor units of EUR)". Messages are in the past tense,
+since a retry gets the recorded refusal whatever the accounts hold by then. Each amount in them comes with its unit.
 
 A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
 several legs. `Transfer` represents all of these. A *tenant* is a caller that may read only the accounts with certain
@@ -114,13 +114,14 @@ def may_be_in_chain(row: Transfer) -> bool:
 
 
 def repeat_note(when: str) -> str:
-    """Return the end of the message of a repeated refusal. It must come last, for `is_repeated`."""
+    """Return the note that a refusal was recorded earlier. It must end the message: `is_repeated` looks there."""
     return f" (recorded at {when}{REPEATED_END}"
 
 
 def id_conflict(tx_id: str, differs: Sequence[str], row: Transfer | None) -> BankError:
     """Return the error for an id that is recorded with other fields. `row` is the leg that differs, if one does."""
-    metadata = {**({} if row is None else _ids(row)), "client_tx_id": tx_id, "differs": ",".join(differs)}
+    metadata = {} if row is None else _ids(row)
+    metadata |= {"client_tx_id": tx_id, "differs": ",".join(differs)}
     message = f"id {tx_id if row is None else row.tx_id} is recorded with other fields: {', '.join(differs)}"
     if row is not None and row.leg:
         metadata["leg"] = str(row.leg)
@@ -135,7 +136,10 @@ def malformed(row: Transfer) -> BankError:
 
 
 def not_reversed(original: str, why: str, needed: int | None, *, is_nothing_left: bool = False) -> BankError:
-    """Return the error of a reversal that is not even sent. Other arguments may still find something to reverse."""
+    """Return the error of a reversal that the client does not send, because it would move nothing.
+
+    `is_nothing_left` says that a call with other arguments would find nothing to reverse, either.
+    """
     metadata = {"reverses": original, "available": "0", "needed": str(needed or 0)}
     message = f"{why}: {'nothing is left to reverse, and ' if is_nothing_left else ''}nothing was sent"
     return to_error(Refusal(Code.FAILED_PRECONDITION, "INVALID_REVERSAL", message, metadata=metadata))
@@ -156,16 +160,23 @@ def _may_need_less(row: Transfer, reason: Reason) -> bool:
     """Whether the row's amount is only an upper bound of what was needed. The exact figure is not recorded."""
     if reason is Reason.INSUFFICIENT_FUNDS:
         return row.to_ceiling
-    is_about_part = reason in (Reason.VELOCITY_EXCEEDED, Reason.CEILING_EXCEEDED) and not row.left_over
-    return is_about_part and (row.up_to or row.continues or row.to_ceiling)
+    # A velocity limit or a ceiling tests only what the leg would have moved, which these flags may have lowered.
+    # The exception is a row with `left_over`: there all targets together could not take the whole amount.
+    tested_this_leg = reason in (Reason.VELOCITY_EXCEEDED, Reason.CEILING_EXCEEDED) and not row.left_over
+    return tested_this_leg and (row.up_to or row.continues or row.to_ceiling)
 
 
 def _has_shortfall(row: Transfer, reason: Reason, legs: Sequence[Transfer]) -> bool:
     """Whether the row tells exactly how much money was missing."""
+    if reason is Reason.ACCOUNT_EXPIRED:  # The source could spend nothing, so the whole amount was missing.
+        return True
     if reason is not Reason.INSUFFICIENT_FUNDS or row.available is None:
-        return reason is Reason.ACCOUNT_EXPIRED
-    # A row that is read without its later legs counts as one of `legs.waterfall`, which needs its whole amount.
-    return not row.to_ceiling or (not legs and row.leg < row.legs)
+        return False
+    if not row.to_ceiling:
+        return True
+    # Only the last leg of a waterfall tells whether the whole amount was needed. If later legs exist but are not at
+    # hand, assume that it was, as in the waterfalls that `bankd.client.legs.waterfall` builds.
+    return not legs and row.leg < row.legs
 
 
 def _needed_words(row: Transfer, reason: Reason) -> str:
@@ -199,6 +210,7 @@ def limit_cause(row: Transfer, use: LimitUse) -> str:
     if limit.count is not None and use.count >= limit.count and not adds_to_hold:
         used = payments
     elif limit.count is not None and (limit.amount is None or use.amount + _needed(row) <= limit.amount):
+        # The amount fits, so it was the count that the legs of this transaction exceeded together.
         used = f"{payments}, and each leg counts as one"
     else:
         needed = _needed_words(row, Reason.VELOCITY_EXCEEDED)
@@ -230,8 +242,9 @@ def currency_cause(row: Transfer, currencies: Mapping[str, str]) -> str:
         advice = "pass the code of both accounts as currency="
     elif len(currencies) == 1:  # A tenant may read only its own account.
         advice = f"{facts}: pass the code of both accounts as currency="
-    else:
-        advice = f'pass currency="{code}"' if (code := codes.pop()) else "leave out currency="
+    else:  # Both accounts have the same currency, and the write named another.
+        code = codes.pop()
+        advice = f'pass currency="{code}"' if code else "leave out currency="
     named = f"the currency {row.currency}" if row.currency else "the default currency"
     new_id = "use a new id; only this refused payment needs one"
     return f"{row.source} or {row.target} did not have {named} ({advice}, and {new_id})"

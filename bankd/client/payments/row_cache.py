@@ -61,14 +61,15 @@ class RowCache:
         round asks about one leg per transaction, and fetches all legs of its refunds, which often accounts for the
         other legs, too.
         """
-        while legs := [leg for leg in legs if sum(row.amount for row in self.refunds_of(leg)) < leg.reversed]:
-            asked = {leg.tx_id for leg in one_per_transaction(legs)}
+        while incomplete := [leg for leg in legs if sum(row.amount for row in self.refunds_of(leg)) < leg.reversed]:
+            asked = {leg.tx_id for leg in one_per_transaction(incomplete)}
             refund_ids: list[str] = []
             for leg_id in sorted(asked):
-                refund_ids += (await self._node.run(calls.get_transfer_status(leg_id, self._node.mode))).reversals
+                status = await self._node.run(calls.get_transfer_status(leg_id, self._node.mode))
+                refund_ids += status.reversals
             await self.read_rows(refund_ids)
             await self._read_other_legs(self._known(refund_ids))
-            legs = [leg for leg in legs if leg.tx_id not in asked]
+            legs = [leg for leg in incomplete if leg.tx_id not in asked]
 
     def add_transaction(self, rows: Sequence[Transfer]) -> None:
         """Cache all rows of a transaction, so that they are not fetched again. Their `reversed` must be filled in."""
@@ -121,16 +122,18 @@ class RowCache:
         batches = [*in_batches(new_groups, len, GET_ROWS_MAX)]
         holds = [hold_id for hold_id in hold_ids if hold_id not in self._holds]
         while batches or holds:
-            answered = await self._ask(batches.pop() if batches else (), holds[:GET_HOLDS_MAX])
+            batch = batches.pop() if batches else ()
+            answered = await self._ask(batch, holds[:GET_HOLDS_MAX])
             # The node may answer for only the first holds. Drop at least one, so that the loop ends.
             del holds[: max(answered, 1)]
 
     async def _ask(self, groups: Sequence[Ids], hold_ids: Sequence[str]) -> int:
         """Make one call. Return how many of the holds the node has answered for."""
         ids = tuple(map(TxId, chain.from_iterable(groups)))
-        query = GetRows(ids, tuple([row_id for row_id in ids if row_id in self.rows]), tuple(map(TxId, hold_ids)))
+        cached_ids = tuple([row_id for row_id in ids if row_id in self.rows])
+        query = GetRows(ids, cached_ids, tuple(map(TxId, hold_ids)))
         response, index = await self._node.run(calls.get_rows(query, self._node.mode))
-        if response is None:
+        if response is None:  # The node is too old for `GetRows`.
             await self._ask_one_by_one(groups, hold_ids)
             return len(hold_ids)
         self._keep(map(transfer_of, response.rows))

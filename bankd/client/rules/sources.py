@@ -1,5 +1,8 @@
 """Choose the source accounts for a `spend` or a `reserve` with a `Prefix`, and recognize the retry of such a payment.
 
+For example, a payment from `Prefix("credit:ann:")` takes from Ann's credit accounts, first from those that expire
+first.
+
 The ledger never searches for accounts: the client lists them, and names each source in a leg. The list may be out of
 date when the legs arrive. That is safe, because the ledger decides what each source gives.
 
@@ -40,16 +43,19 @@ def choose(prefix: str, accounts: Sequence[AccountRecord], target: str, amount: 
     ineligibility = partial(_ineligibility, code)
     others = [record for record in accounts if record.account != target]
     if not others:
-        exception, note = (" other than the target", "") if accounts else ("", wildcard_note(prefix))
-        message = f"no account{exception} begins with {prefix!r}, so nothing was sent{note}"
+        but_target = " other than the target" if accounts else ""
+        note = "" if accounts else wildcard_note(prefix)
+        message = f"no account{but_target} begins with {prefix!r}, so nothing was sent{note}"
         raise to_error(refuse("NO_SOURCES", message, prefix=prefix, **_shortfall_metadata(amount)))
     # Spend first what expires first. The sort is stable, so ties stay in the byte order of their ids.
     usable = sorted(
         [record for record in others if not any(ineligibility(record))], key=lambda record: record.spend_until
     )
+    if not usable:
+        return [min(others, key=ineligibility).account]
     if len(usable) > SOURCES_USUAL_MAX:
         usable = _trim_sources(usable, amount)
-    return [record.account for record in usable or [min(others, key=ineligibility)]]
+    return [record.account for record in usable]
 
 
 def _ineligibility(code: str, record: AccountRecord) -> tuple[bool, bool, bool]:
@@ -65,8 +71,10 @@ def _trim_sources(usable: Sequence[AccountRecord], amount: int) -> list[AccountR
     LEGS_MAX.
     """
     funded = [record for record in usable if record.available != 0]
-    if (room := SOURCES_USUAL_MAX - len(funded)) > 0:
-        dropped = set([record.account for record in usable if record.available == 0][room:])
+    room_for_empty = SOURCES_USUAL_MAX - len(funded)
+    if room_for_empty > 0:
+        empty = [record.account for record in usable if record.available == 0]
+        dropped = set(empty[room_for_empty:])
         return [record for record in usable if record.account not in dropped]
     totals = accumulate(map(_spendable, funded))
     # Count the accounts up to the first at which the running total covers that many payments.
@@ -99,7 +107,8 @@ def note_closed(done: Transaction, accounts: Sequence[AccountRecord], amount: in
     if done.reason is not Reason.ACCOUNT_CLOSED or done.error is None or len(done.legs) > 1:
         return
     source = done.legs[0].source
-    if _is_closed(source, accounts) or done.error.metadata.get("account") == source:  # It may have closed since.
+    # If the source was closed after `accounts` were listed, only the error names it.
+    if _is_closed(source, accounts) or done.error.metadata.get("account") == source:
         add_note(done, "no account with the prefix could pay", _shortfall_metadata(amount))
 
 
@@ -108,7 +117,8 @@ def check_open(sources: Sequence[str], accounts: Sequence[AccountRecord], target
 
     The outbox checks this up front. It does not store the prefix, so it cannot apply `note_closed` after sending.
     """
-    if _is_closed(source := sources[0], accounts):
+    source = sources[0]
+    if _is_closed(source, accounts):
         metadata = {"from": source, "to": target, "account": source, **_shortfall_metadata(amount)}
         message = f"{source} was closed; no account with the prefix could pay"
         raise to_error(Refusal(Code.FAILED_PRECONDITION, "ACCOUNT_CLOSED", message, metadata=metadata))
@@ -124,7 +134,10 @@ def _shortfall_metadata(amount: int) -> dict[str, str]:
 
 
 def check_id(tx_id: str) -> None:
-    """Refuse an id that is too long for a transaction of several legs. A retry may find a second account."""
+    """Refuse an id that is too long for a transaction of several legs.
+
+    That applies even if the prefix has only one account now, because a retry may find a second one.
+    """
     if len(tx_id.encode(errors="replace")) > HEADER_ID_BYTES_MAX:
         message = f"with a prefix, the id has at most {HEADER_ID_BYTES_MAX} bytes, because each leg adds its number"
         raise InvalidArgument(refuse(CLIENT_TX_ID_INVALID, message, limit=str(HEADER_ID_BYTES_MAX)))

@@ -1,8 +1,8 @@
 """Explain to a person why the ledger refused a transfer or a leg, in the same words for bankctl and the web console.
 
-`Wording.cause` is the entry point. `done` is always the refused *row*: the transfer or leg as the history records it. A
-refusal stays recorded, so the text is in the past tense. This module does no I/O: callers read the accounts or the
-hold, and pass them as the `Background`.
+`Wording.cause` is the entry point, and returns a text such as "bob had room for 3.00 below its ceiling". A refusal
+stays recorded, so the text is in the past tense. `done` is always the refused *row*: the transfer or leg as the history
+records it. This module does no I/O: callers read the accounts or the hold, and pass them as the `Background`.
 
 A *chain* is a run of legs that share one amount: each leg with `continues` covers what the legs before it have left. A
 chain either takes from several sources, or is a *waterfall*, which fills several targets up to their ceilings
@@ -161,9 +161,10 @@ class Wording:
         return f"; {facts['overdrawn']} was {below} below its floor, so it needed {shortfall} more"
 
     def expiry(self, name: str, account: Account | None) -> str:
-        """Say that the credit of an account had ended, and when, if that is known."""
+        """Say that the `spend_until` of an account had passed, and when, if that is known."""
         end_ns = account.spend_until_ns if account else None
-        return f"the credit of {name} had ended{f' on {self.time(end_ns)}' if end_ns else ''}"
+        when = f" on {self.time(end_ns)}" if end_ns else ""
+        return f"the credit of {name} had ended{when}"
 
     def _too_little_in_all(self, done: Transfer) -> str:
         """Say how much was missing in all sources together.
@@ -193,7 +194,9 @@ class Wording:
 
         A limit reduces a sweep instead of refusing it (K29), so the recorded refusal does not mention the limit.
         """
-        for use in account.velocity if account.balance > 0 else ():
+        if account.balance <= 0:
+            return ""
+        for use in account.velocity:
             limit = use.limit
             exceeds_amount = limit.amount is not None and use.amount + account.balance > limit.amount
             exceeds_count = limit.count is not None and use.count >= limit.count
@@ -202,7 +205,11 @@ class Wording:
         return ""
 
     def _why_not_open(self, done: Transfer, known: Background) -> str:
-        """Say why a capture or a release found no open hold. It may have been placed, or have ended, only later."""
+        """Say why a capture or a release found no open hold.
+
+        `known.hold` was read after the refusal, and may have been placed or have ended since. So the log indexes of its
+        first row, which placed it, and of its last row are compared with that of the refusal.
+        """
         hold = known.hold
         if known.has_no_hold or (hold and hold.rows[0].index > done.index):
             return "did not exist"
@@ -211,7 +218,8 @@ class Wording:
         if (hold.source, hold.target) != (done.source, done.target):
             return f"is from {hold.source} to {hold.target}"
         in_same_transaction = done.legs and transaction_id(hold.rows[0]) == transaction_id(done)
-        if not hold.held and hold.rows[-1].index <= done.index and not in_same_transaction:
+        had_ended = not hold.held and hold.rows[-1].index <= done.index
+        if had_ended and not in_same_transaction:
             return self.hold_fate(hold)
         if not in_same_transaction and hold.expires_ns is not None and hold.expires_ns <= done.time_ns:
             return f"expired on {self.time(hold.expires_ns)}"
@@ -239,7 +247,7 @@ def refused_words(reason: Reason) -> str:
 
 
 def used_text(use: LimitUse, money: Callable[[int], str]) -> str:
-    """Return what is used of the figures that the limit has, such as `950.00 and 3 payments`."""
+    """Return how much of a velocity limit is used: its amount, its count, or both, as in `950.00 and 3 payments`."""
     used = [] if use.limit.amount is None else [money(use.amount)]
     used += [] if use.limit.count is None else [f"{use.count} {'payment' if use.count == 1 else 'payments'}"]
     return " and ".join(used)
@@ -249,25 +257,27 @@ def beside_balance(source: Account | None) -> str:
     """Return the words that qualify what the source had, such as " available", if that was not its balance."""
     if source is None:
         return ""
-    return " available" if source.held else " above its floor" if source.floor else ""
+    if source.held:
+        return " available"
+    return " above its floor" if source.floor else ""
 
 
 def _obstacles(done: Transfer, accounts: Sequence[Account]) -> str:
     """Name the account whose state or currency caused a refusal, or both accounts if that is not known."""
     if done.reason is Reason.CURRENCY_MISMATCH:
         wanted = done.currency or "the default currency"
-        known = [f"{one.account} has {one.currency or 'the default currency'}" for one in accounts]
-        return " and ".join(known) + f", and both need {wanted}" if known else f"both accounts need {wanted}"
+        facts = [f"{one.account} has {one.currency or 'the default currency'}" for one in accounts]
+        return f"{' and '.join(facts)}, and both need {wanted}" if facts else f"both accounts need {wanted}"
     if done.reason is Reason.ACCOUNT_CLOSED:
         closed = [one.account for one in accounts if one.state is AccountState.CLOSED]
-        if may_be_in_chain(done):
+        if may_be_in_chain(done):  # A chain skips a closed source, so only the target can be the cause.
             closed = [name for name in closed if name == done.target]
         return " and ".join(f"{name} was closed" for name in closed) or f"{done.source} or {done.target} was closed"
     # For each account: the state other than FROZEN that blocks this transfer, and the word for what it blocks.
     blocking = {done.source: (AccountState.NO_DEBITS, "debits"), done.target: (AccountState.NO_CREDITS, "credits")}
-    known = [
-        f"{one.account} allowed no {blocking[one.account][1]}"
-        for one in accounts
-        if one.state in (AccountState.FROZEN, blocking[one.account][0])
-    ]
-    return " and ".join(known) or f"{done.source} allowed no debits, or {done.target} no credits"
+    facts = []
+    for one in accounts:
+        blocking_state, what_is_blocked = blocking[one.account]
+        if one.state in (AccountState.FROZEN, blocking_state):
+            facts.append(f"{one.account} allowed no {what_is_blocked}")
+    return " and ".join(facts) or f"{done.source} allowed no debits, or {done.target} no credits"

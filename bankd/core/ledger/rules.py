@@ -2,11 +2,13 @@
 
 They are K26 to K32, K38 to K45, K52 to K58 and K61 to K63 in docs/reference/rules.md.
 
-apply_transfers.py and apply_transactions.py, the *appliers*, call `Rules`. A leg's `values` are its optional fields.
-These flags change how it is decided:
+A *leg* is one operation of a transaction, such as "move 500 from ann to bob". apply_transfers.py and
+apply_transactions.py, the *appliers*, pass each leg to `Rules`. If ann has only 300 available, `Rules.transfer` returns
+INSUFFICIENT_FUNDS and 300. A leg's `values` are its optional fields. These change how it is decided:
 - `up_to`: move as much of the amount as the source can pay. With `sweep`, do not take the source below 0.
 - `to_ceiling`: move as much as fits below the target's ceiling.
 - `continues`: pay what the previous leg left unpaid.
+- `at_most`: move or reserve no more than this cap, whatever is unpaid.
 - `force`: skip floors, ceilings, freezes, `spend_until` and velocity limits.
 - `beyond_hold`: let a capture exceed its hold. The excess is recorded as `beyond`.
 
@@ -64,8 +66,10 @@ from bankd.types import (
     TxId,
 )
 
-# The reason, a figure, and the values that the row gets by the decision. The figure is what a leg that took effect has
-# moved, and for a refusal what was available, if its reason is in `state.transfers.WITH_AVAILABLE`. Otherwise it is 0.
+# The decision about a leg, as (reason, figure, decided):
+# - If the reason is OK, `figure` is the amount that moved. After a refusal it is the amount that was available, such as
+#   the source's funds, or 0 if the reason has no such amount (see `state.transfers.WITH_AVAILABLE`).
+# - `decided` has the optional fields that the decision adds to the leg's row in the history, such as {"held": 500}.
 Verdict = tuple[Reason, int, Values]
 UndoLog = list[tuple[Callable[..., object], tuple[Any, ...]]]  # what to call, and with which arguments
 
@@ -74,7 +78,8 @@ _OK: Final = Reason.OK
 _CLOSED: Final = AccountState.CLOSED
 _NOTHING_MOVED: Final[Verdict] = (_OK, 0, NO_VALUES)
 _FORCED: Final = make_bounds(NO_FLOOR, NO_CEILING, AccountState.OPEN, NO_END)
-# The bounds of source and target, and whether the velocity limits of each apply.
+# (payer, payee, counts_out, counts_in). The first two are the `Bounds` of the source and of the target: floor, ceiling,
+# state and `spend_until`. The last two say whether the velocity limits of the source and of the target count the leg.
 _Sides = tuple[Bounds, Bounds, bool, bool]
 
 
@@ -170,7 +175,11 @@ class Rules:
         return _OK, 0, {"held": amount}
 
     def link(self, leg: Leg, leg_id: TxId, caller: str, source: int, target: int) -> Verdict:
-        """Decide a transfer or a hold of a chain, which asks for what the preceding legs have not covered (K53)."""
+        """Decide one leg of a chain: a transfer or a hold of what the preceding legs have not covered (K53).
+
+        Every leg carries the amount of the whole chain. If that is 100 and the first source gave 30, the second is
+        asked for 70. With INSUFFICIENT_FUNDS, the figure is what the sources so far could give together.
+        """
         values = leg.values
         is_hold = leg.kind is LegKind.HOLD
         if "continues" not in values:
@@ -196,7 +205,8 @@ class Rules:
         elif wanted and "up_to" not in values:
             reason, figure, decided = refusal(Reason.INSUFFICIENT_FUNDS)
         else:
-            reason, figure, decided = _OK, 0, {"held": 0} if is_hold else NO_VALUES
+            reason, figure = _OK, 0
+            decided = {"held": 0} if is_hold else NO_VALUES
         if reason is Reason.INSUFFICIENT_FUNDS:
             return refusal(reason, self._given + figure)
         if reason is _OK:
@@ -237,7 +247,8 @@ class Rules:
         hold = self._open_hold(source, target, values)
         keeps_open = "keep_open" in values
         if "beyond_hold" in values:
-            # A hold that has reached HOLD_PARTS_MAX stays unchanged. If it ended instead, its payer could cancel it.
+            # If the hold allows no more partial captures, the whole amount is paid beyond it, and it stays open (K63).
+            # If it ended instead, its payer could cancel it by using up the HOLD_PARTS_MAX captures.
             if hold is None or (keeps_open and _is_one_part_too_many(hold, amount)):
                 return self._capture_beyond(None, source, target, amount, values, unforced)
             if amount > hold.held:
@@ -252,7 +263,8 @@ class Rules:
         amount = amount or hold.held
         self._move(source, target, amount)
         self.undo_log.append((self._move, (target, source, amount)))
-        return _OK, amount, self._reduce(hold, captured=amount, released=0 if keeps_open else hold.held - amount)
+        released = 0 if keeps_open else hold.held - amount
+        return _OK, amount, self._reduce(hold, captured=amount, released=released)
 
     def release(self, source: int, target: int, amount: int, values: Values) -> Verdict:
         """Give reserved money back to the source, whatever the states of the accounts (K39)."""
@@ -282,7 +294,7 @@ class Rules:
     ) -> Verdict:
         """Move all that a hold has, if one is open, and the rest of the amount as a transfer would (K62, K63)."""
         beyond = amount if hold is None else amount - hold.held
-        sides, new_payments = self._sides(source, target, values, unforced), 1 if hold is None else 0
+        sides, new_payments = self._sides(source, target, values, unforced), (1 if hold is None else 0)
         # The hold is still open during this test. Otherwise its money could pay for the part beyond it, too.
         reason, figure, decided = self._admit(source, target, beyond, values, sides, new_payments=new_payments)
         if reason is not _OK:
@@ -309,7 +321,8 @@ class Rules:
             return _NOTHING_MOVED if "up_to" in values else refusal(Reason.INSUFFICIENT_FUNDS, self._given)
         if "up_to" in values and payer.state in ALLOW_DEBITS and not self._can_give(source, payer, values):
             return _NOTHING_MOVED  # `_admit` would refuse a frozen target, although no money reaches it.
-        reason, figure, decided = self._admit(source, target, part, values, (payer, payee, True, True))
+        counts_out = counts_in = True
+        reason, figure, decided = self._admit(source, target, part, values, (payer, payee, counts_out, counts_in))
         if reason is _OK:
             self._move(source, target, figure)
             self.undo_log.append((self._move, (target, source, figure)))
@@ -380,7 +393,8 @@ class Rules:
     ) -> Verdict:
         """Test a transfer or a hold against states, bounds and velocity limits. If it passes, the limits count it.
 
-        The figure is then its amount, which `up_to` may have lowered. Nothing may fail after that (M1).
+        The figure is then the admitted amount, which `up_to` may have lowered. The caller must carry
+        out the whole leg, and may no longer refuse it (M1).
 
         `amount_max` keeps reserved totals within 64 bits. `new_payments` is 0 if the amount adds to a hold that the
         velocity limits have already counted as a payment.
@@ -407,8 +421,9 @@ class Rules:
         if amount > room or amount > amount_max:
             return refusal(Reason.LIMIT_EXCEEDED)
         if accounts.usages:
-            limited = source if counts_out else NO_ACCOUNT, target if counts_in else NO_ACCOUNT
-            return self._count(*limited, amount, new_payments)
+            limited_source = source if counts_out else NO_ACCOUNT
+            limited_target = target if counts_in else NO_ACCOUNT
+            return self._count(limited_source, limited_target, amount, new_payments)
         return _OK, amount, NO_VALUES
 
     def _count(self, source: int, target: int, amount: int, new_payments: int) -> Verdict:
@@ -418,7 +433,7 @@ class Rules:
         for number, direction in ((source, "out"), (target, "in")):
             if number in usages:
                 after = counted(usages[number], direction, amount, new_payments, self._time_ns, self._holds.placed)
-                if after is None:
+                if after is None:  # The used amount would overflow 64 bits.
                     return refusal(Reason.LIMIT_EXCEEDED)
                 if isinstance(after, LimitUse):
                     return Reason.VELOCITY_EXCEEDED, 0, {"exceeded": pack_use(after)}
@@ -465,7 +480,10 @@ class Rules:
         return {"held": left, "released": released}
 
     def _give_back(self, hold: OpenHold, amount: int, *, is_unused: bool) -> None:
-        """Return what a hold has released to the velocity limits that counted it (K44)."""
+        """Return what a hold has released to the velocity limits that counted it (K44).
+
+        `is_unused` says that the hold has ended without any capture. It then no longer counts as a payment, either.
+        """
         usages = self._accounts.usages
         for number, direction, counts in ((hold.source, "out", hold.counts_out), (hold.target, "in", hold.counts_in)):
             if counts and number in usages:
@@ -574,7 +592,7 @@ class Rules:
 
 
 def _refusal_of_part(hold: OpenHold, amount: int, *, keeps_open: bool) -> Verdict | None:
-    """Return why a leg may not take this amount out of a hold, or None. An amount of 0 is the rest."""
+    """Return why a leg may not take this amount out of a hold, or None. An amount of 0 means all that is held."""
     if amount > hold.held:
         return refusal(Reason.HOLD_EXCEEDED, hold.held)
     if keeps_open and _is_one_part_too_many(hold, amount):

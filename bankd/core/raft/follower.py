@@ -13,15 +13,15 @@ them.
 `state.refill` is set while this node recovers entries that its disk has lost. It counts in no quorum until its log
 reaches the *barrier*, an index that the leader sends in a heartbeat (refill.py).
 
-A follower lacks *room* if it is short of disk space or memory (`State.takes_commands`). It then answers heartbeats, and
-ignores appends with commands and snapshots, as it does while its disk is stalled. So it confirms reads, and counts for
-no write. There are two exceptions. Without them, a cluster in which most nodes lack room could neither serve reads nor
-add a node:
+A follower lacks *room* if it is short of disk space or memory (`State.takes_commands`). It then ignores snapshots, and
+appends that carry commands, as it does while its disk is stalled. It still answers heartbeats. So it counts in the
+quorum for reads, but not for writes. There are two exceptions. Without them, a cluster in which most nodes lack room
+could neither serve reads nor add a node:
 
 - A new leader serves no read before its first entry is committed, and may need this node for that. So the follower
   takes everything until it has an entry of the leader's term, while it has room for that much (`State.catches_up`).
-- It takes other entries without commands, such as changes of the members, if it has all entries before them. Otherwise
-  it takes them from the next leader.
+- It takes entries without commands, such as membership changes, if it has all entries before them. If it has ignored
+  one of those, it catches up under the next leader, by the first exception.
 
 Source: paper 5.3 and figure 2, AppendEntries RPC, receiver rules 2 to 5.
 
@@ -76,7 +76,7 @@ def handle_append(state: State, message: AppendRequest) -> None:
 
 
 def handle_heartbeat(state: State, message: HeartbeatRequest) -> None:
-    """Learn the commit index, and confirm the leader's read round."""
+    """Learn the commit index, and echo `read_round`, by which the leader confirms its leadership for reads."""
     log, refill = state.log, state.refill
     if refill is not None:
         # The heartbeat may be older than the data loss. Commit only what matched the leader's log since then.
@@ -123,9 +123,11 @@ def chunk_written(state: State, snapshot: SnapshotRef, received_bytes: int) -> N
 
 
 def install_snapshot(state: State, snapshot: SnapshotRef, configuration: bytes) -> bool:
-    """Restart the log after a durable snapshot, if it is needed; return whether it was. `configuration`: see `Raft`.
+    """Restart the log after a durable snapshot, if that is needed. Return whether it was.
 
     It is not needed if the log received the snapshot's last entry meanwhile. The entries after that one stay (R15).
+
+    `configuration` is the body of the CONFIG entry that is in effect at the snapshot.
     """
     log = state.log
     needed = snapshot.index > log.commit_index and not log.matches(snapshot.index, snapshot.term)
@@ -146,8 +148,8 @@ def has_room(state: State, term: Term) -> bool:
 def _fits_without_room(state: State, message: AppendRequest) -> bool:
     """Whether a follower without room for commands can store the message.
 
-    A message that does not match the log gets no answer: the leader would send the ignored entries again,
-    with every heartbeat.
+    A message that does not match the log is dropped instead of rejected. After a rejection, the leader would resend
+    the entries that this node has ignored, and would do so with every heartbeat.
     """
     has_commands = any(entry.type is COMMANDS for entry in message.entries)
     return not has_commands and state.log.matches(message.prev_index, message.prev_term)
@@ -189,13 +191,13 @@ def _refuse(state: State, message: AppendRequest) -> None:
     hint_index = log.find_conflict_by_term(message.prev_index, message.prev_term)
     state.send_durable(
         AppendResponse(
-            message.sender,
-            state.node_id,
-            state.term,
-            False,
-            message.prev_index,
-            hint_index,
-            log.term_at(hint_index),
-            state.refilling,
+            to=message.sender,
+            sender=state.node_id,
+            term=state.term,
+            accepted=False,
+            match_index=message.prev_index,
+            hint_index=hint_index,
+            hint_term=log.term_at(hint_index),
+            refilling=state.refilling,
         )
     )

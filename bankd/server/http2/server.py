@@ -38,7 +38,7 @@ from bankd.wire.tls.session import TlsSession
 BACKLOG: Final = 1024  # after a restart all clients connect at once
 ACCEPTS_AT_ONCE: Final = 16  # a TLS handshake takes about a millisecond
 HELD_BYTES_MAX: Final = 512 * 2**20  # the total limit for buffered responses and partial frames
-UNTRUSTED_BYTES_MAX: Final = 512 * 2**20  # memory for connections without rights, split evenly between addresses
+UNTRUSTED_BYTES_MAX: Final = 512 * 2**20  # memory for untrusted connections, split evenly between the listeners
 # Above this part of the untrusted callers' memory, accepting may pause. The rest lets existing connections grow.
 NEARLY_FULL: Final = 3 / 4
 FLOOD_CLOSED_MIN: Final = 16  # A listener counts as flooded once its `closed_untrusted` reaches this.
@@ -65,7 +65,8 @@ class _Listener:
     connections: dict[Transport, None] = attrs.field(factory=dict)
     by_host: Counter[str] = attrs.field(factory=Counter)
     refused: int = 0
-    # Untrusted callers closed for lack of room, minus those that proved rights, since a check last found room.
+    # This detects a flood. It rises when an untrusted connection is closed for lack of memory, and falls when one
+    # authenticates. The periodic check resets it once the budget is no longer nearly full.
     closed_untrusted: int = 0
 
     def has_room(self, host: str) -> bool:
@@ -118,7 +119,7 @@ class GrpcServer:
         self._listeners: list[_Listener] = []
         self._paused_listeners: list[_Listener] = []  # not accepting for now: paused, or out of file descriptors
         self._connections: dict[Transport, float] = {}  # each with the time at which it reaches its maximum age
-        self._held = Holdings[Transport]()  # the memory held by connections with rights
+        self._held = Holdings[Transport]()  # the memory held by authenticated connections
         self._unsent: dict[Transport, None] = {}  # an ordered set of the connections with output to flush
         self._is_batching = False  # true within `together`
         self._has_late_output = trio.Event()
@@ -169,7 +170,8 @@ class GrpcServer:
         finally:
             self._is_batching = False
             while self._unsent:
-                self._unsent.popitem()[0].flush()
+                connection, _ = self._unsent.popitem()
+                connection.flush()
 
     @property
     def plaintext_clients(self) -> int:
@@ -199,7 +201,9 @@ class GrpcServer:
             connection.go_away()
 
     def _receive(self) -> None:
-        """Poll again while several clients are sending, so that their new calls share the work of this pass.
+        """Make one pass over the ready sockets.
+
+        It polls again while several clients are sending, so that their new calls join the same batch.
 
         No socket is read twice in a pass. A second read could find the end of the stream, and close the connection
         before its answers are sent.
@@ -212,8 +216,8 @@ class GrpcServer:
                 if descriptor not in served and (on_ready := self._on_ready.get(descriptor)):  # it may be closed by now
                     served.add(descriptor)
                     on_ready(events)
-            # Poll again only if this poll found at least two new sockets, and the batch is still small.
-            if not before + 1 < len(served) < ENOUGH_READY:
+            newly_served = len(served) - before
+            if newly_served < 2 or len(served) >= ENOUGH_READY:
                 break
         self._on_received()
 
@@ -227,7 +231,7 @@ class GrpcServer:
                 accepted, sockaddr = listener.socket.accept()
             except BlockingIOError:
                 return
-            except OSError:
+            except OSError:  # probably out of file descriptors; the next check resumes the listener
                 self._pause_listener(listener)
                 return
             host = sockaddr[0].removeprefix("::ffff:")
@@ -256,19 +260,19 @@ class GrpcServer:
     def _serve(self, listener: _Listener, accepted: socket.socket, host: str) -> None:
         tls = None if listener.tls_context is None else TlsSession(listener.tls_context(), dials=False)
         descriptor = accepted.fileno()
-        is_remote_plaintext = tls is None and not is_loopback(join_address(host, 1))
+        is_remote_plaintext = tls is None and not is_loopback(join_address(host, 1))  # any port will do
         http2 = Http2Connection(
-            partial(Call, self._service, self._service.host_at(host), is_remote_plaintext),
-            lambda: self._has_output(connection),
-            self._service.find_standing,
+            make_stream=partial(Call, self._service, self._service.host_at(host), is_remote_plaintext),
+            on_output=lambda: self._schedule_flush(connection),
+            find_standing=self._service.find_standing,
         )
         connection = Transport(
             accepted,
             tls,
             self._selector,
             http2,
-            partial(self._count_held, listener),
-            lambda: self._closed(listener, connection, descriptor),
+            on_held=partial(self._count_held, listener),
+            on_closed=lambda: self._closed(listener, connection, descriptor),
             host=host,
             scheduler=self._scheduler,
         )
@@ -279,7 +283,7 @@ class GrpcServer:
         self._unsent[connection] = None
         self._count_held(listener, connection)
 
-    def _has_output(self, connection: Transport) -> None:
+    def _schedule_flush(self, connection: Transport) -> None:
         self._unsent[connection] = None
         if not self._is_batching:
             self._has_late_output.set()
@@ -301,12 +305,13 @@ class GrpcServer:
         before = listener.untrusted.sum_bytes
         self._held.set(connection.host, connection, 0 if is_untrusted else size)
         listener.untrusted.set(connection.host, connection, connection.base_bytes + size if is_untrusted else 0)
-        left_untrusted = not is_untrusted and listener.untrusted.sum_bytes < before  # it has authenticated or closed
-        if left_untrusted:
+        # A connection leaves the untrusted budget when it authenticates or closes.
+        has_left_budget = not is_untrusted and listener.untrusted.sum_bytes < before
+        if has_left_budget:
             self._resume_listeners()
         if connection.closed:
             return
-        if left_untrusted:  # it has shown rights
+        if has_left_budget:  # It is still open, so it has authenticated.
             listener.closed_untrusted = max(listener.closed_untrusted - 1, 0)
         while listener.untrusted.sum_bytes > self._untrusted_bytes_each:
             listener.closed_untrusted += 1

@@ -40,11 +40,14 @@ def check_forwarding(
     newest = replica.versions.newest
     if leader.cluster_version_max >= newest:
         return None
-    # The leader runs an older release. It would ignore a field that it does not know, and report success. So decode the
-    # write as the leader's version, which refuses such fields.
+    # The leader runs an older release.
     if method == Method.UPGRADE_CLUSTER:
         return refusals.program_too_old([leader.node_id], newest)
-    request = decode_request(method, body, Versions(leader.cluster_version_max, newest)) if method in WRITES else None
+    if method not in WRITES:
+        return None
+    # The leader would ignore a field that it does not know, and report success. So decode the write here as if the
+    # cluster had the leader's version, which refuses such fields.
+    request = decode_request(method, body, Versions(leader.cluster_version_max, newest))
     return request if isinstance(request, Refusal) else None
 
 

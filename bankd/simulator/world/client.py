@@ -44,7 +44,7 @@ from bankd.wire.transactions import transactions_request
 TIMEOUT_NS: Final = (300 * MS, 3_000 * MS)  # Each client draws its own timeout from this range.
 ATTEMPTS_MAX: Final = (1, 10)  # Each client draws its limit of attempts for a call from this range.
 PAUSE_NS: Final = (10 * MS, 300 * MS)  # A client pauses between two attempts for a time in this range.
-# A probe pauses less, because the deadline for progress (V1) may be only 600 ms while a minority is down.
+# A probe (see `Client`) pauses less: the deadline for progress (V1) may be only 600 ms while a minority is down.
 PROBE_PAUSE_NS: Final = (1 * MS, 20 * MS)
 FOLLOWS_HINT_PPM: Final = 900_000  # A client follows this share of the refusals that name a leader.
 SAME_NODE_PPM: Final = 700_000  # This share of the calls goes to the node that answered the last one.
@@ -123,36 +123,37 @@ class Client:
         assert request is not None, "there is no call to try"
         context.calls += 1
         self._attempts += 1
-        self._attempt_id = number = context.calls
+        self._attempt_id = attempt_id = context.calls
         now_ns = context.queue.now_ns
         for watcher in context.watchers:
-            watcher.called(now_ns, self.number, number, request)
+            watcher.called(now_ns, self.number, attempt_id, request)
         request = resolved(request, self._seen_index)
-        self._recorder.called(now_ns, self.number, number, request)
+        self._recorder.called(now_ns, self.number, attempt_id, request)
         method, body = encoded(request)
         call = ClientCall(
             method,
             body,
             self._timeout_ns,
-            partial(self._return_answer, number),
+            partial(self._return_answer, attempt_id),
             origin=origin_of(request),
             version_needed=version_needed(request),
             is_joinable=self._attempts == 1 and _is_joinable(request, is_grpc=self.number % 2 == 1),
         )
         if not self._is_lost():
             context.queue.after(self._delay_ns(), self._send_call, self._target, call)
-        context.queue.after(self._timeout_ns, self._time_out, number)
+        context.queue.after(self._timeout_ns, self._time_out, attempt_id)
 
-    def _return_answer(self, number: int, result: Result) -> None:
+    def _return_answer(self, attempt_id: int, result: Result) -> None:
         """Send a node's answer to the client, unless it is lost."""
         if not self._is_lost():
-            self._context.queue.after(self._delay_ns(), self._take_answer, number, result)
+            self._context.queue.after(self._delay_ns(), self._take_answer, attempt_id, result)
 
-    def _take_answer(self, number: int, result: Result) -> None:
-        if number != self._attempt_id:
+    def _take_answer(self, attempt_id: int, result: Result) -> None:
+        if attempt_id != self._attempt_id:
             return
         refusal = result if isinstance(result, Refusal) else None
-        self._end_attempt(None if refusal is not None and refusal.code in UNKNOWN else result)
+        is_outcome_unknown = refusal is not None and refusal.code in UNKNOWN
+        self._end_attempt(None if is_outcome_unknown else result)
         if refusal is None:
             self._context.acknowledged += 1
             self._finish()
@@ -162,18 +163,21 @@ class Client:
             self._choose_target(refusal.leader_id)
             self._try_again(refusal.retry_after_ms * MS)
 
-    def _time_out(self, number: int) -> None:
-        if number == self._attempt_id:
+    def _time_out(self, attempt_id: int) -> None:
+        if attempt_id == self._attempt_id:
             self._end_attempt(None)
             self._choose_target("")
             self._try_again(0)
 
     def _end_attempt(self, result: Result | None) -> None:
-        number, self._attempt_id = self._attempt_id, 0
+        """Report the result of the attempt in progress. None means that its outcome is unknown."""
+        attempt_id = self._attempt_id
+        self._attempt_id = 0
         now_ns = self._context.queue.now_ns
         for watcher in self._context.watchers:
-            watcher.answered(now_ns, self.number, number, result)
-        self._seen_index = max(self._seen_index, self._recorder.answered(now_ns, number, result))
+            watcher.answered(now_ns, self.number, attempt_id, result)
+        answer_index = self._recorder.answered(now_ns, attempt_id, result)
+        self._seen_index = max(self._seen_index, answer_index)
 
     def _choose_target(self, leader_id: str) -> None:
         """Choose the node for the next attempt. `leader_id` is the hint of a refusal, or "" if there is none."""
@@ -208,7 +212,8 @@ def _is_joinable(request: Request, *, is_grpc: bool) -> bool:
     return isinstance(request, Move | Submit)
 
 
-# The calls of a plan, as the requests that nodes receive
+# The calls of a plan, as the requests that nodes receive. `Move` is a batch of transfers, `Submit` is a batch of
+# transactions, and `Ask` is any read other than a balance or the outcome of a transfer.
 
 
 def resolved(request: Request, seen_index: LogIndex) -> Request:
@@ -221,7 +226,8 @@ def resolved(request: Request, seen_index: LogIndex) -> Request:
 def version_needed(request: Request) -> int:
     """Return the cluster version that a node must support for this request. Real clients check the node's Hello.
 
-    A client assumes that a node supports either all features of versions 7 to 9, or none of them.
+    A client assumes that a node supports either all features of versions 7 to 9, or none of them. So a request with
+    any of them needs version 9, which is PERIODS_SINCE.
     """
     if isinstance(request, Submit):
         return max([PERIODS_SINCE, *map(first_version_with, request.transactions)])

@@ -35,7 +35,7 @@ TRIES: Final = 3  # attempts for each request; a `Patience` allows more
 PAUSE_S_MIN: Final = 0.5  # The pause between two tries grows by this, up to the maximum.
 PAUSE_S_MAX: Final = 4.0
 COLD_CLASSES: Final = ("GLACIER", "DEEP_ARCHIVE")  # GLACIER_IR can be read at once.
-NEW_KEY_S: Final = 30.0  # how often to reload refused credentials while `_key_sources` shows no change
+NEW_KEY_S: Final = 30.0  # how often to reload refused credentials while the AWS settings have not changed
 
 _MODELS: Final = create_loader()  # All clients share the description of the S3 API, which takes megabytes.
 _KEY_FILES: Final = {"AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials", "AWS_CONFIG_FILE": "~/.aws/config"}
@@ -55,7 +55,9 @@ class S3Store:
         self._prefix = f"{prefix}/" if prefix else ""
         self._patience = patience
         self._client: Any = None
-        self._renewed: tuple[int, float] = 0, -inf  # `_key_sources` when a client was last replaced, and that time
+        # When the client was last replaced to reload the credentials, and the hash of the AWS settings at that time.
+        self._renewed_at_s = -inf
+        self._settings_hash = 0
         self._warned_at_s = -inf
         # `Patience` applies only after the first connection, so that a mistyped endpoint fails quickly.
         self._has_connected = False
@@ -85,8 +87,8 @@ class S3Store:
                 is_cold[entry["Key"].removeprefix(prefix)] = entry.get("StorageClass") in COLD_CLASSES
             for entry in page.get("CommonPrefixes", ()):
                 is_cold[entry["Prefix"].removeprefix(prefix).rstrip("/")] = False
-            # Stop after the last page, or once the last name so far has reached `until`.
-            if not page.get("IsTruncated") or (until and next(reversed(is_cold), "") >= until):
+            last_name = next(reversed(is_cold), "")
+            if not page.get("IsTruncated") or (until and last_name >= until):
                 is_cold.pop("", None)  # Consoles mark a folder by an object with the folder's own name.
                 return is_cold
             if page.get("NextContinuationToken") in (None, query.get("ContinuationToken")):
@@ -173,27 +175,28 @@ class S3Store:
 
     def _shared_client(self, renew: bool) -> Any:
         with self._lock:  # Threads may share a client, but not the session that makes it.
-            if self._client is None or (renew and self._is_renewal_due()):
+            if self._client is None or (renew and self._claim_renewal()):
                 old, self._client = self._client, _new_client()
                 if old is not None:
                     old.close()
             return self._client
 
-    def _is_renewal_due(self) -> bool:
+    def _claim_renewal(self) -> bool:
         """Return whether to create a new client in order to reload the credentials, and if so, record the renewal.
 
         A new client for every refused request would use too much memory. So one is created only if the AWS settings
         have changed, or NEW_KEY_S has passed.
         """
-        sources = _key_sources()
+        settings_hash = _hash_aws_settings()
         now_s = monotonic()
-        if sources == self._renewed[0] and now_s < self._renewed[1] + NEW_KEY_S:
+        if settings_hash == self._settings_hash and now_s < self._renewed_at_s + NEW_KEY_S:
             return False
-        self._renewed = sources, now_s
+        self._settings_hash = settings_hash
+        self._renewed_at_s = now_s
         return True
 
 
-def _key_sources() -> int:
+def _hash_aws_settings() -> int:
     """Return a number that changes when a variable or a profile of AWS does."""
     sources: list[object] = [os.environ.get(name) for name in os.environ if name.startswith("AWS_")]
     for variable, default in _KEY_FILES.items():

@@ -71,9 +71,11 @@ class Decision:
 def decide_start(facts: StartFacts) -> Decision:
     """Return what a start does next."""
     if facts.loss is not None:
-        # A directory that was made after the cluster began holds nothing worth keeping.
+        # With `began_anew`, the directory was created after the cluster began. It holds nothing worth keeping, so its
+        # log is replaced even if no leader can refill the node.
         return _replace_log(facts, state_is_void=facts.loss.state_is_void, needs_leader=not facts.loss.began_anew)
     if facts.unfinished is not None:
+        # An intact marker shows that an earlier start has already decided to replace the log.
         marker = facts.unfinished
         return _replace_log(facts, state_is_void=marker.state_is_void, needs_leader=marker.is_damaged)
     if facts.log is None:

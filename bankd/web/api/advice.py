@@ -87,16 +87,20 @@ async def refund_advice(bank: BankClient, arguments: Mapping[str, Any]) -> Async
     except ValueError:
         # The client raises ValueError if the options need an amount and none is given. Reword only that case.
         if (adviser := await _adviser(bank, arguments)) and adviser.given.lacks_amount:
-            raise adviser.given.missing_amount(adviser.on_missing_amount(adviser.given)) from None
+            refund = adviser.given
+            raise refund.missing_amount(advice=adviser.on_missing_amount(refund)) from None
         raise
 
 
 async def _adviser(bank: BankClient, arguments: Mapping[str, Any]) -> BodyAdviser | None:
     """Return an adviser for this refund, or None if `original` is not the id of a whole, readable transaction."""
     with suppress(BankError):
-        refund = Refund.of(**{field.name: arguments.get(field.name, field.default) for field in attrs.fields(Refund)})
-        if refund.currency == "":  # Rows have the code of the default currency, once it has one.
-            refund = attrs.evolve(refund, currency=(await bank.list_currencies())[0].code)
+        options = {field.name: arguments.get(field.name, field.default) for field in attrs.fields(Refund)}
+        refund = Refund.of(**options)
+        # "" means the default currency. If the bank has given it a code, the legs to be selected carry that code.
+        if refund.currency == "":
+            default_currency = (await bank.list_currencies())[0]
+            refund = attrs.evolve(refund, currency=default_currency.code)
         original = await bank.get_transaction(arguments["original"])
         if original is not None and original.tx_id == arguments["original"]:
             return BodyAdviser(original, refund)

@@ -4,8 +4,8 @@ Notices are left out with a warning. Leaving out a payment could hide a differen
 payment is kept, and then reported as an error. This module does no I/O.
 
 `bankctl reconcile` asks `Notices.reason` about each row. In a `Row`, `cells` has the values of the known columns,
-`written` has all cells, and `texts` those that are not empty. `misfit` is set if the cells do not line up with the
-header.
+`unread` the other cells, `written` all cells, and `texts` all that are not empty. `misfit` is set if the cells do not
+line up with the header.
 """
 
 import re
@@ -145,6 +145,7 @@ def _has_details_of_payment(row: Row) -> bool:
     if sum(name in row.cells for name in MONEY) != 1:
         return False
     texts = [text[:TEXT_CHARS_MAX] for text in row.texts if text != row.cells.get("currency")]
+    # Leave out the balance label, and words for debit or credit such as "DR".
     others = [text for text in texts if not _BALANCE.fullmatch(text) and not side_of(text)]
     figures = {figure[0] for text in others if (figure := _FIGURE.search(text))} - {"0.00", "0,00"}
     return len(figures) > 1 or any(map(_NAME.fullmatch, others))
@@ -154,24 +155,30 @@ def may_be_total(row: Row, reference: str) -> bool:
     """Whether a row could be the total, if its amount fits. A row with a date is a payment, unless it says Total."""
     if reference and not TOTAL.match(reference):
         return False
-    if not any(_is_day(tidy(str(cell))) for cell in row.unread if cell is not None):
+    has_date = any(_is_day(tidy(str(cell))) for cell in row.unread if cell is not None)
+    if not has_date:
         return True
     if not reference and any(map(_is_total_of_period, row.texts)):
         return True
-    # "Total November" stands alone in its row. A payment of Total Fitness mostly has a further text.
+    # A cell that only begins with "Total" may be a label ("Total November") or a payee ("Total Fitness"). A payment
+    # usually has another cell with words. In a row with such a cell, only the bare word "Total" counts as a label.
     has_name = any(_NAME.fullmatch(text) and not TOTAL.match(text) and not side_of(text) for text in row.texts)
     return any(map(TOTAL.fullmatch if has_name else TOTAL.match, row.texts))
 
 
 def _is_total_of_period(text: str) -> bool:
-    """Whether a text is like "Monthly total (EUR)". Any other word, as in "Card payment 28 Nov Total", is a payee's."""
+    """Whether a text names a period and then says "total", as "Monthly total (EUR)" does.
+
+    With any unexpected word, as in "Card payment 28 Nov Total", Total is taken for the name of a payee.
+    """
     words = [word.lower() for word in _LETTERS.findall(text[:TEXT_CHARS_MAX]) if not is_known_sign(word)]
     others = [word for word in words if word not in _PERIODS and word not in _AROUND_TOTAL]
     if len(others) != 1 or not TOTAL.fullmatch(others[0]):
         return False
     before = words[: words.index(others[0])]
     is_payee = before[-1:] == ["to"] or _DAY_OF_MONTH.match(text)  # "Monthly payments to Total", "28 NOV TOTAL 4412"
-    return not is_payee and not _PERIODS.isdisjoint(before)
+    names_period = not _PERIODS.isdisjoint(before)
+    return names_period and not is_payee
 
 
 def _is_day(text: str) -> bool:

@@ -101,8 +101,10 @@ class PastBalances:
         if row >= transfers.first_row and len(transfers) - row <= UNDONE_ROWS_MAX:
             # `runs.moment(row)` is the log index and the timestamp of the entry that recorded a row.
             index_max = applied_index if row == len(transfers) else transfers.runs.moment(row)[0] - 1
-            return self._past(self._last_index(moment, index_max), row, None)
-        walk = next((walk for walk in self._walks if walk.leads_to(moment)), None) or self._start_walk(moment, row)
+            return self._past(self._last_index(moment, index_max), row, walked=None)
+        walk = next((cached for cached in self._walks if cached.leads_to(moment)), None)
+        if walk is None:
+            walk = self._start_walk(moment, row)
         if walk is None:  # The cache is full of unfinished walks. Help one to finish, so that it can be evicted.
             return self._advance(self._walks[0])
         self._walks.remove(walk)
@@ -118,9 +120,10 @@ class PastBalances:
                 walk.goal = read.goal
                 walk.wanted = None
                 walk.index = self._last_index(walk.moment, read.goal_index - 1)
-                # Replaying from row 0 is shorter than undoing the rows back to the goal.
-                if walk.row - read.goal > read.goal:
-                    walk.balances, walk.row = self._accounts.initial_balances(0), 0
+                rows_to_undo = walk.row - read.goal
+                if rows_to_undo > read.goal:  # It is shorter to replay the history from row 0 up to the goal.
+                    walk.balances = self._accounts.initial_balances(begin=0)
+                    walk.row = 0
 
     def balances_of(self, past: Past, numbers: Sequence[int]) -> list[int]:
         """Return the past balances of the accounts with these numbers."""
@@ -136,10 +139,13 @@ class PastBalances:
 
     def all_balances(self, past: Past) -> Sequence[int]:
         """Return a copy of the balances of all accounts that existed at that moment, by number."""
-        balances = (self._accounts.balances if past.walked is None else past.walked)[: past.count]
-        for number, delta in self._undo_deltas(past.row).items() if past.walked is None else ():
-            if number < past.count:
-                balances[number] += delta
+        if past.walked is None:
+            balances = self._accounts.balances[: past.count]
+            for number, delta in self._undo_deltas(past.row).items():
+                if number < past.count:
+                    balances[number] += delta
+        else:
+            balances = past.walked[: past.count]
         balances[OPENING_NUMBER] = self._balance_of_opening_account(past)
         return balances
 
@@ -151,10 +157,11 @@ class PastBalances:
 
     def _balance_of_opening_account(self, past: Past) -> int:
         """Return the past balance of `@opening`, by adding back what it has paid to the accounts opened since."""
-        return self._accounts.balances[OPENING_NUMBER] + sum(self._accounts.initial_balances(past.count))
+        return self._accounts.balances[OPENING_NUMBER] + sum(self._accounts.initial_balances(begin=past.count))
 
     def _past(self, index: LogIndex, row: int, walked: "array[int] | None") -> Past:
-        return Past(index, row, self._accounts.first_opened_at(index + 1), walked)
+        # Accounts are numbered as they are opened, so the number of the first later one is the count of the earlier.
+        return Past(index, row, count=self._accounts.first_opened_at(index + 1), walked=walked)
 
     def _first_row_after(self, moment: Moment) -> int:
         """Return the first row after the moment. If that row is spilled, the result may be a later spilled row."""
@@ -166,8 +173,9 @@ class PastBalances:
     def _last_index(self, moment: Moment, index_max: int) -> LogIndex:
         """Return the index of the last log entry that the moment includes.
 
-        `index_max` is the entry before the first excluded row. The result is lower if `moment.index` is, or if an
-        earlier entry is already too late for `moment.time_ns`, and has opened an account without recording a row.
+        `index_max` is the entry before the one that recorded the first excluded row. Rows alone do not decide, because
+        an entry can open an account without recording a row. So the result also lies before the first account that was
+        opened at or after `moment.time_ns`. It never exceeds a given `moment.index`.
         """
         if moment.time_ns and (opened := self._accounts.index_of_opening_since(moment.time_ns)) is not None:
             index_max = min(index_max, opened - 1)
@@ -180,7 +188,7 @@ class PastBalances:
             if evicted is None:
                 return None
             self._walks.remove(evicted)
-        walk = _Walk(moment, self._balances_before_memory(), self._transfers.first_row, None, LogIndex(0))
+        walk = _Walk(moment, self._balances_before_memory(), self._transfers.first_row, goal=None, index=LogIndex(0))
         if row >= walk.row:  # The goal is in memory. Otherwise the driver finds it.
             walk.goal = row
             walk.index = self._last_index(moment, self._transfers.runs.moment(row)[0] - 1)
@@ -233,17 +241,19 @@ class PastAccounts:
             return past
         numbers, next_after = self._accounts.find_page(query, count=past.count)
         balances = dict(zip(numbers, self._balances.balances_of(past, numbers), strict=True))
-        if query.at_ns:
+        if query.at_ns:  # A list at a past time has no settings or holds (K48).
             without_settings = tuple([self._accounts.without_settings(number, balances[number]) for number in numbers])
             return AccountsPage(
                 without_settings, bool(next_after), next_after, index=past.index, provisional=query.at_ns > time_ns
             )
         records = {number: self._accounts.record(number, balances[number], time_ns) for number in numbers}
-        # `placed` counts all holds since the bank began. If it is 0, there is nothing to rewind.
-        knows_holds = not self._holds.placed or past.walked is None
-        if knows_holds and self._holds.placed:
-            self._undo_holds(records, past.row)
-        return AccountsPage(tuple(records.values()), bool(next_after), next_after, 0 if knows_holds else applied_index)
+        holds_index = 0
+        if self._holds.placed:  # This counts all holds since the bank began. Without any, there is nothing to rewind.
+            if past.walked is None:
+                self._undo_holds(records, past.row)
+            else:
+                holds_index = applied_index
+        return AccountsPage(tuple(records.values()), bool(next_after), next_after, holds_index)
 
     def _step(self, query: ListAccounts, applied_index: LogIndex) -> Past | BalancesWanted | None:
         return self._balances.step(Moment(query.at_index, query.at_ns), applied_index)
@@ -276,5 +286,7 @@ class PastAccounts:
         transfers = self._transfers
         if transfers.value(row, "kind") == LegKind.EXTEND:
             return transfers.value(row, "asked") or 0
-        captured = -transfers.change((row,), source) - (transfers.value(row, "beyond") or 0)
-        return -captured - (transfers.value(row, "released") or 0)
+        paid = -transfers.change((row,), source)  # by how much the source's balance fell
+        captured: int = paid - (transfers.value(row, "beyond") or 0)
+        released: int = transfers.value(row, "released") or 0
+        return -(captured + released)

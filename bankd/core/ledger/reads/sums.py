@@ -2,7 +2,8 @@
 
 A million accounts would block the node's event loop for too long. So a sum copies the columns that can change, and then
 goes through the copy in steps, between which the ledger applies further entries. The balances of a past moment come
-from `past_balances`. A few accounts are found by their prefix or settings, and added up at once, without a copy.
+from `past_balances`. If a query's prefix or settings select only a few accounts, these are looked up and added in one
+step, without a copy.
 
 Accounts and currencies are identified by *numbers*, which index the columns. `held` and `incoming` are the amounts that
 an account's outgoing and incoming holds reserve. They are not known for the past, so a past sum omits them, and reports
@@ -96,6 +97,8 @@ class Summation:
             self._add_columns(numbers)
         else:
             self._add_each(numbers, slice(begin, end))
+        # A currency reports no available funds once one of its accounts has no floor. Skip the work if that is true of
+        # all currencies so far, which are the keys of `_counts`.
         if self._time_ns is not None and not self._without_floor.issuperset(self._counts):
             self._add_unavailable(numbers, self._time_ns)
         self._next = end
@@ -122,19 +125,23 @@ class Summation:
         sums, balances, currencies = self._sums, self._balances, self._currency_numbers
         for number in numbers:
             sums[currencies[number]] += balances[number]
-        for number in numbers if self._is_past else ():
-            if balances[number] > 0:
-                self._positive_sums[currencies[number]] += balances[number]
+        if self._is_past:
+            for number in numbers:
+                if balances[number] > 0:
+                    self._positive_sums[currencies[number]] += balances[number]
         for column, totals in ((self._held, self._held_sums), (self._incoming, self._incoming_sums)):
-            # Skip the column if it is empty, as in a past sum, or has only zeros in this step.
-            for number in numbers if column and (self._few or any(column[span])) else ():
-                totals[currencies[number]] += column[number]
+            # Skip the column if it is empty, as in a past sum, or has only zeros in this step. With `few`, the span
+            # is the whole column, which would take too long to test.
+            if column and (self._few or any(column[span])):
+                for number in numbers:
+                    totals[currencies[number]] += column[number]
         self._counts.update(map(currencies.__getitem__, numbers))
 
     def _add_unavailable(self, numbers: Sequence[int], time_ns: int) -> None:
         """Add up the balances less the available funds. The two are equal for most accounts, which are skipped."""
         balances, held, bounds = self._balances, self._held, self._bounds
-        for number in [one for one in numbers if bounds[one] is not DEFAULT_BOUNDS or held[one] or balances[one] < 0]:
+        may_differ = [one for one in numbers if bounds[one] is not DEFAULT_BOUNDS or held[one] or balances[one] < 0]
+        for number in may_differ:
             expired = has_ended(bounds[number].spend_until, time_ns)
             funds = shown_available(balances[number], held[number], bounds[number].floor, expired=expired)
             if funds is None:
@@ -145,13 +152,13 @@ class Summation:
     def _sum_of(self, currency: int) -> BalanceSum:
         has_available = self._time_ns is not None and currency not in self._without_floor
         return BalanceSum(
-            self._currencies[currency],
-            self._sums[currency],
-            self._counts[currency],
-            self._held_sums[currency],
-            self._incoming_sums[currency],
-            self._positive_sums[currency] if self._is_past else None,
-            self._sums[currency] - self._unavailable_sums[currency] if has_available else None,
+            currency=self._currencies[currency],
+            balance=self._sums[currency],
+            accounts=self._counts[currency],
+            held=self._held_sums[currency],
+            incoming=self._incoming_sums[currency],
+            positive=self._positive_sums[currency] if self._is_past else None,
+            available=self._sums[currency] - self._unavailable_sums[currency] if has_available else None,
         )
 
     def _matching(self, numbers: Sequence[int]) -> Sequence[int]:
@@ -188,28 +195,29 @@ class Sums:
         if running is None or running.query is not query:
             if not self._prepare(query):
                 return None
-            few = self._few(query)
+            few = self._find_few(query)
         if running is None or few is not None:
             started = self._begin(query, index, time_ns, few)
             if not isinstance(started, Summation):
                 return started
             running = started
-        sums = running.step()
+        sums = running.step()  # This may be the sum of another query, which must finish before this one can begin.
         if few is None:  # A sum of few accounts ends in one step, and must not displace the long sum in progress.
             self._running = running if sums is None else None
         if sums is not None:
             if len(self._finished) >= FINISHED_MAX:
-                del self._finished[next(iter(self._finished))]
+                oldest = next(iter(self._finished))
+                del self._finished[oldest]
             self._finished[running.query] = sums
         return self._finished.get(query)
 
     def _prepare(self, query: SumBalances) -> bool:
-        """Do one step of the indexing that `_few` needs. Return True when it is complete."""
+        """Do one step of the indexing that `_find_few` needs. Return True when it is complete."""
         if (query.prefix or query.within) and not self._accounts.prepare_page():
             return False
         return self._accounts.prepare_settings(query)
 
-    def _few(self, query: SumBalances) -> Sequence[int] | None:
+    def _find_few(self, query: SumBalances) -> Sequence[int] | None:
         """Return the numbers of all accounts that may match the query, or None if they are many."""
         few = self._accounts.few_with_settings(query)
         if few is None and (query.prefix or query.within):

@@ -1,8 +1,8 @@
 """Send the frames of one connection. `FrameSender` is the only writer of its stream, as trio requires.
 
 Any task may `push`, which never waits. Frames gather until a flush, and leave in one send. A flush writes straight to
-the socket when the kernel has room, which is nearly always. Only what does not fit needs the sender's task, and so a
-pass of the scheduler.
+the socket when the kernel has room, which is nearly always. Only what does not fit is left to the sender's task, `run`,
+and so has to wait for trio's scheduler.
 
 Data that the other side does not read piles up here. Four limits bound it (tests/FAULTS.md, N07):
 - The connection's reader takes no more requests while the sender is `congested`. That counts what waits to be sent, and
@@ -37,9 +37,10 @@ _ABORT_SUCCEEDED: Final = trio.lowlevel.Abort.SUCCEEDED
 class AutoResetEvent:
     """An event that one task waits for again and again.
 
-    Setting it twice wakes the task once, and an event that is set before the wait is not lost. Every call under load
-    and every outbox that fills up goes through such an event. A new `trio.Event` for each wait takes 7% more processor
-    time, and trio-util's `AsyncBool` twice as much.
+    Setting it twice wakes the task once, and an event that is set before the wait is not lost.
+
+    It exists for speed, since every call under load and every send buffer that fills up goes through such an event.
+    A new `trio.Event` for each wait takes 7% more processor time, and trio-util's `AsyncBool` twice as much.
     """
 
     def __init__(self) -> None:
@@ -91,7 +92,7 @@ class FrameSender(Replies):
         self.scope = trio.CancelScope()  # cancelling it closes the connection
         self.tls = stream.session if isinstance(stream, TlsStream) else None
         self.transport = stream.transport if isinstance(stream, TlsStream) else stream
-        self.on_growth: Callable[[], None] = no_limit  # called when a buffer has grown and is not small
+        self.on_growth: Callable[[], None] = no_limit  # called when a buffer has grown beyond UNCOUNTED_BYTES
         self._bytes_max = bytes_max
         self._uncounted_bytes = min(bytes_max, UNCOUNTED_BYTES)
         self._sent_bytes = 0  # the sent part of the chunk that the task still holds
@@ -112,13 +113,13 @@ class FrameSender(Replies):
 
     @property
     def held_bytes(self) -> int:
-        """The memory that its frames take."""
+        """The memory that the frames take. The sent part of a chunk is freed only when all of the chunk is sent."""
         return self._bytes + self._sent_bytes
 
     def push(self, frame: bytes) -> bool:
         """Queue one frame for the next flush.
 
-        Return False if the connection is closed, or closes now because its outbox is full.
+        Return False if the connection is closed, or closes now because too much is queued.
         """
         if self.closed:
             return False
@@ -187,7 +188,8 @@ class FrameSender(Replies):
         try:
             while True:
                 while self._left_over or self._frames:
-                    chunk, self._left_over = self._left_over or self._take_chunk(), b""
+                    chunk = self._left_over or self._take_chunk()
+                    self._left_over = b""
                     await self._send(memoryview(chunk))
                     del chunk  # otherwise it stays in memory until the next one
                 if self._finishing:
@@ -210,7 +212,8 @@ class FrameSender(Replies):
 
     def _take_chunk(self) -> bytes:
         """Remove all frames, and return them as one chunk, encrypted if the connection uses TLS."""
-        chunk, self._frames = b"".join(self._frames), []  # a single one is not copied
+        chunk = b"".join(self._frames)  # `join` does not copy a single frame
+        self._frames = []
         if self.tls is None:
             return chunk
         encrypted = self.tls.send(chunk)
@@ -218,7 +221,10 @@ class FrameSender(Replies):
         return encrypted
 
     def _enforce_limits(self) -> bool:
-        """Close the connection if it exceeds its limit even after a flush. Otherwise report that it has grown."""
+        """Close the connection if it exceeds its limit even after a flush, or else call `on_growth`.
+
+        Return whether the connection is still open.
+        """
         if self._bytes > self._bytes_max:
             self.flush()
         if self._bytes > self._bytes_max:
