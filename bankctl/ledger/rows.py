@@ -5,6 +5,9 @@ format shows a value. The client represents every row of the history as a `Trans
 
 All these columns are `rare`: they are left out of results that have no value for them, so the output of a bank without
 these features does not change. An `aside` column moves below its row in a narrow terminal.
+
+Most columns show the field of `Transfer` with the same name, which is documented there. A `Row` is a line of output:
+it maps the keys of columns to values.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -53,7 +56,10 @@ ASKED: Final = attrs.evolve(MONEY, cell=lambda asked, row: "all" if asked == BAL
 
 
 def _amount_cell(amount: int, row: Row) -> str:
-    """Format an amount. A refused sweep is recorded with BALANCE_MAX, and a refused capture of the rest with 0."""
+    """Format an amount, or use words if a refused leg named no figure.
+
+    A refused capture of all that a hold has left (`rest`) is recorded with 0, and a refused sweep with BALANCE_MAX.
+    """
     if row.get("rest") and not amount:
         return "the rest"
     return (ASKED if row.get("sweep") else MONEY).cell(amount, row)
@@ -92,7 +98,7 @@ HOLD: Final = Column("hold", EXACT_TEXT, aside=True, rare=True)  # of a capture,
 EXCEEDED: Final = Column("exceeded", USE, aside=True, rare=True)  # the velocity limit that refused the row
 HOLD_COLUMNS: Final = (
     HOLD,
-    Column("held", MONEY, aside=True, rare=True),  # after the row
+    Column("held", MONEY, aside=True, rare=True),  # what the hold still reserves after this row
     Column("released", MONEY, aside=True, rare=True),
     Column("rest", YES_NO, in_table=False, rare=True),
     Column("keep_open", YES_NO, in_table=False, rare=True),
@@ -114,8 +120,10 @@ CARD_COLUMNS: Final = (  # the newest columns, which come after all others
     Column("beyond_hold", YES_NO, in_table=False, rare=True),
     Column("beyond", MONEY, aside=True, rare=True),
     Column("named_hold", EXACT_TEXT, in_table=False, rare=True),
-    Column("never_expires", YES_NO, aside=True, rare=True),  # only of an extension; a hold then has no `expires_at`
+    # This is set only for an extension. A hold that is placed without an expiry just has no `expires_at`.
+    Column("never_expires", YES_NO, aside=True, rare=True),
 )
+# The columns for legs other than transfers, such as holds and updates of accounts. "Kind" means `LegKind` here.
 OTHER_KINDS: Final = (
     Column("kind", WORD, rare=True),
     Column("account", EXACT_TEXT, aside=True, rare=True),
@@ -130,7 +138,7 @@ _UNUSUAL: Final = attrgetter("legs", "value_date", "labels", "caller", "asked", 
 
 
 def leg_columns(text: Kind) -> list[Column]:
-    """Return the columns that any transfer may have. `text` is the kind of those that hold an id or a name."""
+    """Return the columns that any transfer may have. `text` formats the columns that hold an id or a name."""
     columns = [
         Column("reason", WORD, in_table=False),  # of a refusal, if it says more than the status
         Column("transaction", text, in_table=False),  # its id, if it has several legs
@@ -171,7 +179,10 @@ def balance_values(row: Transfer, account: str | None, currencies: Currencies) -
 
 
 def leg_values(row: Transfer) -> Row:
-    """Return a row's values for these columns. Only payments get an amount, so that no script pays another row."""
+    """Return a row's values for the columns of this module.
+
+    Only payments get an amount. Otherwise a script that reads the output could take a hold, say, for money to pay.
+    """
     is_transfer = row.kind is _TRANSFER
     reason = None if row.error is None else row.reason
     has_reason = bool(reason and reason.beyond_status)  # The reason says more than the status.

@@ -29,7 +29,8 @@ from bankd.types import PAYMENT_KINDS, AtLeast, LegKind, LogIndex, Report
 # How far `Books.before` and `Books.after` read outside the period. This covers a whole month on each side.
 PERIOD_MARGIN: Final = timedelta(days=31)
 FIRST_DAY: Final = date(1970, 1, 2)  # no time of the ledger is earlier, in any zone
-# Bookings kept per reference. For a monthly rent, this covers a misdated payment and those before and after the period.
+# How many bookings are kept for each reference. A monthly rent uses one reference again and again. Three leave room for
+# the rent before the period, the rent after it, and the period's own rent if that was booked on a wrong date.
 NEAREST_MAX: Final = 3
 # This many lookups in a node's index of references cost roughly as much as reading one full page of the history.
 LOOKUPS_PER_PAGE: Final = 50
@@ -64,16 +65,20 @@ class Books:
         always kept.
         """
         period = period_of(None, since, until, self.zone, "a statement")
-        if by_value_date := one_of("by", self.by, ("time", "value-date")) != "time":
+        by = one_of("by", self.by, ("time", "value-date"))
+        by_value_date = by == "value-date"
+        if by_value_date:
             period.check_whole_days()
-        days = max(round(((period.until_ns or time.time_ns()) - period.since_ns) / DAY_NS), 1)
+        end_ns = period.until_ns or time.time_ns()
+        days = max(round((end_ns - period.since_ns) / DAY_NS), 1)
 
         def on_page(page: TransfersPage) -> None:
             """Report progress as the number of days that have been read."""
             if page.next_page_token and page.transfers:
                 last = page.transfers[-1]
                 day = last.value_date if by_value_date and last.value_date else period.day_of(last.time_ns)
-                self.report(stage, min(max((day - period.first_day).days, 0), days), days)
+                days_read = max((day - period.first_day).days, 0)
+                self.report(stage, min(days_read, days), days)
 
         def is_wanted(row: Transfer) -> bool:
             return only is None or bool(row.reverses) or not row.reference or tidy(row.reference) in only
@@ -112,11 +117,9 @@ class Books:
     async def after(self, span: Period, only: Collection[str]) -> list[Booking]:
         """Return the bookings in the PERIOD_MARGIN after the period, or [] if the period has no end."""
         end_ns = span.until_ns
-        return (
-            []
-            if end_ns is None
-            else await self.bookings(end_ns, span.day_of(end_ns) + PERIOD_MARGIN, "days after", only)
-        )
+        if end_ns is None:
+            return []
+        return await self.bookings(end_ns, span.day_of(end_ns) + PERIOD_MARGIN, "days after", only)
 
 
 @attrs.define
@@ -136,7 +139,8 @@ class NearestBookings:
         # would be another scan. A tenant therefore scans to the end. Other callers give up the scan once it has cost as
         # much as the lookups would.
         is_tenant = bool(await self._books.node().read_prefixes())
-        if await self._search(Conditions(), inf if is_tenant else len(references) // LOOKUPS_PER_PAGE):
+        scan_pages_max = inf if is_tenant else len(references) // LOOKUPS_PER_PAGE
+        if await self._search(Conditions(), scan_pages_max):
             return self._nearest
         for done, reference in enumerate(references):
             self._books.report("references that the period lacks", done, len(references))
@@ -158,7 +162,9 @@ class NearestBookings:
         while pages_left > 0:
             page = await node.list_rows(self._books.account, conditions, token)
             reader = PaymentReader(node, page.transfers)
-            if conditions and page.transfers:  # Captures and refunds inherit a reference, which the index lacks.
+            # A lookup by reference misses the captures and refunds of these rows (their "followers"), because those
+            # only inherit the reference. A scan, which has no conditions, lists them anyway.
+            if conditions and page.transfers:
                 await reader.read_with_followers(page.transfers)
             await self._keep(reader.rows.values())
             if not (token := page.next_page_token):
@@ -171,7 +177,9 @@ class NearestBookings:
         moved = [row for row in rows if row.ok and row.amount and row.kind in PAYMENT_KINDS]
         paid = [(row, self._day_of(row)) for row in moved if self._books.account in (row.source, row.target)]
         for booking in await self._books.bookings_of(paid):
-            kept = self._nearest.get(booking.reference_among(self._in_file))
+            # A refund counts under its own reference if the file has that, and otherwise under that of its payment.
+            reference = booking.reference_among(self._in_file)
+            kept = self._nearest.get(reference)
             if kept is not None and booking not in kept:
                 kept[:] = nsmallest(NEAREST_MAX, [*kept, booking], key=self._rank)
 

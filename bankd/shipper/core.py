@@ -63,17 +63,20 @@ def check_interval(name: str, interval_s: float) -> None:
 class Answer(NamedTuple):
     """Confirms that the writes of all tickets up to `ticket` are stored.
 
-    If `conflict` is set, a restore may nevertheless give the history of another copy of the bank.
+    `conflict` is set if another copy of the bank ships to the same archive. A restore may then give that copy's
+    history, without these writes.
     """
 
     ticket: int
-    end: Point | None = None  # None: the bank has no account
+    end: Point | None = None  # the state up to which the log is stored; None: the bank has no account
     conflict: NodeError | None = None
     timeline: int = 0  # the number of the timeline that has the writes; 0 if the shipper has joined none
 
 
 class Shipper:
     """The three jobs. They raise as the `LogSource`, the `Catalog` and the `Joiner` do.
+
+    The shippers of processes that share a bank's folder also share `notes`, which say how far the last one has come.
 
     With `repair`, the shipper begins a new timeline. It also replaces damaged history files, and a damaged BANK, the
     object that says whose archive this is.
@@ -106,13 +109,14 @@ class Shipper:
         self._interval_s = interval_s
         self._last_ticket = 0
         self._final_ticket: float = inf  # the ticket of `finish`; inf until that is called
-        self._prepared: tuple[ArchiveComparison | None, float] = None, -inf  # what `prepare` has read, and when
+        self._prepared: tuple[ArchiveComparison | None, float] = (None, -inf)  # what `prepare` has read, and when
         self._judged_ticket = 0  # the last ticket that was issued before the bank was compared with the archive
         self._dormant_until_s = -inf
 
     def prepare(self) -> Work[bool]:
         """Check the archive. `ship` does so, too. This job is for a shipper that waits for the lock of its folder."""
-        self._prepared = (yield from self._accept_archive()), self._clocks.monotonic_s()
+        comparison = yield from self._accept_archive()
+        self._prepared = (comparison, self._clocks.monotonic_s())
         return False
 
     def request(self) -> int:
@@ -160,6 +164,7 @@ class Shipper:
             return False
         shipment.buffer.add(page, asked_ns)
         shipment.read_at_s = asked_s
+        # The page covers only the tickets up to `ticket`. Those that were issued during the read need another round.
         has_new_tickets = self._last_ticket > self._last_read_ticket(shipment)
         if ticket > self._last_read_ticket(shipment):
             shipment.goals.append(Goal(ticket, page.applied_index))
@@ -181,7 +186,8 @@ class Shipper:
             self.shipment = None
             self._note_loss()
             return True
-        if shipment.is_behind(position := self._notes.position()):
+        position = self._notes.position()
+        if shipment.is_behind(position):  # Another shipper of this folder has stored more.
             shipment.skip_to(position)
             self._note_restorable(shipment)
         ticket = shipment.stored_ticket  # 0 if no ticket is ready to be confirmed
@@ -211,52 +217,60 @@ class Shipper:
         self.restorable, self.shipment = self.covered, None
 
     def _accept_archive(self) -> Work[ArchiveComparison | None]:
+        """Check that the archive is new or this bank's, and compare the two. Return None if the bank has no account."""
         ticket = self._last_ticket
         asked_ns = self._clocks.wall_ns()
         comparison = yield from self.joiner.prepare()
         self.is_prepared = True
         self._judged_ticket = ticket
         if comparison is None:  # A bank without an account has nothing to lose.
-            self.restorable, self.answer = Point(0, UNKNOWN_DIGEST, seen_ns=asked_ns), Answer(ticket)
+            self.restorable = Point(0, UNKNOWN_DIGEST, seen_ns=asked_ns)
+            self.answer = Answer(ticket)
         return comparison
 
     def _join(self) -> Work[bool]:
-        """Compare the bank with the archive, and set `shipment` if there is a timeline to continue or to begin."""
-        if (yield from self._stays_dormant()):
+        """Compare the bank with the archive, and set `shipment` if there is a timeline to continue or to begin.
+
+        A *dormant* bank, which is an idle copy that must upload nothing (`ArchiveComparison.is_dormant`), joins none.
+        """
+        if (yield from self._can_skip_comparison()):
             return False
-        (comparison, prepared_at_s), self._prepared = self._prepared, (None, -inf)
+        comparison, prepared_at_s = self._prepared
+        self._prepared = (None, -inf)
         if comparison is None or self._clocks.monotonic_s() > prepared_at_s + FRESH_S:
             comparison = yield from self._accept_archive()
         self.joiner.dormant_at = None
-        if comparison is not None and self.joiner.stays_dormant(comparison):
+        if comparison is None:
+            return False
+        if self.joiner.stays_dormant(comparison):
             self.joiner.dormant_at = comparison.now
             self._dormant_until_s = self._clocks.monotonic_s() + RENEW_S
             self.answer = Answer(self._judged_ticket, comparison.now, self.joiner.conflict)
             return True
-        if comparison is None or (timeline := (yield from self.joiner.join(comparison))) is None:
+        timeline = yield from self.joiner.join(comparison)
+        if timeline is None:
             return False
         base = max(timeline.bases, default=0)
         self.shipment = Shipment(
-            timeline.number,
-            Buffer(timeline.end),
-            timeline.last_object,
-            timeline.last_serial or 0,
-            base,
-            is_audited=not base,
+            timeline=timeline.number,
+            buffer=Buffer(timeline.end),
+            last_object=timeline.last_object,
+            serial=timeline.last_serial or 0,
+            base=base,
+            is_audited=not base,  # With a base, what earlier shippers have stored must still be checked for holes.
             site=timeline.site,
         )
-        # A timeline without a base cannot be restored. `restorable` stays valid only after a gap or a restart, where
-        # the previous timeline still has that state.
+        # A timeline without a base cannot be restored. `restorable` stays valid only if the previous timeline still has
+        # that state: after a restart, or after a gap (the bank dropped entries before they were shipped).
         if not base and (timeline.origin is None or timeline.origin.reason not in ("gap", "restart")):
             self._note_loss()
         self._notes.note_position(self.shipment.position)
         return True
 
-    def _stays_dormant(self) -> Work[bool]:
-        """Return whether a dormant bank (`ArchiveComparison.is_dormant`) can skip this round.
+    def _can_skip_comparison(self) -> Work[bool]:
+        """Return whether the bank is dormant, and need not be compared with the archive in this round.
 
-        A bank is *dormant* if it is an idle copy that must upload nothing. It is compared with the archive again after
-        a client write, for a new ticket, and every RENEW_S seconds.
+        A dormant bank is compared again after a client write, for a new ticket, and every RENEW_S seconds.
         """
         if (before := self.joiner.dormant_at) is None:
             return False
@@ -273,7 +287,8 @@ class Shipper:
     def _is_put_due(self, shipment: Shipment) -> bool:
         waiting = shipment.buffer
         # At shutdown, the final read fails if the nodes have already stopped. Upload the buffer without waiting for it.
-        lacks_last_read = self._last_read_ticket(shipment) < self._final_ticket < inf
+        is_finishing = self._final_ticket < inf
+        lacks_last_read = is_finishing and self._last_read_ticket(shipment) < self._final_ticket
         is_urgent = shipment.has_ended or lacks_last_read or waiting.size_bytes >= buffer.OBJECT_BYTES
         goal_index = shipment.goals[-1].log_index if shipment.goals else 0
         is_awaited = waiting.stored.index < max(goal_index, self.bases.awaited_index)
@@ -288,6 +303,8 @@ class Shipper:
 
     def _verify_timeline(self, shipment: Shipment, ticket: int, *, must_renew: bool, must_put: bool) -> Work[bool]:
         """Return whether the timeline is still the bank's own, and ends where this shipper has left it."""
+        # Each check returns True if it finds *news*: a change in the archive, such as a new timeline, after which the
+        # joiner must compare the bank with the archive again (`review`). `together` runs its arguments concurrently.
         checks = [self.joiner.has_news(shipment.timeline, is_thorough=bool(ticket) or must_renew)]
         if must_renew or ticket:  # A copy of the bank may have continued the timeline while this bank was idle.
             checks.append(self._catalog.has(objects.log_name(shipment.timeline, shipment.buffer.stored.index + 1)))
@@ -317,23 +334,27 @@ class Shipper:
         part = shipment.buffer.next_object()
         began_s = self._clocks.monotonic_s()
         first = before.index + 1
-        # If there is no previous serial, as after objects of version 0.4, start at `first`. That is larger than any
-        # earlier serial, so completeness.py cannot overlook a hole because two serials happen to match its count.
-        summary = LogSummary(before, part.end, shipment.base, serial=shipment.serial + 1 if shipment.serial else first)
+        # Log objects have consecutive serial numbers, by which completeness.py finds missing ones. If the previous
+        # serial is unknown (version 0.4 wrote none), start at `first`. That is larger than any earlier serial, so no
+        # number is used twice, which could hide a missing object.
+        serial = shipment.serial + 1 if shipment.serial else first
+        summary = LogSummary(before, part.end, shipment.base, serial=serial)
         data = yield from io_step(partial(objects.encode_log, summary, part.terms, part.types, part.bodies))
         if (yield from self._catalog.create(objects.log_name(shipment.timeline, first), data)):
             self.counters.log_objects += 1
             self.counters.stored_bytes += len(data)
             shipment.put_at_s = began_s
             if part.end.last_write != before.last_write and shipment.site != self._notes.site:
-                # Renew CURRENT at once. `bankctl backup list` must show the folder that wrote last, or an operator
-                # could stop the wrong bank.
+                # This object has a client write, and CURRENT names another *site* (host and folder). Renew it at once:
+                # `bankctl backup list` must show the folder that wrote last, or an operator could stop the wrong bank.
                 shipment.site = self._notes.site
                 shipment.renewed_at_s = -inf
         elif (other := (yield from self._matching_summary(shipment, first))) is not None:
             summary = other
         else:
-            if not shipment.is_behind(self._notes.position()):  # Otherwise the next round skips the object.
+            # The existing object does not match the buffer. If another shipper of this folder is ahead, the next round
+            # skips to its position. Otherwise the bank must be compared with the archive again.
+            if not shipment.is_behind(self._notes.position()):
                 self._drop_shipment()
             return
         shipment.buffer.drop_through(summary.end)

@@ -103,13 +103,16 @@ class Nodes:
         """
         yield partial(read_log, self._bank)
         endpoints = self._endpoints()
-        for endpoint in endpoints if len(endpoints) > 1 else ():
+        if len(endpoints) <= 1:  # There is no other node to ask.
+            return
+        for endpoint in endpoints:
             if endpoint not in self._readers:
                 self._readers[endpoint] = NodeReader(self._bank, endpoint, ONE_TRY)
             yield self._readers[endpoint].read_log
             self._note_failure(endpoint)
 
     def stamp_hash_at(self, index: int) -> bytes | None:
+        """Return the fingerprint of the first client write at or after `index`: b"" if none, None if unreadable."""
         kinds = [kind for kind in LegKind if kind is not LegKind.EXPIRE]
         read = partial(self._bank.list_changes, limit=1, kinds=kinds, read=LINEARIZABLE, timeout_s=READ_S)
         try:
@@ -120,11 +123,12 @@ class Nodes:
             if error.reason == HISTORY_DAMAGED:  # A damaged old file must not stop the backup of new writes.
                 return None
             raise
-        if (change := next(iter(page.changes), None)) is None:
+        if not page.changes:
             return b""
-        # A stamp hashes the id of the account that was opened, or else that of the transfer.
-        name = change.account.account if change.account else change.transfer.tx_id if change.transfer else ""
-        return stamp_hash(change.index, change.time_ns, name)
+        change = page.changes[0]
+        if change.account:  # The write opened an account.
+            return stamp_hash(change.index, change.time_ns, change.account.account)
+        return stamp_hash(change.index, change.time_ns, change.transfer.tx_id if change.transfer else "")
 
     # Files
 
@@ -155,7 +159,8 @@ class Nodes:
     def _state_from(self, at_least: int, endpoint: str) -> State:
         parts = [self._open_newest_snapshot(endpoint, at_least)]
         taken, header = self._snapshots[endpoint]
-        self._fetch(endpoint, taken, len(parts[0]), taken.size_bytes - header.history_bytes, parts.append)
+        state_end = taken.size_bytes - header.history_bytes
+        self._fetch(endpoint, taken, begin=len(parts[0]), end=state_end, take=parts.append)
         data = b"".join(parts)
         parts.clear()
         header = check_bytes(f"snapshot {taken.index}", data)
@@ -169,14 +174,16 @@ class Nodes:
         if file not in header.files:
             raise damaged(Path(f"snapshot {taken.index}"), 0, f"the history file {file_name(file)} in its list")
         # The history files end the stream, so count back from its end.
-        begin = taken.size_bytes - sum(one.size_bytes for one in header.files[header.files.index(file) :])
+        this_and_later_files = header.files[header.files.index(file) :]
+        begin = taken.size_bytes - sum(one.size_bytes for one in this_and_later_files)
         return fetch_history_file(partial(self._fetch, endpoint, taken), file, begin)
 
     def _open_newest_snapshot(self, endpoint: str, at_least: int) -> bytes:
         """Note a node's newest snapshot in `_snapshots`, and return its first part, which has the header."""
         taken = self._bank.cluster.snapshot(endpoint, at_least=at_least, timeout_s=self._at_most_s(TAKE_S))
         first_part = _fetch_bytes(partial(self._fetch, endpoint, taken), 0, FIRST_PART)
-        self._snapshots[endpoint] = taken, decode_header(first_part, Path(f"snapshot {taken.index}"), None)[0]
+        header, _ = decode_header(first_part, Path(f"snapshot {taken.index}"), cluster_id=None)
+        self._snapshots[endpoint] = taken, header
         return first_part
 
     def _fetch(

@@ -81,18 +81,19 @@ class Route:
 
     async def pay(self, payment: Payment) -> Outcome:
         """Send a payment with the next group, or join the group that has it. Cancelling this does not stop it."""
-        is_first = True
-        while True:
-            waiting = self._waiting.get(payment) or self._add(payment, is_first)
+        is_first_attempt = True
+        while True:  # The payment is sent again if its group fails or is terminated.
+            waiting = self._waiting.get(payment) or self._add(payment, is_first_attempt)
             if self._sender is None or self._sender.done():
                 self._sender = self._spawn(self._send_all())
             await waiting.ended.wait()
             if isinstance(waiting.result, Exception):
                 raise waiting.result
             if waiting.result is not None:
-                # After a resend, this call's own earlier attempt may have paid, which is not a duplicate.
-                return waiting.result if is_first else waiting.result | {"repeated": False}
-            is_first = False
+                # `repeated` tells the application that an earlier call has made this payment. After a resend it is
+                # cleared, because this call's own first attempt may have paid.
+                return waiting.result if is_first_attempt else waiting.result | {"repeated": False}
+            is_first_attempt = False
 
     def explain(self, payment: Payment) -> tuple[str, str]:
         """For the error of a timeout, return the id of the workflow that a payment waits for (or ""), and advice."""
@@ -119,10 +120,10 @@ class Route:
                 return bool(await self._execute(ROUTE_CHECK, self._check_id, list(self._names)))
             self._check_id = self._new_id(ROUTE_CHECK)
 
-    def _add(self, payment: Payment, is_first: bool) -> _Waiting:
+    def _add(self, payment: Payment, is_first_attempt: bool) -> _Waiting:
         # Only a first attempt may be refused. Overloaded promises that the call had no effect, which is unknown for a
         # resend.
-        if is_first and len(self._waiting) >= WAITING_MAX:
+        if is_first_attempt and len(self._waiting) >= WAITING_MAX:
             message = (
                 f"{WAITING_MAX:,} payments from {payment.source_cluster} to {payment.target_cluster} wait already, "
                 "which is the limit (send this one again later, with the same id)"
@@ -153,7 +154,8 @@ class Route:
             outcomes = await self._execute(GROUP, group_id, [payment.to_dict() for payment in group])
             results = {payment: outcome for payment, outcome in zip(group, outcomes, strict=True) if outcome}
             if rest := [payment for payment in group if payment not in results]:
-                # The workflow has already started a child group with this id, so this only waits for its result.
+                # A group completes as soon as some of its payments have ended, and passes the rest to a child group.
+                # That child is already running under this id, so the new task only waits for its result.
                 self._spawn(self._run_group(rest_id(group_id, len(rest)), rest))
         except WorkflowFailureError:  # The calls that still wait send their payments again.
             await asyncio.sleep(PAUSE_S)
@@ -181,7 +183,7 @@ class Route:
                 await asyncio.sleep(PAUSE_S)
 
     async def _watch_workers(self) -> None:
-        """Keep asking whether there are workers, because a call that times out has no time left to ask."""
+        """Keep `_lacks_workers` current for `explain`, because a call that has timed out has no time left to ask."""
         request = DescribeTaskQueueRequest(
             namespace=self._temporal.namespace, task_queue=TaskQueue(name=self._task_queue)
         )
@@ -201,4 +203,5 @@ class Route:
         return task
 
     def _new_id(self, workflow: str) -> str:
-        return f"{workflow}/{self._names[0]}/{self._names[1]}/{uuid.uuid4().hex}"
+        source_cluster, target_cluster, _ = self._names
+        return f"{workflow}/{source_cluster}/{target_cluster}/{uuid.uuid4().hex}"

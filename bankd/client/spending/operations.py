@@ -3,9 +3,9 @@
 `BankClient` uses these coroutines as its methods, and `SyncBankClient` wraps them in blocking methods. So `self` is
 either client.
 
-Each method sends one transaction. Its legs may depend on a read: of the accounts with a `Prefix`, or of the holds to
-settle. A retry can therefore compute other legs than the first try, and get an id conflict. The method then sends the
-recorded legs again, to get the first outcome.
+Each method sends one transaction, whose legs may depend on a read. For example, `spend(Prefix("gift:ann:"), ...)` first
+lists Ann's gift cards, and `settle` first reads the holds. A retry can therefore compute other legs than the first try,
+and get an id conflict. The method then sends the recorded legs again, to get the first outcome.
 """
 
 from collections.abc import Callable, Container, Iterable, Mapping
@@ -231,10 +231,12 @@ class SpendingOperations(Client, Protocol):
         The last hold of the reservation costs none if it was placed with enough.
 
         With `beyond_hold`, `amount` may be more than is held, and the reservation may have expired. The reservation's
-        sources pay the excess in their order, and a cap covers hold and excess together. With `force`, the last source
-        goes into debt for what the others lack. With `force` or with one source, velocity limits count the excess as
-        they count a tip. Otherwise it is a payment of its own. Each hold costs a read, and with `force` each source,
-        too. The caller needs the permissions for the sources. After an expiry, only `tx_id` prevents a second charge.
+        sources pay the excess in their order. A source's `AtMost` caps its hold and its part of the excess together.
+        With `force`, the last source goes into debt for what the others lack. With `force` or with one source, velocity
+        limits count the excess as they count a tip on a capture. Otherwise they count it as a separate payment.
+
+        `beyond_hold` costs a read for each hold, and with `force` also for each source. The caller needs the
+        permissions for the sources. After an expiry, only `tx_id` prevents a second charge.
 
         The settlement, which is returned, is one transaction with the id `tx_id`. A repeated call gets the first
         response. To refund it, pass this id to `reverse_transaction`.
@@ -267,8 +269,10 @@ class SpendingOperations(Client, Protocol):
             return await send_row(self, row, left_s())
 
         if beyond_hold:
-            done = await send(steps := await charging_legs(lookups, charge))
-            # The cluster is too old for these legs, or a permission is missing.
+            steps = await charging_legs(lookups, charge)
+            done = await send(steps)
+            # If the cluster is too old for these legs, or the caller lacks a permission for them, nothing was recorded.
+            # Try again, and pay the excess with plain transfers.
             if needs_plain_legs(done.error, steps):
                 done = await send(await charging_legs(lookups, attrs.evolve(charge, must_transfer=True)))
         else:
@@ -280,20 +284,20 @@ class SpendingOperations(Client, Protocol):
             sent = await TransactionOperations.get_transaction(self, tx_id, timeout_s=left_s())
             if sent is not None:
                 steps = charge.recorded_legs(sent) if beyond_hold else recorded_legs(placed, amount, force, sent)
-                done = await send(steps) if steps else done
+                if steps:
+                    done = await send(steps)
         return _ok_or_raise(done)
 
 
 async def charging_legs(lookups: Lookups, charge: Charge) -> list[Leg]:
     """Read the holds of a reservation, and return the legs that settle it with `beyond_hold`."""
     holds = {row.tx_id: await _wait_hold_not_due(lookups, row.tx_id) for row, _ in placed_holds(charge.reservation)}
-    sources = charge.sources(
-        holds, {name for name, hold in holds.items() if await _expired_unused(lookups, name, hold)}
-    )
+    expired_ids = {hold_id for hold_id, hold in holds.items() if await _expired_unused(lookups, hold_id, hold)}
+    sources = charge.sources(holds, expired_ids)
     # With `force`, the client itself divides what the holds do not cover. That needs the funds of all sources but the
     # last, which pays the rest.
-    earlier = sources[:-1] if charge.force and charge.excess(sources) else []
-    accounts = {source.row.source: await lookups.account(source.row.source) for source in earlier}
+    sources_to_read = sources[:-1] if charge.force and charge.excess(sources) else []
+    accounts = {source.row.source: await lookups.account(source.row.source) for source in sources_to_read}
     return charge.plan(sources, accounts)
 
 
@@ -353,6 +357,7 @@ async def _pay(
         return await send_row(client, row, left_s(), limited)
 
     async def earlier_sources(prefix: str) -> list[str] | None:
+        """Return the sources of an earlier try, if one is recorded under this id."""
         recorded = await TransactionOperations.get_transaction(client, tx_id, timeout_s=left_s())
         return None if recorded is None else recorded_sources(prefix, target, recorded)
 
@@ -363,13 +368,18 @@ async def _pay(
         lookups = ClientLookups(client, left_s)
         accounts = await lookups.sources(sources.prefix)
         code = currency or await default_code(lookups, accounts)
+        # Knowing which accounts have velocity limits saves `send_row` some reads when it explains a refusal.
         limited = {one.account for one in accounts if one.velocity}
         try:
             done = await send(choose(sources.prefix, accounts, target, amount, code), limited)
         except InvalidArgument as error:
-            # A write that contains the client's token is sent only if it repeats a recorded one (own_token.py). If the
-            # prefix now selects other accounts, a retry looks like a new write. So try the recorded sources.
-            if error.reason != TOKEN_IN_WRITE.reason or not (earlier := await earlier_sources(sources.prefix)):
+            if error.reason != TOKEN_IN_WRITE.reason:
+                raise
+            # The client refuses to store its own access token, as in a memo, unless the write repeats a recorded one
+            # (own_token.py). If the prefix now selects other accounts, a retry looks like a new write. So try the
+            # recorded sources.
+            earlier = await earlier_sources(sources.prefix)
+            if not earlier:
                 raise
             done = await send(earlier, limited)
         if may_be_retry(done) and (earlier := await earlier_sources(sources.prefix)):
@@ -377,6 +387,7 @@ async def _pay(
             # ledger then answers with the recorded outcome, or names the field that really differs. The id is taken, so
             # nothing can move.
             done = await send(earlier, limited)
+        # If the payment was refused, its error also says whether accounts with money were left out, or were closed.
         note_left_out(done, accounts, code)
         note_closed(done, accounts, amount)
     except InvalidArgument:
@@ -393,7 +404,7 @@ async def default_code(lookups: Lookups, accounts: Iterable[AccountRecord]) -> s
     ledger refuses the payment anyway if that currency is wrong.
     """
     codes = {one.currency.code for one in accounts}
-    if len(codes) <= 1 or "" in codes:
+    if len(codes) <= 1 or "" in codes:  # Only the default currency can have the code "", which `min` then picks.
         return min(codes, default="")
     return (await lookups.currencies())[0].code
 

@@ -1,6 +1,6 @@
 """Offer internal reads to our reports, exports and backups, which need more than the client's public methods.
 
-These packages may not import the client's internals. So this module wraps the calls that they need, and re-exports some
+Their code may not import the client's internals. So this module wraps the calls that they need, and re-exports some
 names. `run_blocking` runs a coroutine of the blocking client without an event loop. An `Extension` lets a call exceed
 its timeout while its response keeps arriving.
 """
@@ -33,7 +33,8 @@ T = TypeVar("T")
 # How long a page of the log, or a part of a snapshot, may keep arriving. At 1.5 Mbit/s the largest one takes 20 s.
 DOWNLOAD_S_MAX: Final = 300.0
 
-# These and `read_currencies` are coroutines with either client, so a report is written once (see client/operations.py).
+# `await read_account(client, ...)` works with the async and the blocking client alike, so a report needs only one
+# implementation (see client/operations.py). The same holds for `read_turnover` and `read_currencies`.
 read_account: Final = AccountOperations.get_account
 read_turnover: Final = TurnoverOperations.turnover
 
@@ -50,7 +51,7 @@ def read_refunded(
     Pass at most GET_ROWS_MAX ids. Return None if the node is too old for this read. Raises BankError.
     """
     ids = tuple(map(TxId, row_ids))
-    query = GetRows(ids, listed=ids)  # The node leaves out the listed rows that have not changed.
+    query = GetRows(ids, listed=ids)  # With `listed`, the node may leave out the rows that were not refunded.
     try:
         found, _ = run_blocking(run(bank, calls.get_rows(query, read), timeout_s))
     except BankError as error:

@@ -21,9 +21,9 @@ Rules for safety:
   can win the election itself.
 - A refilling node, whose disk has lost entries, does not vote, does not grant pre-votes, and does not campaign (see
   `refill`).
-- A node that returns under an old name receives the log from before it was added again. It does not campaign with a
-  configuration of that time: if that configuration has no other voter, the node would lead alone, beside the real
-  leader.
+- A node may be removed, and later added again under the same name. While it catches up, it receives old configurations
+  that list that name as a voter. It does not campaign with those: if one has no other voter, the node would lead alone,
+  beside the real leader.
 - A node that has a long backlog to apply could not serve as leader. So it campaigns an election timeout later than
   others, and takes over from a leader only after applying the backlog.
 - A leader steps down if it has not heard a quorum for an election timeout, or if its disk has not finished a write for
@@ -101,7 +101,7 @@ class Election:
 
     @property
     def ticks_until_due(self) -> int:
-        """The number of ticks until the election timeout."""
+        """The number of ticks until the election timeout, or 1 while `tick_follower` must run on every tick."""
         if self._state.now_tick < self._take_over_until_tick:
             return 1
         if self._state.is_storing_vote:  # The end of that write restarts the timer, so the tick count must be current.
@@ -110,6 +110,7 @@ class Election:
 
     @property
     def _election_timeout_ticks(self) -> int:
+        """The randomized timeout, plus one configured timeout while this node has a backlog to apply."""
         state = self._state
         return state.election_timeout_ticks + (state.options.election_ticks if state.applies_backlog else 0)
 
@@ -171,11 +172,15 @@ class Election:
             case VoteRequest():
                 self._answer_vote(message, granted=False)
             case AppendRequest():
-                state.send_durable(AppendResponse(to, node_id, term, False, message.prev_index, refilling=refilling))
+                rejection = AppendResponse(
+                    to, node_id, term, accepted=False, match_index=message.prev_index, refilling=refilling
+                )
+                state.send_durable(rejection)
             case HeartbeatRequest():
                 state.send(HeartbeatResponse(to, node_id, term, refilling=refilling))
             case SnapshotRequest():
-                state.send(SnapshotResponse(to, node_id, term, message.snapshot.content_id, 0, refilling))
+                content_id = message.snapshot.content_id
+                state.send(SnapshotResponse(to, node_id, term, content_id, received_bytes=0, refilling=refilling))
             case ReadIndexRequest():
                 state.send(ReadIndexResponse(to, node_id, term, message.read_id, refused=True))
             case _:
@@ -223,6 +228,7 @@ class Election:
                 state.outbox.events.append(Removed(message.sender, message.removed_index))
             return
         if message.pre_vote:
+            # A granted pre-vote repeats the requested term. With another term, it answers an earlier pre-vote.
             counts = state.role is Role.PRE_CANDIDATE and (not message.granted or message.term == state.term + 1)
         else:
             counts = state.role is Role.CANDIDATE
@@ -282,7 +288,12 @@ class Election:
         state, newest = self._state, self._state.configurations.newest
         if message.sender not in newest.configuration.members and 0 < newest.index <= state.log.commit_index:
             answer = VoteResponse(
-                message.sender, state.node_id, message.term, False, message.pre_vote, removed_index=newest.index
+                message.sender,
+                state.node_id,
+                message.term,
+                granted=False,
+                pre_vote=message.pre_vote,
+                removed_index=newest.index,
             )
             state.send(answer)
 
@@ -290,7 +301,8 @@ class Election:
         """Whether the candidate has the same log as this node, and its last configuration excludes the candidate.
 
         Such a candidate has to lead only if no other node has that configuration (thesis 4.2.2). This node has it and
-        can win itself. The refill of an older copy relies on this rule (see `refill`).
+        can win itself. `refill` relies on this rule: a node whose data directory was replaced by an older copy may have
+        forgotten its vote for a removed node, and that node must not win with it.
         """
         log, configuration = self._state.log, self._state.configuration
         is_same = (message.last_index, message.last_term) == (log.last_index, log.last_term)

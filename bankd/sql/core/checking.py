@@ -33,9 +33,13 @@ async def findings(sender: Sender[S]) -> Findings:
     for low, high in reversed(await lost_ranges(sender)):
         lost += await entries.ids_done_between(low, high)
     lost += await entries.ids_in(State.LOST)
-    stuck = await entries.ids_in(State.PENDING, time.time_ns() - STUCK_AFTER_NS) + await entries.ids_in(State.CONFLICT)
+    stuck = await entries.ids_in(State.PENDING, added_before_ns=time.time_ns() - STUCK_AFTER_NS)
+    stuck += await entries.ids_in(State.CONFLICT)
     unknown = await entries.ids_in(State.UNKNOWN)
-    return Findings(tuple(lost), tuple(unknown), tuple(stuck), tuple(await unhandled_ids(sender)))
+    unhandled = await unhandled_ids(sender)
+    return Findings(
+        only_in_sql=tuple(lost), only_in_bank=tuple(unknown), stuck=tuple(stuck), unhandled=tuple(unhandled)
+    )
 
 
 async def lost_ranges(sender: Sender[S]) -> list[tuple[int, int]]:
@@ -68,9 +72,10 @@ async def _first_lost_index(sender: Sender[S], low: int, lost: int) -> int:
 
 
 async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], bool]) -> bool:
-    """Read the outbox's payments since the last scan, and note those that have no entry.
+    """Read the outbox's payments since the last scan, and insert an UNKNOWN entry for each that has no entry.
 
-    The checkpoint is in the database. So a restore of the database also takes it back, to before all that was lost.
+    The *checkpoint* names the last payment that was read. It is stored in the database, so a restore of the database
+    also rewinds it, and the next scan reads all payments whose entries were lost.
 
     Returns False if the scan is not complete, because `should_yield` said so or another scan was faster.
     """
@@ -88,21 +93,24 @@ async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], b
             async with sender.entries.transaction() as session:
                 if not await database.advance_checkpoint(session, checkpoint_name, checkpoint, reached):
                     return False
-                await sender.entries.note_paid(session, tx_ids, PAID_AFTER_ALL)
-                # A payment may be recorded without its handler (unhandled.py).
+                await sender.entries.note_paid(session, tx_ids, conflict=PAID_AFTER_ALL)
+                # A payment's THEN_LABEL names its handler, the application's callback that delivers what was paid for.
+                # Flag the entries that do not have that handler, because it may never have run (unhandled.py).
                 await sender.entries.note_suspects(session, handlers)
             checkpoint = reached
         if not (token := page.next_page_token):
             return True
-        # Pause only after the time has advanced. The next scan resumes at that time, and would repeat these pages.
+        # The next scan resumes at the checkpoint's time. So stop only once that time has advanced, or the next scan
+        # would read the same pages again.
         if checkpoint and checkpoint["time_ns"] > since_ns and should_yield():
             return False
 
 
 async def scan_all(sender: Sender[S], prefixes: Sequence[str], *, from_start: bool) -> None:
-    """Scan the bank to its end, for each prefix. `scan_bank` itself validates the checkpoint of the first."""
+    """Scan the bank to its end, for each prefix."""
+    # If `scan_bank` finds its checkpoint invalid, it resets all scans. That is harmless for the first prefix, but for a
+    # later one it would delete the findings of the earlier ones. So the later checkpoints are checked in advance.
     if from_start or not await _are_checkpoints_valid(sender, prefixes[1:]):
-        # Reset before the first scan. A reset in between would delete the findings for the earlier prefixes.
         await sender.entries.forget_checks()
     for prefix in prefixes:
         while not await scan_bank(sender, prefix, should_yield=lambda: False):
@@ -114,7 +122,7 @@ async def only_in_bank(sender: Sender[S], prefixes: Sequence[str], *, from_start
     entries = sender.entries
     if not is_dry:
         await scan_all(sender, prefixes, from_start=from_start)
-    # A concurrent `check(from_start=True)` may delete the "unknown" rows at any moment. So even a real run does not
+    # A concurrent `check(from_start=True)` may delete the UNKNOWN entries at any moment. So even a real run does not
     # rely on them alone, and also reads the bank from the checkpoint, as a dry run does.
     tx_ids = await entries.ids_in(State.UNKNOWN)
     from_start = from_start or not await _are_checkpoints_valid(sender, prefixes)
@@ -146,7 +154,8 @@ def _checkpoint_name(sender: Sender[S], prefix: str) -> str:
 
 async def _valid_checkpoint(sender: Sender[S], name: str) -> dict[str, Any] | None:
     """Return the checkpoint, if any. If a restored bank lacks its payment, reset all scans and return None."""
-    if await _is_valid(sender, checkpoint := await sender.entries.database.read_checkpoint(name)):
+    checkpoint = await sender.entries.database.read_checkpoint(name)
+    if await _is_valid(sender, checkpoint):
         return checkpoint
     await sender.entries.forget_checks()
     return None

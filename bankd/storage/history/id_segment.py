@@ -22,7 +22,8 @@ so a restored node can copy it. Its file is called `<first file>-<last file><suf
 A segment of references has no links, the pieces of its filter are empty, and its name ends in `.references.ids`.
 
 In the code, a *block* of the file is a unit with its own checksum: a bucket, or a piece of the filter. `filter_blocks`
-is unrelated, and counts the 64-byte blocks of the Bloom filter.
+is unrelated, and counts the 64-byte blocks of the Bloom filter. A *long hash* is the 16-byte hash of an id. A link
+stores all of it, and the record of an id only the first 8 bytes.
 """
 
 from __future__ import annotations
@@ -47,7 +48,8 @@ from bankd.storage.history.id_table import ID, ID_BYTES, LINK, LINK_BYTES, UUID_
 from bankd.values import late_numpy as np
 
 FORMAT: Final = 8  # a segment with another number is from another build, and is rebuilt
-# Programs up to 0.4.0 write segments of references with FORMAT, and without labels. They rebuild those of this format.
+# The format of a segment of references that also indexes labels. Programs up to 0.4.0 index no labels, and write such
+# segments with FORMAT. If they find one with this number, they rebuild it.
 FORMAT_WITH_LABELS: Final = 9
 BUCKET_RECORDS_MIN: Final = 256
 # With larger parts the allocator would unmap each array after use, and a merge would spend its time on page faults.
@@ -77,7 +79,8 @@ class OpenFile(Protocol):
 class Contents:
     """The files and rows that a segment covers.
 
-    `greatest` is the greatest of its ids that have the form of a UUIDv7, or "" if there is none.
+    `greatest` is the greatest of its ids that have the form of a UUIDv7, or "" if there is none. UUIDv7s rise with
+    time, so one comparison with it usually shows that a new id is not in the segment.
     """
 
     files: tuple[HistoryFile, ...]
@@ -133,7 +136,8 @@ def parts_of(records: int) -> int:
 
 def _buckets_of(records: int) -> int:
     """Return the largest power of two that leaves BUCKET_RECORDS_MIN records for each bucket, and at least 1."""
-    return 1 << max(1, records // BUCKET_RECORDS_MIN).bit_length() - 1
+    buckets_max = max(1, records // BUCKET_RECORDS_MIN)
+    return 1 << (buckets_max.bit_length() - 1)
 
 
 def encode_segment(contents: Contents, sources: Sequence[MergeInput], filter_bits: int) -> Iterator[bytes]:
@@ -142,8 +146,9 @@ def encode_segment(contents: Contents, sources: Sequence[MergeInput], filter_bit
     `filter_bits` are the bits per record, or 0 for no filter. Raises SegmentUnusable if a source cannot be read.
     """
     buckets, parts = _buckets_of(contents.records), parts_of(contents.records)
-    # Round the filter's size up, so that each part gets the same number of whole filter blocks.
-    filter_blocks = -(-contents.records * filter_bits // (8 * BLOCK_BYTES * parts)) * parts
+    total_filter_bits = contents.records * filter_bits
+    filter_blocks_per_part = -(-total_filter_bits // (8 * BLOCK_BYTES * parts))  # rounded up
+    filter_blocks = filter_blocks_per_part * parts
     sizes, crcs = array("I"), array("I")  # lists would take 10 MB for 30 million ids
     for number in range(parts):
         table = Table.merged([source.part(number, parts) for source in sources])
@@ -194,22 +199,24 @@ class Segment:
         self._name = f"the segment from history file {first_number} on"
         with self._opened() as file:
             directory = _read_directory(file)
-        found_format, count, first_row, end_row, records, self._buckets, self._filter_blocks, greatest = (
+        found_format, file_count, first_row, end_row, records, self._buckets, self._filter_blocks, greatest = (
             _HEAD.unpack_from(directory)
         )
-        self.lacks_labels: Final = not of_references or found_format != FORMAT_WITH_LABELS
-        if self.lacks_labels and found_format != FORMAT:
+        has_labels = of_references and found_format == FORMAT_WITH_LABELS
+        self.lacks_labels: Final = not has_labels
+        if not (has_labels or found_format == FORMAT):
             raise SegmentUnusable(f"{self._name} has format {found_format}, not {FORMAT}")
-        at = _HEAD.size + count * _FILE.size
-        listed = enumerate(_FILE.iter_unpack(directory[_HEAD.size : at]), first_number)
+        ends_offset = _HEAD.size + file_count * _FILE.size
+        listed = enumerate(_FILE.iter_unpack(directory[_HEAD.size : ends_offset]), first_number)
         files = tuple([HistoryFile(content_id, size, number, kind) for number, (content_id, size) in listed])
         greatest = greatest.rstrip(b"\0").decode()
         self.contents: Final = Contents(files, first_row, end_row, records, greatest, of_references)
         self._name = self.contents.name
         self._part_buckets = min(self._buckets, PART_BUCKETS)
-        blocks = self._buckets + self._buckets // self._part_buckets
-        self._ends = np.frombuffer(directory, "<u8", blocks, at)
-        self._crcs = np.frombuffer(directory, "<u4", blocks, at + 8 * blocks)
+        filter_pieces = self._buckets // self._part_buckets
+        blocks = self._buckets + filter_pieces
+        self._ends = np.frombuffer(directory, "<u8", count=blocks, offset=ends_offset)
+        self._crcs = np.frombuffer(directory, "<u4", count=blocks, offset=ends_offset + 8 * blocks)
 
     @property
     def size_bytes(self) -> int:
@@ -230,7 +237,7 @@ class Segment:
     def read_ahead(self, long_hashes: Sequence[bytes]) -> None:
         """Ask the disk to prefetch, in parallel, the buckets that `find` will read one by one."""
         with self._opened() as file:
-            for number in map(self._block_with, long_hashes):
+            for number in map(self._block_for_hash, long_hashes):
                 begin = self._begin_of(number)
                 file.read_ahead(int(self._ends[number]) - begin, begin)
 
@@ -239,25 +246,31 @@ class Segment:
         found = []
         with self._opened() as file:
             for hash_ in long_hashes:
-                number = self._block_with(hash_)
+                number = self._block_for_hash(hash_)
                 links, ids = _split(self._read(file, number, number + 1)[0])
-                found.append(([row for (row,) in _records(ids, hash_[:8], _ID)], _records(links, hash_, _LINK)))
+                rows = [row for (row,) in _records(ids, hash_[:8], _ID)]
+                found.append((rows, _records(links, hash_, _LINK)))
         return found
 
     def rows_with(self, long_hash: bytes) -> list[int]:
         """Return the rows of all records with this hash. Unlike `find`, it is also fast if there are many thousands."""
-        number = self._block_with(long_hash)
+        number = self._block_for_hash(long_hash)
         with self._opened() as file:
-            records = np.frombuffer(_split(self._read(file, number, number + 1)[0])[1], ID)
+            _links, ids = _split(self._read(file, number, number + 1)[0])
+            records = np.frombuffer(ids, ID)
         rows: list[int] = records["row"][records["hash"] == short_hashes(long_hash)[0]].tolist()
         return rows
 
     def part(self, number: int, parts: int) -> Table:
         """Divide all hashes into `parts` equal ranges, a power of two, and read the records in range `number`."""
-        first, last = number * self._buckets // parts, ((number + 1) * self._buckets - 1) // parts
+        first_bucket = number * self._buckets // parts
+        last_bucket = ((number + 1) * self._buckets - 1) // parts
+        first_block = self._block_of(first_bucket)
         with self._opened() as file:
-            blocks = self._read(file, self._block_of(first), self._block_of(last) + 1)
-        buckets = [_split(blocks[self._block_of(bucket) - self._block_of(first)]) for bucket in range(first, last + 1)]
+            blocks = self._read(file, first_block, self._block_of(last_bucket) + 1)
+        buckets = [
+            _split(blocks[self._block_of(bucket) - first_block]) for bucket in range(first_bucket, last_bucket + 1)
+        ]
         links, ids = (b"".join(column) for column in zip(*buckets, strict=True))
         table = Table(np.frombuffer(ids, ID), np.frombuffer(links, LINK))
         # With more ranges than buckets, the one bucket that was read also holds other ranges.
@@ -267,9 +280,10 @@ class Segment:
         """Return the block number of a bucket. Each earlier part adds one block, its piece of the filter."""
         return bucket + bucket // self._part_buckets
 
-    def _block_with(self, long_hash: bytes) -> int:
-        """Return the block number of the bucket for a hash, which the highest bits of its first 64 select."""
-        return self._block_of(int.from_bytes(long_hash[:8], "little") * self._buckets >> 64)
+    def _block_for_hash(self, long_hash: bytes) -> int:
+        """Return the block number of the bucket for a hash. The highest bits of the short hash select the bucket."""
+        short_hash = int.from_bytes(long_hash[:8], "little")
+        return self._block_of((short_hash * self._buckets) >> 64)
 
     def _begin_of(self, block: int) -> int:
         return int(self._ends[block - 1]) if block else 0

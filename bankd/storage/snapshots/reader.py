@@ -5,6 +5,8 @@ verified only when it is read. Every length is checked against the limits of a c
 A read error counts as damage to the file and not as a failure of the disk: the file was complete when it got its name,
 and a failed read casts no doubt on anything written since.
 
+The text that is passed to `damaged`, directly or through a ValueError, says what was expected at that offset.
+
 A reader can still read its file after the store has deleted it.
 
 Since format 6 a snapshot lists *history files*, which hold its oldest transfers. The snapshot's own bytes followed by

@@ -16,7 +16,10 @@ Each kind has a limit of its own (bankd/server/process/descriptors.py), so that 
 Once a second, `close_dead` closes connections that do not read what is sent to them, peers that have stopped sending
 pings, and connections that have been idle for long.
 
-The node's memory limits the buffers of all connections (buffers.py), the handshakes, and the clients without rights.
+A *caller* is the name in a client's token or certificate, or else the host that it connects from.
+
+Three limits scale with the node's memory (`fit_memory`): the buffered bytes of all connections (buffers.py), the number
+of handshakes, and the number of untrusted clients.
 """
 
 import math
@@ -45,7 +48,9 @@ CLIENT_IDLE_CHECKS_MAX: Final = 600  # then an idle client is closed; it reconne
 LINGER_S: Final = 1.0  # how long a dismissed client has to read what was sent to it
 UNTRUSTED_CHECKS_MAX: Final = 10  # after this many checks, a client without rights is asked to reconnect
 UNTRUSTED_LEAVE_CHECKS: Final = 2  # further checks, to answer the calls that it sent before it was asked
-BUFFERS_SHARES: Final = 2  # shares of the memory; handshakes and clients without rights have one each
+# The buffers may take this many times the `share_bytes` of `fit_memory`. Handshakes may take one such share, and
+# untrusted clients another.
+BUFFERS_SHARES: Final = 2
 
 
 class AcceptedConnection(Buffered, Protocol):
@@ -107,22 +112,25 @@ class Connections:
         with trio.CancelScope(deadline=trio.current_time() + timeout_s) as scope:
             self._handshaking[scope] = host
             if len(self._handshaking) > min(self._limits.handshaking, self._untrusted_max):
-                evictable = {
-                    other: its_host for other, its_host in self._handshaking.items() if other.deadline < math.inf
-                }
-                [(busiest_host, _)] = Counter(evictable.values()).most_common(1)
-                oldest = next(other for other, its_host in evictable.items() if its_host == busiest_host)
-                del self._handshaking[oldest]
-                oldest.cancel()
+                self._evict_handshake()
             try:
                 yield scope
             finally:
                 self._handshaking.pop(scope, None)
 
+    def _evict_handshake(self) -> None:
+        """Cancel the oldest handshake of the host that has the most. Those in `timeout_paused` are exempt."""
+        evictable = {scope: host for scope, host in self._handshaking.items() if scope.deadline < math.inf}
+        [(busiest_host, _)] = Counter(evictable.values()).most_common(1)
+        oldest = next(scope for scope, host in evictable.items() if host == busiest_host)
+        del self._handshaking[oldest]
+        oldest.cancel()
+
     def make_room_for_client(self, caller: str, *, has_rights: bool = True) -> bool:
         """Return whether one more client of this caller fits, after closing another one if necessary."""
         is_full = len(self._clients) >= self._limits.clients
-        if self._untrusted and (is_full or (not has_rights and len(self._untrusted) >= self._untrusted_max)):
+        exceeds_untrusted_max = not has_rights and len(self._untrusted) >= self._untrusted_max
+        if self._untrusted and (is_full or exceeds_untrusted_max):
             self._close_oldest_untrusted()
             return True
         if not is_full:

@@ -41,7 +41,7 @@ class _NotSent(Exception):
 
 
 async def repair_history(node: Node, block: RunBlocking) -> None:
-    """Run until cancelled. `block` makes a call that may block, and waits for it."""
+    """Run until cancelled. `block` runs a blocking function in a thread, and waits for it."""
     history = node.snapshot_manager.history
     failures = RateLimitedLog(log, trio.current_time)
     async for _ in periodic(REPAIR_S):
@@ -68,8 +68,9 @@ async def _fetch(link: PeerLink, store: HistoryStore, name: str, block: RunBlock
       SnapshotDamaged, DataDirForeign: what the peer sent is not that file.
       DiskFailed: it cannot be written here.
     """
-    snapshot = await _ask(link, LogIndex(0), Term(0), 0)
-    files = decode_header(snapshot.data, Path(name), None)[0].files
+    snapshot = await _ask(link, LogIndex(0), Term(0), offset=0)  # the first part of the newest snapshot
+    header, _ = decode_header(snapshot.data, Path(name), cluster_id=None)
+    files = header.files
     names = [*map(file_name, files)]
     if name not in names:
         raise _NotSent("its newest snapshot does not list the file")
@@ -100,8 +101,12 @@ async def _ask(link: PeerLink, index: LogIndex, term: Term, offset: int) -> Snap
 
     body = encode_request(ReadSnapshot(index, term, offset))
     timeout_ms = int(ANSWER_S_MAX * 1000)
-    request = Frame(FrameKind.REQUEST, 0, Method.READ_SNAPSHOT, timeout_ms, 0, body)
-    if link.forward(request, ThisNode(), trio.current_time() + ANSWER_S_MAX, take) is not None:
+    request = Frame(
+        FrameKind.REQUEST, flags=0, method=Method.READ_SNAPSHOT, deadline_ms=timeout_ms, call_id=0, body=body
+    )
+    # The request travels like a forwarded call of a client. `ThisNode` stands in for that client.
+    refusal = link.forward(request, ThisNode(), trio.current_time() + ANSWER_S_MAX, take)
+    if refusal is not None:
         raise _NotSent("not connected")
     link.flush()
     await answered.wait()  # the link answers by the deadline at the latest

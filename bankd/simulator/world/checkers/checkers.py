@@ -3,6 +3,10 @@
 A *turn* is one iteration of a node's event loop: the replica handles ("steps") some events, and returns effects such as
 writes, messages and replies. Within a turn, causes are checked before their effects: roles, writes, commits, applied
 entries, answers, messages. Most turns are only heartbeats, so a checker is called only when its subject has changed.
+
+Most methods of a checker are named after what has happened: `self._commits.advanced(...)` tells the checker of commits
+that a node's commit index has advanced. A `NodeRecord` is what the checkers know about one node. Its `leads` is the
+term that the node leads, and its `led` the last term that its process led. Either is 0 if there is no such term.
 """
 
 from collections.abc import Sequence
@@ -104,13 +108,13 @@ class Checkers:
     def process_started(self, now_ns: int, node: NodeId, replica: Replica, found: StartupState) -> None:
         """A process has accepted the data on its disk, and has not stepped any event yet."""
         record = self._node(now_ns, node)
-        before = record.content
+        disk_before = record.content
         record.running = True
         record.leads = record.led = Term(0)
         record.stable_index = record.commit_index = record.applied_index = LogIndex(0)
         self._versions.process_started(record, replica)
         self._snapshots.process_started(record, found)
-        self._disks.process_started(record, found, before)
+        self._disks.process_started(record, found, disk_before)
         self._calls.process_started(node)
         self._times.process_started(record)
         self._replicas[node] = replica
@@ -143,7 +147,7 @@ class Checkers:
         calls = self._calls
         answers = self._answers
         replies = effects.replies
-        committed = LogIndex(self.committed)
+        committed_before_turn = LogIndex(self.committed)
         took_calls = calls.taken(record, events, answers.known_index)
         if replies:
             calls.refused(record, replies)
@@ -156,15 +160,15 @@ class Checkers:
         has_snapshot_events = any(type(event) in SNAPSHOT_EVENTS for event in events)
         if has_snapshot_events:
             self._snapshots.stepped(record, events)
-        base = self._take_writes(record, effects.persists) if effects.persists else None
+        installed_snapshot = self._take_writes(record, effects.persists) if effects.persists else None
         if effects.events and record.leads:
             self._commits.elected(record)
         if record.refilling:  # The node has lost data, and a leader is restoring it.
             self._refills.turned(record, replica, effects.events)
-        self._track_indexes(record, replica, base)
-        if record.leads and record.log.newest.index != record.configuration_index:
+        self._track_indexes(record, replica, installed_snapshot)
+        if record.leads and record.log.newest.index != record.configuration_index:  # It has appended a configuration.
             self._versions.appended(record)
-            self._membership.appended(record, committed)
+            self._membership.appended(record, committed_before_turn)
         if has_snapshot_events:
             self._snapshots.received(record, replica, events)
             self._snapshots.compacted(record, replica.raft.base_index)
@@ -258,7 +262,7 @@ class Checkers:
         self._refills.bit_flipped(node, flip)
 
     def repaired(self, now_ns: int) -> None:
-        """The safety phase is over, and everything is repaired except `Plan.stays_down`."""
+        """The phase with faults is over, and everything is repaired except `Plan.stays_down`."""
         self._cluster.now_ns = now_ns
         self._progress.repaired()
         self._membership.repaired()
@@ -275,13 +279,14 @@ class Checkers:
             self._versions.finish(self._cluster.healthy)
             self._expiries.finish()
             wiped = {fault.node for fault in self._plan.faults if isinstance(fault, Wipe)}
-            wiped_members = {node.name for node in running if node.lost and node.name in wiped}
-            self._progress.finish([node for node in running if node.name in members - wiped_members])
+            not_recovered = {node.name for node in running if node.lost and node.name in wiped}
+            self._progress.finish([node for node in running if node.name in members - not_recovered])
         self._commits.check_kept()
         for node in running:
             self._states.check_whole(node, self._replicas[node.name].ledger)
         self.report = witness.examine(history, drift_ppm_max=drift_ppm_max(self._plan))
-        for finding in self.report.findings:
+        if self.report.findings:
+            finding = self.report.findings[0]
             raise Violation(finding.promise, f"the history shows it: {finding.text}")
         for node in running:
             self._reports.check(node, self._replicas[node.name].ledger)

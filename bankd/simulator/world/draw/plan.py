@@ -69,7 +69,7 @@ TIGHT_OPERATIONS_MAX: Final = 150
 
 ODDS_PPM: Final = (0, 0, 0, 1_000, 20_000, 100_000)
 DRIFTS_PPM: Final = (0, 0, 200, 10_000, 100_000)
-TURNS_NS: Final = (0, 100 * US, 2 * MS, 20 * MS)
+TURNS_NS: Final = (0, 100 * US, 2 * MS, 20 * MS)  # A turn is one iteration of a node's event loop.
 WALL_OFFSETS_NS: Final = (0, 0, 50 * MS, 3_600 * S)
 WRONG_CLOCKS_PPM: Final = 400_000  # In this share of the runs, a minority of the clocks is much further off.
 WRONG_CLOCKS_NS_MAX: Final = (20 * S, 31 * 86_400 * S, 3_650 * 86_400 * S)
@@ -78,14 +78,15 @@ SLOW_SYNCS_PPM: Final = (0, 0, 2_000, 50_000)
 SLOW_SYNC_FACTOR_MAX: Final = 100  # A slow sync takes up to this many times as long (`DiskOdds`).
 
 ENCODED_PPM: Final = 125_000  # This share of the runs encodes and decodes its messages.
-PROMPT_PPM: Final = 250_000  # This share of the nodes takes a turn for every event.
+PROMPT_PPM: Final = 250_000  # This share of the nodes handles every event at once, in a turn of its own.
 SNAPSHOTS_PPM: Final = 670_000  # This share of the runs takes snapshots often.
 SNAPSHOTS_EVERY: Final = (3, 10, 30, 100, 300)
 SNAPSHOTS_EVERY_AWAY: Final = (3, 10, 30)  # These intervals are for runs in which nodes are away for long.
 SNAPSHOTS_EVERY_BYTES: Final = (64 << 10, 64 << 20)
 SNAPSHOT_CHUNKS_BYTES: Final = (500, 4_000, 512 << 10)
 HISTORY_FILES_ROWS: Final = (20, 60, 300)  # History files are small, so that most runs of the new release have many.
-# In most runs a full history file causes no snapshot. Otherwise no log would grow long.
+# How many new rows cause a snapshot. Most runs keep the product's value: with a snapshot for each of the small history
+# files above, no log would grow long.
 SNAPSHOTS_ROWS: Final = (300, FILE_ROWS, FILE_ROWS)
 OVERLAP_FIRST_SEED: Final = 80_000  # `has_overlap` is false for lower seeds.
 ABSENCES_PPM: Final = 750_000  # In this share of the runs with snapshots, nodes are away for long.
@@ -111,6 +112,7 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
     if takes_snapshots:
         product = draw_snapshots(product, snapshots_stream, SNAPSHOTS_EVERY_AWAY if has_absences else SNAPSHOTS_EVERY)
     tight = stream.chance(TIGHT_PPM)
+
     minority = draw_minority(nodes, stream)
     stays_down = minority if stream.chance(STAYING_DOWN_PPM) else ()
     disks_stream = Stream(seed, "swarm disks")
@@ -125,26 +127,34 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
         if not damage.faults and members_stream.chance(LOST_DISK_PPM):
             damage = draw_lost_disk(members_stream, founders, safety_ns)
         changes = draw_changes(members_stream, founders, joining, damage.faults, product, safety_ns)
-    leaving = () if damage.faults else stays_down
-    faults = draw_faults(Stream(seed, "swarm faults"), nodes, leaving, product, safety_ns)
-    faults = (fewer_faults(Stream(seed, "fewer faults"), faults) if transacts else faults) + changes
+    crash_for_good = () if damage.faults else stays_down
+    faults = draw_faults(Stream(seed, "swarm faults"), nodes, crash_for_good, product, safety_ns)
+    if transacts:
+        faults = fewer_faults(Stream(seed, "fewer faults"), faults)
+    faults += changes
+
     calls_stream = Stream(seed, "swarm calls")
     count_max = TIGHT_OPERATIONS_MAX if tight else None
     draw_calls = draw_transactions if transacts else draw_operations
-    # A run with holds gets its calls at the end, from `_with_calls_of_features`.
+    # A run with holds gets its calls at the end, from `_with_calls_of_features`. `damage.among` merges the faults that
+    # damage disks with the others, in order of time.
     clients, operations = (
         (0, ()) if has_holds(seed) else draw_calls(calls_stream, safety_ns, damage.among(faults), count_max)
     )
     if has_absences:
         faults += draw_absences(Stream(seed, "swarm absences"), nodes, product, safety_ns)
+
+    # `upgraded` are the nodes that start with the new release. Below FIRST_SEED, all nodes run the old release.
     upgraded = frozenset[NodeId]()
     upgrades_stream = Stream(seed, "swarm upgrades")
     if seed >= FIRST_SEED and upgrades_stream.chance(UPGRADES_PPM):
         upgraded, upgrade_faults = draw_upgrade(upgrades_stream, nodes, safety_ns)
         faults += upgrade_faults
-        operations = operations if transacts else tuple(with_memos(upgrades_stream, operations))
+        if not transacts:
+            operations = tuple(with_memos(upgrades_stream, operations))
     elif seed >= FIRST_SEED:
         upgraded = frozenset(nodes)
+
     limits = draw_limits(stream, tight=tight)
     history_stream = Stream(seed, "swarm history")
     plan = Plan(
@@ -213,8 +223,9 @@ def draw_limits(stream: Stream, *, tight: bool) -> Limits:
 
 def draw_network(product: ProductOptions, stream: Stream, *, tight: bool) -> NetworkOdds:
     # The slowest message takes ten times its link's typical delay, and that must not exceed half an election timeout.
-    slowest_ns = product.election_timeout_ns // (200 if tight else 20)
-    delay_ns_max = min(stream.pick((500 * US, 2 * MS, 5 * MS, 50 * MS)), slowest_ns)
+    # Runs with tight limits need messages that are ten times faster still.
+    typical_ns_max = product.election_timeout_ns // (200 if tight else 20)
+    delay_ns_max = min(stream.pick((500 * US, 2 * MS, 5 * MS, 50 * MS)), typical_ns_max)
     return NetworkOdds(
         delay_ns_min=delay_ns_max // 10,
         delay_ns_max=delay_ns_max,
@@ -228,6 +239,7 @@ def draw_network(product: ProductOptions, stream: Stream, *, tight: bool) -> Net
 def draw_disk(product: ProductOptions, stream: Stream) -> DiskOdds:
     slow_sync_ppm = stream.pick(SLOW_SYNCS_PPM)
     # A new segment takes three syncs, and a leader steps down if its disk completes nothing for an election timeout.
+    # So three syncs may take half of that timeout.
     sync_ns_max = min(stream.pick(SYNCS_NS_MAX), product.election_timeout_ns // 6)
     if slow_sync_ppm:  # The slowest sync must not exceed half an election timeout.
         sync_ns_max = min(sync_ns_max, product.election_timeout_ns // (2 * SLOW_SYNC_FACTOR_MAX))
@@ -239,7 +251,7 @@ def draw_disk(product: ProductOptions, stream: Stream) -> DiskOdds:
 def draw_traits(count: int, product: ProductOptions, stream: Stream) -> tuple[NodeTraits, ...]:
     drift_ppm_max = stream.pick(DRIFTS_PPM)
     wall_ns_max = stream.pick(WALL_OFFSETS_NS)
-    # An election needs at least four turns.
+    # An election needs at least four turns, which must fit well into an election timeout.
     turn_ns = min(stream.pick(TURNS_NS), product.election_timeout_ns // 10)
     return tuple(
         NodeTraits(
@@ -273,5 +285,8 @@ def draw_minority(nodes: tuple[NodeId, ...], stream: Stream) -> tuple[NodeId, ..
 
 
 def has_overlap(seed: int) -> bool:
-    """Return whether read rounds always overlap. Simulated delays vary so much that nodes rarely choose that."""
+    """Return whether nodes may always start a ReadIndex round while earlier ones are still in flight.
+
+    Normally a node does so only if it finds its peers far away. Simulated delays vary so much that this rarely happens.
+    """
     return seed >= OVERLAP_FIRST_SEED and Stream(seed, "swarm overlap").chance(500_000)

@@ -6,7 +6,8 @@ account whose credit expires (`spending.py`). A *teller* generates ("draws") cli
 stream.
 
 Clients keep borrowing on a few debts, and repay them from grants or from outside. The calls of `SpendTeller` go on
-meanwhile. These calls retry and refund the waterfalls, and they freeze, limit, close and hold money for the debts.
+meanwhile. They retry and refund the waterfalls. They also freeze, limit and close the debts, and place holds for them.
+FUNDER is the account for money from outside, and PAID and REVENUE are plain accounts that receive payments.
 
 In these runs, the old release supports cluster version 10: every feature except `to_ceiling` and `at_most`.
 
@@ -29,7 +30,7 @@ from bankd.types import NO_FLOOR, LegKind
 FIRST_SEED: Final = 60_000
 WATERFALLS_PPM: Final = 600_000  # From FIRST_SEED on, this share of the runs with spending draws these calls, too.
 DEBTS: Final = ("d0", "d1", "d2", "d3")
-TARGETS: Final = (1, 2, 3, 3, 4)  # of a waterfall
+TARGETS: Final = (1, 2, 3, 3, 4)  # how many targets a waterfall has; a repeated value is more likely
 STATES: Final = ("open", "open", "open", "no-credits", "closed")
 
 
@@ -40,17 +41,17 @@ def has_waterfalls(seed: int) -> bool:
 class LoanTeller(SpendTeller):
     """Draws the calls of `SpendTeller`, with debts, waterfalls and caps among them."""
 
-    since = WATERFALLS_SINCE
+    since = WATERFALLS_SINCE  # the cluster version that its calls need
 
     def __init__(self, stream: Stream, faults: Sequence[Fault], start_ns: int = 0) -> None:
         super().__init__(stream, faults, start_ns)
-        self._currency_of |= dict.fromkeys(DEBTS, "")
+        self._currency_of |= dict.fromkeys(DEBTS, "")  # the default currency
 
     def _hold_legs(self) -> list[Leg]:
-        """Draw the legs of a transaction, mostly about debts instead of holds. A repeated choice is more likely."""
+        """Replace two in three of the base class's transactions about holds with transactions about debts."""
         if self._one_in(3):
             return super()._hold_legs()
-        return self._one_of(
+        return self._one_of(  # It calls one of these functions. A repeated one is more likely.
             *[self._lending] * 3,
             *[self._waterfall] * 4,
             lambda: [*self._lending(), *self._waterfall(), *self._one_of(self._waterfall, self._chain)],
@@ -74,10 +75,12 @@ class LoanTeller(SpendTeller):
         targets = [REVENUE if target == source else target for target in targets]
         if self._one_in(3):
             targets.append(REVENUE)
-        common = {"currency": self._named(""), "up_to": up_to, "sweep": up_to and self._one_in(10)}
+        currency = self._named("")  # the default currency, as "" or sometimes by its code
+        common = {"currency": currency, "up_to": up_to, "sweep": up_to and self._one_in(10)}
         legs = []
         for position, target in enumerate(targets):
-            flags = {"to_ceiling": up_to or position < len(targets) - 1 or self._one_in(5), "continues": position > 0}
+            is_last = position == len(targets) - 1
+            flags = {"to_ceiling": up_to or not is_last or self._one_in(5), "continues": position > 0}
             legs.append(self._capped(make_leg(LegKind.TRANSFER, source, target, amount, **common, **flags)))
         return legs
 

@@ -1,8 +1,8 @@
 """Check that a node's votes, vote requests and acknowledgements are backed by its disk (S1, S2).
 
 A message that may leave immediately is compared with the disk as it is. A message that waits for a write is compared
-with the disk after that write. If the disk is in a newer term than the message, the node can no longer break
-that promise.
+with the disk after that write. A message also passes if the disk is already in a newer term: even after a crash, the
+node cannot vote or accept entries in the message's term again.
 
 S2: only a node that a majority elected sends messages as a leader. S4: a follower acknowledges only entries that its
 leader has, and a leader announces an entry as committed only if it is. S1: a leader sends only durable snapshots.
@@ -58,8 +58,8 @@ class SentMessages:
             if message.granted and not message.pre_vote:
                 self._check_vote(node, message.term, message.to, "votes for")
                 if node.durable_state.term > message.term:
-                    # The voter campaigned in the next term within the same turn. It wrote only that term, and can vote
-                    # in this one no more.
+                    # The node voted, and campaigned in the next term before it wrote anything. So only the newer term
+                    # reached its disk. The checker of elections must learn of this vote from the message instead.
                     self._elections.voted(node, HardState(message.term, message.to))
         elif isinstance(message, VoteRequest) and not message.pre_vote:
             self._check_vote(node, message.term, node.name, "asks for votes as")
@@ -73,13 +73,16 @@ class SentMessages:
         """
         for event in events:
             if type(event) is Received and type(append := event.message) is AppendRequest:
-                for due, entry in enumerate(append.entries, append.prev_index + 1):
+                for due, entry in enumerate(append.entries, append.prev_index + 1):  # `due` is the expected index.
                     if entry.index != due:
                         text = f"gets an append from {append.sender} that has entry {entry.index} in the place of {due}"
                         raise node.violation("S4", text)
 
     def check_reach(self, node: NodeRecord, events: Iterable[Event], persists: Iterable[Persist]) -> None:
-        """Check that a follower acknowledges nothing beyond an append, because its later entries may differ."""
+        """Check that a follower acknowledges only entries that are committed, or that this turn's appends reach.
+
+        Its log may be longer than that, but those further entries may differ from the leader's.
+        """
         match_index_max = node.commit_index
         for event in events:
             if type(event) is Received and isinstance(append := event.message, AppendRequest):
