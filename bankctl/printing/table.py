@@ -17,7 +17,9 @@ from bankd.base.text.wrapping import width, wrap
 
 TABLE_BLOCK_ROWS: Final = 500  # column widths are found block by block and never shrink
 GAP: Final = "  "
-FRACTION, SECONDS = r"\.\d+", r"(?<=[T ]\d\d:\d\d):[\d.]+"  # patterns of the parts of a time that a table may omit
+# The parts of a time that a narrow table may omit.
+FRACTION: Final = r"\.\d+"
+SECONDS: Final = r"(?<=[T ]\d\d:\d\d):[\d.]+"
 
 FormattedRow = tuple[Row, list[str]]  # a row and its cells
 
@@ -52,6 +54,7 @@ class Arrangement:
 
     def below(self, row: Row, cells: Sequence[str]) -> list[str]:
         """Return "heading: value" for each cell that is missing or shortened in the line of a row."""
+        # The kinds with `takes_row`, such as amounts and statuses, are worded by bankctl itself, and need no quotes.
         return [
             f"{column.heading.lower()}: {cell if column.kind.takes_row else _quoted(cell)}"
             for index, (column, cell) in enumerate(zip(self.columns, cells, strict=True))
@@ -76,10 +79,11 @@ def table_lines(
     If a later block no longer fits, the table is arranged again, under new headings.
     """
     blocks = _in_blocks(rows, TABLE_BLOCK_ROWS)
-    table = None
-    # Without any rows, one empty block still prints the headings.
-    for block in chain([next(blocks, [])], blocks):
-        table = table and table.widened(block)
+    table: Arrangement | None = None
+    first_block = next(blocks, [])  # Without any rows, one empty block still prints the headings.
+    for block in chain([first_block], blocks):
+        if table is not None:
+            table = table.widened(block)
         if table is None or table.total_width > width_max:
             table = arranged(columns, block, width_max)
             yield table.line([column.heading for column in columns]), True
@@ -92,9 +96,9 @@ def table_lines(
 def arranged(columns: Sequence[Column], block: Sequence[FormattedRow], width_max: float) -> Arrangement:
     """Return the first arrangement that fits.
 
-    Rare columns without a value are always left out. If the table is too wide, the `aside` columns move below their
-    rows first. Then cells and times are shortened. After that, one column at a time moves below: empty columns, then
-    the widest texts, then the widest numbers, and the first column last.
+    Columns marked `rare` are left out if they have no value. If the table is too wide, those marked `aside` move below
+    their rows first. Then cells and times are shortened. After that, one column at a time moves below: empty columns,
+    then the widest texts, then the widest numbers, and the first column last.
     """
 
     def with_only(indexes: Iterable[int], *, is_brief: bool = False, omitted: str = "") -> Arrangement:
@@ -106,7 +110,8 @@ def arranged(columns: Sequence[Column], block: Sequence[FormattedRow], width_max
 
     def rank(index: int) -> tuple[bool, bool, bool, int]:
         """Return a sort key. The column with the highest key is the next to move below the rows."""
-        return is_empty(index), index > 0, not columns[index].kind.right, table.widths[index]
+        is_text = not columns[index].kind.right  # Numbers are aligned right.
+        return is_empty(index), index > 0, is_text, table.widths[index]
 
     table = with_only(index for index, column in enumerate(columns) if not (column.rare and is_empty(index)))
     if table.total_width > width_max:
@@ -143,16 +148,19 @@ def aligned(columns: Sequence[Column], cells: list[str], widths: list[int]) -> s
 
 
 def _quoted(cell: str) -> str:
-    """Quote a cell that has spaces or quotes. Otherwise a memo could imitate a memo followed by a reference."""
-    return '"' + cell.replace('"', '""') + '"' if '"' in cell or cell.split() != [cell] else cell
+    """Quote a cell unless it is one word without quotes. Otherwise the memo `a  reference: b` looks like two cells."""
+    if '"' not in cell and cell.split() == [cell]:
+        return cell
+    return '"' + cell.replace('"', '""') + '"'
 
 
 def _broken(part: str, width_max: float) -> Iterator[str]:
     """Yield the part in pieces that fit. Only a word that is wider than a whole line is cut."""
     for line in wrap(part, width_max).split("\n"):
         while len(line) > 1 and width(line) > width_max:
-            # The number of characters that fit.
-            end = max(1, sum(used <= width_max for used in accumulate(map(width, line))))
+            prefix_widths = accumulate(map(width, line))
+            fitting_characters = sum(prefix_width <= width_max for prefix_width in prefix_widths)
+            end = max(1, fitting_characters)
             yield line[:end]
             line = line[end:]
         yield line

@@ -44,7 +44,7 @@ class Account:
     created_ns: int
     index: int
     repeated: bool = attrs.field(default=False, eq=False)
-    currency: str = ""  # its code; empty for the default currency while that has none
+    currency: str = ""  # its code; empty for the default currency until that is given a code
     exponent: int = EXPONENT  # the decimals of the currency
     floor: int | OrNone = 0  # the lowest balance that a debit may leave, or NO_FLOOR
     ceiling: int | OrNone = NO_CEILING  # the highest balance that a credit may leave
@@ -80,7 +80,7 @@ class Account:
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`. Default settings are left out."""
-        # Without a floor, holds or an expiry, the JSON omits `available`, which follows from the balance.
+        # With a floor of 0, no holds and no expiry, the JSON omits `available`, which follows from the balance.
         is_plain = not (self.floor or self.held or self.incoming or self.expired)
         return without_none(
             {
@@ -123,8 +123,9 @@ class Balance:
 
     `expired` says that the account's `spend_until` has passed, by the bank's clock. Then `available` is 0.
 
-    `late_openings` has the account if a balance by value date counts payments that were dated back, but not the
-    balance with which the account was opened later.
+    `late_openings` warns that a balance by value date lacks the opening balance. Say an account was opened with money
+    in March, and a payment was dated back to January. Its balance for February counts only that payment, and
+    `late_openings` then has the account's id.
     """
 
     account: str
@@ -133,7 +134,7 @@ class Balance:
     age_ms: int
     read: ReadMode
     provisional: bool = False
-    currency: str = ""  # its code; empty for the default currency while that has none
+    currency: str = ""  # its code; empty for the default currency until that is given a code
     exponent: int = EXPONENT
     held: int | OrNone = 0
     incoming: int | OrNone = 0
@@ -197,4 +198,5 @@ class AccountsPage(Page[Account]):
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON, in the shape of `bankctl -o json`."""
-        return fields_json(self, "next_after", "holds_index", "provisional")
+        omitted_if_empty = ("next_after", "holds_index", "provisional")
+        return fields_json(self, *omitted_if_empty)

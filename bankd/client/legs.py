@@ -57,8 +57,9 @@ __all__ = [
     "waterfall",
 ]
 
-# A `Leg` keeps its optional arguments in the dict `values`, without those that have their defaults. For speed, the most
-# common functions skip the conversion of arguments that have exactly the right type, or their default.
+# A `Leg` keeps its optional arguments in the dict `values`, without those that have their defaults. `text`, `money` and
+# `flag` check the type of an argument and convert it. `notes` returns the values for memo, reference and value date.
+# For speed, the most common functions skip these calls for arguments with exactly the right type, or their default.
 _TRANSFER, _HOLD, _CAPTURE = LegKind.TRANSFER, LegKind.HOLD, LegKind.CAPTURE  # globals are faster than members
 
 
@@ -107,7 +108,7 @@ def transfer(
       continues: move only the part of `amount` that the preceding legs have not covered. `spend` sets this for you.
       to_ceiling: move at most what the target can take below its ceiling. If that is nothing, or if the target is
         closed, the leg still succeeds, as a row of the kind "empty".
-      at_most: a cap on this leg's part of a chain. `AtMost` sets this for you.
+      at_most: a cap on this leg's share, if several legs cover `amount` together. `AtMost` sets this for you.
     """
     if not (type(source) is type(target) is str and type(amount) is int):  # rare
         source, target, amount = text("source", source), text("target", target), money("amount", amount)
@@ -168,10 +169,11 @@ def hold(
     """
     if not (type(source) is type(target) is str and type(amount) is int):  # rare
         source, target, amount = text("source", source), text("target", target), money("amount", amount)
-    # `lifetime` returns {} for 7 days. The dict subclass `NamedLifetime` records that the caller has passed that value
-    # explicitly, which an import of history requires.
-    values = {} if expires_in is EXPIRES_IN_DEFAULT else lifetime(expires_in) or NamedLifetime()
-    if not (up_to is force is continues is False and currency == memo == reference == "" and value_date is None):
+    # An import of history requires an explicit `expires_in`. But `lifetime` returns {} for an explicit 7 days, because
+    # defaults are not stored. The dict subclass `NamedLifetime` then records that the caller has passed the argument.
+    values = {} if expires_in is EXPIRES_IN_DEFAULT else (lifetime(expires_in) or NamedLifetime())
+    is_plain = up_to is force is continues is False and currency == memo == reference == "" and value_date is None
+    if not is_plain:
         values |= notes(memo, reference, value_date) | _non_empty(continues=flag("continues", continues))
         values |= _non_empty(
             currency=text("currency", currency), up_to=flag("up_to", up_to), force=flag("force", force)
@@ -224,6 +226,7 @@ def reserve(
     holds = _chain(_HOLD, sources, target, amount, values)
     if expires_in is EXPIRES_IN_DEFAULT or names_lifetime(values):
         return holds
+    # The caller has passed 7 days explicitly, which `values` does not show. Record that, as `hold` does.
     return [attrs.evolve(leg, values=NamedLifetime(leg.values)) for leg in holds]
 
 
@@ -254,11 +257,11 @@ def waterfall(
         values |= {"up_to": True, "to_ceiling": True}
     source, amount = AccountId(text("source", source)), money("amount", amount)
     accounts = _with_caps("target", targets, '["loan:7:interest", "loan:7:principal"]')
-    first, cap = accounts[0]
-    if len(accounts) == 1 and not up_to and cap.get("at_most", amount) < amount:
+    first_target, first_cap = accounts[0]
+    if len(accounts) == 1 and not up_to and first_cap.get("at_most", amount) < amount:
         # On a single leg, the ledger treats the cap as a limit of the source. Add a second leg with a cap of 0, so that
         # the ledger sees a waterfall, and its refusal says that the targets could not take the amount.
-        accounts.append((first, {"at_most": 0}))
+        accounts.append((first_target, {"at_most": 0}))
     last = len(accounts) - 1
     return [
         Leg(_TRANSFER, source, target, amount, values | cap | _non_empty(to_ceiling=i < last, continues=i > 0))
@@ -280,18 +283,19 @@ def extend(
 ) -> Leg:
     """Return a leg that adds `amount` minor units to an open hold, gives it a later expiry, or both.
 
-    The added amount passes the rules of a hold.
+    The ledger checks the added amount by the same rules as a new hold.
 
     Args:
       hold: as in `capture`.
-      expires_in: the time from this extension on that the hold lasts at least, or `NEVER`. Without it, or if the hold
-        ends later anyway, the expiry stays.
+      expires_in: the hold lasts at least this long after the extension, or forever with `NEVER`. Without it, or if the
+        hold ends later anyway, the expiry stays.
 
     Raises:
       ValueError: `expires_in` is out of range, or the accounts are missing or are not those of the `Hold`.
     """
     values = notes(memo, reference, value_date)
-    if expires_in is not None:  # A hold leaves out its default of 7 days, but an extension has no default.
+    if expires_in is not None:
+        # `lifetime` returns {} for 7 days, the default of a new hold. An extension has no default, so it must say so.
         values |= lifetime(expires_in) or {"expires_in_ms": EXPIRES_IN_MS_DEFAULT}
     return _hold_leg(LegKind.EXTEND, hold, money("amount", amount), source, target, currency, values)
 
@@ -310,7 +314,9 @@ def capture(
     value_date: date | str | None = None,
     beyond_hold: bool = False,
 ) -> Leg:
-    """Return a leg that moves `amount` minor units of a hold to its target. What is held cannot fail for funds.
+    """Return a leg that moves `amount` minor units of a hold to its target.
+
+    A capture within the held amount is never refused for insufficient funds.
 
     Args:
       hold: a `Hold`, or its id. With an id, also pass the hold's `source` and `target`, and its `currency` unless that
@@ -327,7 +333,8 @@ def capture(
         without an amount.
     """
     values: dict[str, Any] = {}
-    if not (final is True and force is beyond_hold is False and memo == reference == "" and value_date is None):
+    is_plain = final is True and force is beyond_hold is False and memo == reference == "" and value_date is None
+    if not is_plain:
         values = notes(memo, reference, value_date)
         values |= _non_empty(keep_open=not flag("final", final), force=flag("force", force))
         values |= _non_empty(beyond_hold=flag("beyond_hold", beyond_hold))
@@ -498,7 +505,8 @@ def _chain(
     but the last have `up_to`, so only the last leg can fail for insufficient funds.
     """
     accounts = _with_caps("source", sources, '["gift:4", "wallet:ann"]')
-    target, amount, last = AccountId(text("target", target)), money("amount", amount), len(accounts) - 1
+    target, amount = AccountId(text("target", target)), money("amount", amount)
+    last = len(accounts) - 1
     return [
         Leg(kind, source, target, amount, values | cap | _non_empty(up_to=i < last, continues=i > 0))
         for i, (source, cap) in enumerate(accounts)
@@ -506,7 +514,10 @@ def _chain(
 
 
 def _with_caps(noun: str, given: Iterable[TextLike | AtMost], example: str) -> list[tuple[AccountId, dict[str, int]]]:
-    """Return the sources or the targets of a chain, each with the values that its cap adds to its leg."""
+    """Return the sources or the targets of a chain, each paired with `{"at_most": cap}`, or with {} if it has no cap.
+
+    `noun` and `example` are for error messages.
+    """
     if isinstance(given, str | bytes | set | frozenset) or not hasattr(given, "__iter__"):
         raise TypeError(f"{noun}s must be a list such as {example}, not {type(given).__name__}")
     accounts = []
@@ -531,11 +542,14 @@ def _hold_leg(
 ) -> Leg:
     """Return a leg that extends, captures or releases a hold. An `amount` of None means all that is still held."""
     if isinstance(hold, Hold):
-        own = (hold.source, hold.target, hold.currency)
-        # Each of the three arguments must be empty, or agree with the hold.
-        if (source or target or currency) and (source or own[0], target or own[1], currency or own[2]) != own:
+        if (
+            (source and source != hold.source)
+            or (target and target != hold.target)
+            or (currency and currency != hold.currency)
+        ):
             raise ValueError(f"hold {hold.id} has another source, target or currency (with a Hold, leave them out)")
-        values["hold"], (source, target, currency) = hold.id, own
+        values["hold"] = hold.id
+        source, target, currency = hold.source, hold.target, hold.currency
     else:
         values["hold"] = text("the id of a hold", hold)
         source, target, currency = text("source", source), text("target", target), text("currency", currency)
@@ -544,7 +558,8 @@ def _hold_leg(
     if currency:
         values["currency"] = currency
     if amount is None:
-        values["rest"], amount = True, 0
+        values["rest"] = True
+        amount = 0
     elif type(amount) is not int:
         amount = money("amount", amount)
     return Leg(kind, source, target, amount, values)  # type: ignore[arg-type]

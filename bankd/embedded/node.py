@@ -25,7 +25,8 @@ from bankd.server.node.replica_driver.node import Node
 from bankd.storage.files.identity import Identity
 from bankd.wire.methods import WRITES, Method
 
-# The log has a first segment of 1 MiB and a spare one, so a server's 64 MiB would be most of a small bank's folder.
+# A new log has a first segment of 1 MiB, and a spare segment of the full size. With a server's size of 64 MiB, the
+# spare one would take up most of a small bank's folder.
 SEGMENT_SIZE: Final = "2MiB"
 SEGMENT_SIZE_IN_MEMORY: Final = "256KiB"
 # Prefixes of the configuration keys that a program may set. The other keys are for a server, or follow from the
@@ -36,8 +37,9 @@ SETTABLE: Final = ("storage.", "limits.", "listen.advertise", "listen.allow_remo
 class ManagedNode(Protocol):
     """A node that its own client opens and closes. It can be opened again after it was closed.
 
-    Any thread may call its methods. An event loop calls `start` and `stop` itself, and waits in a worker thread. So a
-    cancelled wait that keeps running in its thread cannot open the node after it was closed.
+    Any thread may call its methods. `open` and `close` each have a part that does not wait (`start`, `stop`), and a
+    part that waits. An async client runs only the second part in a worker thread. That thread keeps running if its task
+    is cancelled, but since it only waits, it cannot start a node that was closed meanwhile.
     """
 
     address: str
@@ -112,7 +114,7 @@ class EmbeddedNode(ManagedNode):
         self._run: Run | None = None
 
     def start(self) -> None:
-        with forks.guard:
+        with forks.guard:  # No thread may fork while the node's descriptors are being opened.
             if self._run is None or self._run.is_stopped:
                 self.inbox = Inbox(self.clock_ns) if self.wants_inbox and not self._listens else None
                 self._run = self._new_run(disk=self._new_disk(may_create=self._may_create), inbox=self.inbox)
@@ -132,6 +134,7 @@ class EmbeddedNode(ManagedNode):
         self._serving()
 
     def connect(self) -> socket:
+        # Keep signal handlers out: one that called the bank while this thread holds `forks.guard` would deadlock.
         return forks.run_uninterrupted(self._connect)
 
     def _connect(self) -> socket:

@@ -103,12 +103,18 @@ def refuse_later_fields(versions: Versions, *messages: Message) -> Refusal | Non
     and those inside it, parsed by `batch_class(versions.now)`.
     """
     version, newest = versions
-    later = _LATER_FIELDS.get(version, {})
-    for message in messages if later else ():
+    later = _LATER_FIELDS.get(version)
+    if not later:
+        return None
+    for message in messages:
         unknown = UnknownFieldSet(message)
         for position in range(len(unknown)):
-            name, since = later.get((message.DESCRIPTOR.full_name, unknown[position].field_number), ("", version))
-            if version < since <= newest:  # A field that was added after `newest` counts as unknown.
+            field = later.get((message.DESCRIPTOR.full_name, unknown[position].field_number))
+            if field is None:
+                continue
+            name, since = field
+            # `newest` is the highest version that this node reads. A field that was added after it counts as unknown.
+            if version < since <= newest:
                 return too_low(version, name, since)
     return None
 

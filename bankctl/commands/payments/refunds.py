@@ -1,4 +1,9 @@
-"""`reverse` with an id: pay back one transfer, one leg, or a transaction."""
+"""Run `bankctl reverse ID`, which pays back one transfer, one leg, or a transaction.
+
+The command first looks up the id, `original`. For a transaction it then calls the client's `reverse_transaction`, and
+otherwise `reverse`. A `Refund` holds the flags that say how much to pay back, and to whom. `FlagAdviser` rewords the
+client's errors in terms of these flags.
+"""
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -33,6 +38,7 @@ from bankd.types import LINEARIZABLE, Currency, HoldState, LegKind
 T = TypeVar("T")
 
 HOLDS_NAMED_MAX: Final = 10  # each in a warning of its own
+_FULL_REFUND: Final = Refund()  # No flag limits the amount or selects legs.
 
 
 def reverse(
@@ -54,7 +60,9 @@ def reverse(
     force: bool,
     dry_run: bool,
 ) -> Exit:
-    refund = Refund(None, pro_rata, currency, account, prefix, Prefix(payer_prefix) if payer_prefix else payer or None)
+    payers = Prefix(payer_prefix) if payer_prefix else (payer or None)
+    # The amount is added below, because parsing it needs the currency of the original.
+    refund = Refund(amount=None, pro_rata=pro_rata, currency=currency, account=account, prefix=prefix, payer=payers)
     fields: dict[str, Any] = {
         "memo": memo,
         "reference": reference,
@@ -68,13 +76,13 @@ def reverse(
         if amount is not None:
             unit = _currency_of_amount(context, original, recorded, refund)
             refund = attrs.evolve(refund, amount=read_amount("--amount", amount, parse_amount, unit, command="reverse"))
-        if currency == "":  # Rows have the code of the default currency, once it has one.
+        if currency == "":  # This means the default currency. If that has a code, the recorded legs show the code.
             refund = attrs.evolve(refund, currency=Currencies(context).named("").code)
         if isinstance(recorded, Transaction):
             _refuse_hold(original, recorded)
             if refund.lacks_amount:
                 raise FlagAdviser(recorded, refund).missing_amount()
-            if refund == Refund() and original == recorded.tx_id:
+            if refund == _FULL_REFUND and original == recorded.tx_id:
                 _warn_of_refunds(context, recorded)
         _warn_of_holds(context, original, recorded)
     if not isinstance(recorded, Transaction):
@@ -103,6 +111,8 @@ def _show_plan(context: CommandContext, make_plan: Callable[[], RefundPlan]) -> 
         if isinstance(error, InsufficientFunds) and "available" in error.metadata:
             with suppress(BankError, CommandFailed):  # The refusal stands without this detail.
                 source = context.bank.get_account(error.metadata["from"], timeout_s=context.at_most_s(LOOK_S))
+                # The message says what the source has, and after its last comma what is needed. If the first amount is
+                # not the balance, insert " available" or " above its floor" after it.
                 has, _, needed = failure.message.rpartition(", ")
                 failure = attrs.evolve(failure, message=f"{has}{beside_balance(source)}, {needed}")
         raise CommandFailed(attrs.evolve(failure, hint="this was a dry run")) from None
@@ -114,7 +124,7 @@ def _show_plan(context: CommandContext, make_plan: Callable[[], RefundPlan]) -> 
 
 def _find_original(context: CommandContext, original: str, refund: Refund) -> Transfer | Transaction | None:
     """Look up what is to be reversed. Flags such as --payer select among legs, so they need a whole transaction."""
-    if refund == Refund():
+    if refund == _FULL_REFUND:
         return find(context, original, LINEARIZABLE)
     if (recorded := context.bank.get_transaction(original, timeout_s=context.left_s())) is None:
         raise not_recorded(original, "nothing was sent")
@@ -139,8 +149,13 @@ def _currency_of_amount(
 
 
 def _first_payment(original: str, found: Transaction, refund: Refund) -> Transfer:
-    """Return a leg in the currency of the amount. If there could be several currencies, the client refuses the call."""
-    paid = paid_by(refund.payers_in(found), [*filter(is_charge, found.legs)]) or [*filter(has_moved, found.legs)]
+    """Return the leg whose currency --amount is in: the payers' first charge, or else the first leg that moved money.
+
+    The first is enough, because the client refuses the refund if the amount could be in several currencies.
+    """
+    payers = refund.payers_in(found)
+    charges = [*filter(is_charge, found.legs)]
+    paid = paid_by(payers, charges) or [*filter(has_moved, found.legs)]
     if not paid or original != found.tx_id:
         hint = f"see: {shell_command('bankctl status', found.tx_id)}"
         raise usage(f"{original} moved no money, and --amount is for a transfer", hint)
@@ -155,7 +170,7 @@ def _refuse_hold(original: str, recorded: Transaction) -> None:
 
 
 def _warn_of_refunds(context: CommandContext, recorded: Transaction) -> None:
-    """Explain why a transaction that includes a refund cannot be reversed whole. The ledger records no cause."""
+    """Warn that a transaction that includes a refund cannot be reversed whole. The refusal itself will not say why."""
     if not any(leg.reverses and has_moved(leg) for leg in recorded.legs):
         return
     if any(map(is_charge, recorded.legs)):
@@ -166,10 +181,10 @@ def _warn_of_refunds(context: CommandContext, recorded: Transaction) -> None:
 
 
 def _warn_of_holds(context: CommandContext, original: str, recorded: Transfer | Transaction | None) -> None:
-    """Warn of the open holds that the transaction of `original` has placed, because a refund ends none."""
+    """Warn of the open holds that the transaction of `original` has placed, because a refund does not release them."""
     if isinstance(recorded, Transaction):
         may_have_holds = any(leg.kind is LegKind.HOLD for leg in recorded.legs)
-    else:
+    else:  # If the transfer is one of several legs, another one may be a hold.
         may_have_holds = recorded is not None and recorded.legs > 1
     payment = context.bank.get_payment(original, timeout_s=context.left_s()) if may_have_holds else None
     holds = [hold for hold in payment.holds.values() if hold.state is HoldState.OPEN] if payment else []
@@ -184,6 +199,7 @@ def _warn_of_holds(context: CommandContext, original: str, recorded: Transfer | 
 def _send_transfer(
     context: CommandContext, original: str, amount: int | None, fields: Mapping[str, Any], sent_id: str
 ) -> Transfer:
+    """Reverse a transfer. If the ledger refuses, return the recorded refusal. Raise a refusal by the client itself."""
     try:
         return context.bank.reverse(original, amount, tx_id=sent_id, timeout_s=context.left_s(), **fields)
     except TransferRefused as error:

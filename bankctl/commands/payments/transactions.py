@@ -54,17 +54,18 @@ SHARED: Final = (
     Column("reference", EXACT_TEXT),
     *(column for column in leg_columns(EXACT_TEXT) if column.key in ("value_date", "labels", "caller")),
 )
-REPEATED: Final = Column("repeated", YES_NO, in_table=False)  # the id was recorded before; absent: it was not
+REPEATED: Final = Column("repeated", YES_NO, in_table=False)  # true or absent, never false
 HEAD: Final = (
     Column("tx_id", EXACT_TEXT),
     Column("status", STATUS),
     Column("reason", WORD),
-    Column("leg", SMALL_INT),  # the one that has the cause of a refusal
+    Column("leg", SMALL_INT),  # the number of the leg that caused a refusal
     Column("index", INT),
     Column("time", TIME),
     REPEATED,
     *SHARED,
 )
+# A column with `aside` is printed below its row if the terminal is too narrow.
 REFUND_COLUMNS: Final = (Column("reverses", EXACT_TEXT, aside=True), Column("reversed", MONEY, aside=True))
 LEG_COLUMNS: Final = (
     Column("tx_id", EXACT_TEXT, "TX ID"),
@@ -77,9 +78,9 @@ LEG_COLUMNS: Final = (
     Column("available", MONEY, aside=True),
     Column("missing", EXACT_TEXT, in_table=False),
     REPEATED,
-    *optional_columns(EXACT_TEXT, aside=True),
+    *optional_columns(EXACT_TEXT, aside=True),  # memo, reference and reverses
     Column("reversed", MONEY, aside=True),
-    *optional_columns(EXACT_TEXT, later=True, aside=True),
+    *optional_columns(EXACT_TEXT, later=True, aside=True),  # the optional fields that later releases added
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
 )
@@ -154,9 +155,12 @@ def try_legs(context: CommandContext, built_legs: Sequence[MadeLeg], tx_id: str,
     transaction = context.bank.try_submit(
         [leg for leg, _ in built_legs], tx_id=tx_id, timeout_s=context.left_s(), **shared
     )
-    if transaction.ok and any(leg.hold for leg in transaction.legs) and (recorded := as_recorded(context, transaction)):
-        return recorded
-    # The answer has only currencies that the legs name and the bank knows. An update or a check names none.
+    if transaction.ok and any(leg.hold for leg in transaction.legs):
+        recorded = as_recorded(context, transaction)
+        if recorded:
+            return recorded
+    # The response lacks a leg's currency if the bank does not know it, or if the leg names none, as in an update or a
+    # check. So take the currency that was found when the leg was built.
     legs = [
         leg if currency is None else attrs.evolve(leg, currency=currency.code, exponent=currency.exponent)
         for leg, (_, currency) in zip(transaction.legs, built_legs, strict=True)
@@ -181,26 +185,27 @@ def send_transaction(
     `tx_id` is the user's id, or None to generate one. `send` makes the call with the chosen id. A command without
     --tx-id says in `resume_hint` what to do if no answer comes.
     """
-    sent_id, last_index = begin(context, "transaction", tx_id)
+    sent_id, index_before_sending = begin(context, "transaction", tx_id)
     stopwatch = Stopwatch()
     with context.writing(
         f"transaction {sent_id}", resume_hint=resume_hint or send_again(sent_id), metadata={"client_tx_id": sent_id}
     ):
         try:
             transaction = send(sent_id)
-            if (
-                transaction.error is not None and transaction.reason is None
-            ):  # a failure of the call, and not a refusal by the ledger
+            # An error without a reason is a failure of the call, and not a refusal by the ledger.
+            if transaction.error is not None and transaction.reason is None:
                 raise transaction.error
         except IdConflict as error:
             raise id_conflict(error, "transaction") from None
         except TransferRefused as error:
             # Some client calls raise a refusal instead of returning it. Read the record, whose legs explain the cause.
-            recorded = was_sent(error) and context.bank.get_transaction(sent_id, timeout_s=context.left_s())
+            if not was_sent(error):  # The client itself has refused, so there is no record.
+                raise
+            recorded = context.bank.get_transaction(sent_id, timeout_s=context.left_s())
             if not recorded:
                 raise
             transaction = attrs.evolve(recorded, error=error)
-    is_repeated = transaction.index <= last_index
+    is_repeated = transaction.index <= index_before_sending
     if not transaction.ok:
         raise refusal(context, transaction, is_repeated=is_repeated)
     when = context.printer.details(str(stopwatch))
@@ -213,14 +218,13 @@ def send_transaction(
 def refusal(context: CommandContext, transaction: Transaction, *, is_repeated: bool) -> CommandFailed:
     """Return the failure for a transaction that the ledger refused, now or when it first saw the id."""
     assert transaction.error is not None, "only a transaction that took effect has no error"
-    # `leg` is the number of the refused leg, from 1 on. If it is 0, take the first leg.
+    # `transaction.leg` is the number of the refused leg, from 1 on. If it is 0, take the first leg.
     leg = transaction.legs[max(transaction.leg, 1) - 1]
-    background = find_background(context, leg)
-    which = (
-        f"leg {transaction.leg} of {len(transaction.legs)} ({' '.join(action(leg).split())}): "
-        if len(transaction.legs) > 1
-        else ""
-    )
+    background = find_background(context, leg)  # reads what helps to explain the refusal, such as the accounts
+    which = ""
+    if len(transaction.legs) > 1:
+        unpadded_action = " ".join(action(leg).split())
+        which = f"leg {transaction.leg} of {len(transaction.legs)} ({unpadded_action}): "
     why = cause(leg, known=background) or "a balance would not fit in 64 bits"
     failure = attrs.evolve(
         failure_of(transaction.error),
@@ -244,7 +248,7 @@ def advice(leg: Transfer, background: Background) -> str:
     match leg.reason:
         case Reason.HOLD_NOT_OPEN:  # a new id would not help
             return f"; see: {shell_command('bankctl hold show', leg.hold)}"
-        case Reason.INVALID_REVERSAL if not leg.available:
+        case Reason.INVALID_REVERSAL if not leg.available:  # nothing is left to reverse
             return f"; see: {shell_command('bankctl status', leg.reverses)}"
         case Reason.PERIOD_CLOSED:
             return f"{again}, with a value date in an open period"
@@ -283,10 +287,11 @@ def listing_of(context: CommandContext, transaction: Transaction, *when: str, is
         "labels": tuple(transaction.labels.items()) or None,
         "caller": transaction.caller or None,
     }
-    if not transaction.legs[0].legs:  # `legs` is 0 in the row of a transaction with a single leg.
+    leg_count = transaction.legs[0].legs  # Each leg records how many there are. A single leg records 0.
+    if not leg_count:
         [leg] = transaction.legs
         what = action(leg)
-        words = outcome(leg, known=find_background(context, leg))
+        verdict = outcome(leg, known=find_background(context, leg))
         lines = [""]
         if batch := batch_of(leg):
             what = f"the record of the batch {batch}"
@@ -296,18 +301,17 @@ def listing_of(context: CommandContext, transaction: Transaction, *when: str, is
             ]
     else:
         # A caller that may read only some accounts does not get the legs between other accounts.
-        hidden = transaction.legs[0].legs - len(transaction.legs)
-        what = f"transaction of {len(transaction.legs) + hidden} legs" + (
-            f", {hidden} between others" if hidden else ""
-        )
-        words = (
-            refused_words(transaction.reason)
-            if transaction.reason and not transaction.ok
-            else WORDS[transaction.status]
-        )
+        hidden = leg_count - len(transaction.legs)
+        what = f"transaction of {leg_count} legs"
+        if hidden:
+            what += f", {hidden} between others"
+        if transaction.reason and not transaction.ok:
+            verdict = refused_words(transaction.reason)
+        else:
+            verdict = WORDS[transaction.status]
         lines = [line_of(context, leg, head) for leg in transaction.legs]
     index = context.printer.details(f"index {transaction.index}")
-    text = "   ".join([what, words, *index, f"id {transaction.tx_id}", *named_values(SHARED, head), *when])
+    text = "   ".join([what, verdict, *index, f"id {transaction.tx_id}", *named_values(SHARED, head), *when])
     rows = [
         {**row_of(leg), "repeated": is_repeated or None, "line": line}
         for leg, line in zip(transaction.legs, lines, strict=True)
@@ -320,5 +324,6 @@ def line_of(context: CommandContext, leg: Transfer, head: Row) -> str:
     own = {key: value for key, value in row_of(leg).items() if value != head.get(key)}
     has_cause = leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)
     refused = [outcome(leg, known=find_background(context, leg))] if has_cause else []
-    number = f"{leg.leg:>{len(str(leg.legs)) + 2}}"
+    digits_max = len(str(leg.legs))
+    number = str(leg.leg).rjust(digits_max + 2)  # indented by two spaces
     return "   ".join([f"{number}  {action(leg)}", *refused, *named_values((*SHARED, *REFUND_COLUMNS), own)])

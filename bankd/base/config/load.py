@@ -173,7 +173,7 @@ def known(given: Sequence[GivenValue], faults: list[Fault]) -> dict[str, GivenVa
             latest[item.key] = item
         elif item.key not in SECTIONS:
             faults.append(fault(item, f"is not a known key{suggestion(item.key)}"))
-        elif item.value != {}:
+        elif item.value != {}:  # The key names a section. An empty `[raft]` is fine, but `raft = 1` is not.
             faults.append(fault(item, f"{quoted(item.value)} is not a table (write [{item.key}] and its keys below)"))
     return latest
 
@@ -198,9 +198,10 @@ def roles_of(given: Mapping[str, GivenValue]) -> set[Role]:
     """Infer the roles from the keys that are set. The default is a node."""
     sections = {key.partition(".")[0] for key in given}
     is_node = bool(sections & {"node", "listen", "raft", "storage", "gossip"})
-    of_gateway = {key for key in given if key.startswith("gateway.")} - (NODE_USES if is_node else set())
-    roles = {Role.GATEWAY} if of_gateway else {Role.NODE}
-    return roles | {Role.NODE} if is_node else roles
+    gateway_keys = {key for key in given if key.startswith("gateway.")}
+    if is_node:
+        return {Role.GATEWAY, Role.NODE} if gateway_keys - NODE_USES else {Role.NODE}
+    return {Role.GATEWAY} if gateway_keys else {Role.NODE}
 
 
 def fault(item: GivenValue, message: str) -> Fault:
@@ -213,9 +214,11 @@ def missing(place: GivenValue, key: str) -> Fault:
 
 
 def conflict_fault(conflict: Conflict, given: Mapping[str, GivenValue], source: ParsedFile) -> Fault:
-    """Show a conflict at the first of its keys that was given; its message is about the first one."""
-    place = next((given[key] for key in conflict.keys if key in given), source.place(conflict.keys[0]))
-    return fault(attrs.evolve(place, key=conflict.keys[0]), conflict.message)
+    """Report a conflict under the name of its first key, at the location of the first of its keys that was given."""
+    subject = conflict.keys[0]
+    places = [given[key] for key in conflict.keys if key in given]
+    place = places[0] if places else source.place(subject)
+    return fault(attrs.evolve(place, key=subject), conflict.message)
 
 
 def read_text(path: str) -> str:
@@ -231,8 +234,9 @@ def read_text(path: str) -> str:
             [f"{path}: cannot be read: {explain(error, '`bankd init` writes a file to start from')}"]
         ) from None
     except NotText as error:
+        # Accept a file in a legacy encoding if only its comments are affected.
         text = content.decode("cp1252", errors="replace")
-        if not is_ascii_without_comments(text):  # in a comment it does not matter what the bytes mean
+        if not is_ascii_without_comments(text):
             raise ConfigInvalid(
                 [f"{path}:{error.line} column {error.column}: {error} (save the file as UTF-8)"]
             ) from None
@@ -259,7 +263,9 @@ def key_lines(text: str) -> dict[str, int]:
             table = QUOTES_AND_SPACES.sub("", header[1])
             lines[table] = number
         elif key := KEY_LINE.match(line):
-            lines[".".join(filter(None, [table, QUOTES_AND_SPACES.sub("", key[1])]))] = number
+            name = QUOTES_AND_SPACES.sub("", key[1])
+            dotted_key = ".".join(part for part in (table, name) if part)
+            lines[dotted_key] = number
     return lines
 
 
@@ -269,19 +275,21 @@ def broken_toml(path: str, message: str, text: str) -> str:
     match = re.fullmatch(r"(.*) \(at (?:line (\d+), column (\d+)|end of document)\)", message, re.DOTALL)
     if match is None:
         return f"{path}: {message} (the file cannot be read as TOML)"
-    if match[2] is None:
-        return f"{path}:{len(lines)} {match[1]} (the file is not TOML from here on)"
-    line, column = int(match[2]), int(match[3])
-    if match[1].endswith(" twice") and (header := TABLE_LINE.match(lines[line - 1])):
+    problem, line_digits, column_digits = match.groups()
+    if line_digits is None:
+        return f"{path}:{len(lines)} {problem} (the file is not TOML from here on)"
+    line, column = int(line_digits), int(column_digits)
+    if problem.endswith(" twice") and (header := TABLE_LINE.match(lines[line - 1])):
         return f"{path}:{line} [{header[1]}] is in the file twice (move these keys below the first one)"
     cause = lookalike(lines[line - 1][column - 1 :])
-    return f"{path}:{line} column {column}: {match[1]}{cause} (the file is not TOML from here on)"
+    return f"{path}:{line} column {column}: {problem}{cause} (the file is not TOML from here on)"
 
 
 def lookalike(rest: str) -> str:
     """Return a hint if a syntax error is hard to see: a non-ASCII character, or a capitalized True or False."""
     if rest and not rest[0].isascii():
-        return f": there is a {unicodedata.name(rest[0], 'character')} (U+{ord(rest[0]):04X}), which TOML knows only in quotes"  # noqa: E501
+        name = unicodedata.name(rest[0], "character")
+        return f": there is a {name} (U+{ord(rest[0]):04X}), which TOML knows only in quotes"
     word = re.match("[A-Za-z]*", rest)
     return f": write {word[0].lower()}" if word and word[0].lower() in ("true", "false") else ""
 

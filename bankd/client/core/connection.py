@@ -38,8 +38,10 @@ if TYPE_CHECKING:
 
 CONNECT_S_MAX: Final = 1.0  # to connect and get the Hello; after that the next endpoint is tried
 GREETING_S_MAX: Final = 5.0  # for the Hello of a node that is busy, while other endpoints are tried
-OPENING_CHECK_S: Final = 0.25  # the wait is counted in these steps, so a stall of this process costs only one
-HEAD_START_CHECKS: Final = 4  # a head start is counted in this many steps, for the same reason
+# While a connection opens, the wait is counted in steps, one for each check, not by the clock. So if this process
+# stalls for seconds, only one step counts against the node.
+HEAD_START_CHECKS: Final = 4  # the number of steps in a connection's `head_start_s`
+OPENING_CHECK_S: Final = 0.25  # the length of each later step
 PING_AFTER_S: Final = 0.75
 SILENCE_S_MAX: Final = 2.0  # well under the default timeout: a second node can still answer
 DEADLINE_MS_MAX: Final = 2**32 - 1
@@ -99,9 +101,9 @@ class Connection:
         self._decoder = FrameDecoder(FRAME_BYTES_MAX)
         self._output: list[bytes] = []
         self._unsent: dict[int, Request] = {}  # those of `calls` that `take_output` has not taken yet
-        self._quiet_since = opened_at  # the start of the silence timer
-        self._quiet_checks = 0  # how many steps have passed while it is opening
-        self._quiet_s = 0.0  # the sum of these steps
+        self._quiet_since = opened_at  # when the node's silence began
+        self._opening_checks = 0  # how many steps have passed without a sign of life while it is opening
+        self._opening_waited_s = 0.0  # the sum of these steps
         self._pinged_at: float | None = None  # None unless a ping is outstanding
 
     @property
@@ -120,7 +122,7 @@ class Connection:
 
     @property
     def has_used_head_start(self) -> bool:
-        return self._quiet_checks >= HEAD_START_CHECKS
+        return self._opening_checks >= HEAD_START_CHECKS
 
     @property
     def _opening_step_s(self) -> float:
@@ -156,8 +158,10 @@ class Connection:
             return self._quiet_since + self._opening_step_s
         if self._pinged_at is None:
             return self._quiet_since + PING_AFTER_S if self.calls else None
-        # The wait is counted from the ping, so the node gets its time to answer even if this process was stalled.
-        return max(self._quiet_since, self._pinged_at - PING_AFTER_S) + SILENCE_S_MAX
+        # If this process stalled, the ping went out late. Count at most PING_AFTER_S of silence before the ping, so
+        # that the node still gets its full time to answer.
+        counted_from = max(self._quiet_since, self._pinged_at - PING_AFTER_S)
+        return counted_from + SILENCE_S_MAX
 
     def resolved(self, now: float) -> None:
         """Record that the host's name was looked up. The time to connect starts now."""
@@ -167,7 +171,7 @@ class Connection:
     def progressed(self, now: float) -> None:
         """Record a sign of life other than a frame, such as a full socket that took more bytes."""
         self._quiet_since = now
-        self._quiet_checks, self._quiet_s = 0, 0.0
+        self._opening_checks, self._opening_waited_s = 0, 0.0
         self._pinged_at = None
 
     def send_hello(self, hello: Hello) -> None:
@@ -183,14 +187,17 @@ class Connection:
         self.calls[call_id] = self._unsent[call_id] = request
 
     def sent(self, request: Request, call_id: int, now: float) -> None:
-        """Record a call that the driver itself sent at the time `now`, when the connection was quiet."""
+        """Record a call that the driver wrote to the socket at `now`, bypassing `send`, while `is_quiet` was true."""
         request.begin_try()
         self._quiet_since = now
         self.calls[call_id] = request
 
     def cancel(self, call_id: int, now: float) -> None:
         """Forget a call whose caller stopped waiting. If it was sent already, ask the node to cancel it."""
-        if self.calls.pop(call_id, None) is not None and self._unsent.pop(call_id, None) is None:
+        if self.calls.pop(call_id, None) is None:
+            return
+        was_sent = self._unsent.pop(call_id, None) is None
+        if was_sent:
             self._output.append(encode_frame(FrameKind.CANCEL, Method.NONE, call_id))
             self._ping(now)  # A node does not respond to a CANCEL, so its silence would prove nothing.
 
@@ -213,8 +220,9 @@ class Connection:
         if not (self._unsent or self._output or self._tls):
             return b""
         for call_id, request in self._unsent.items():
-            if request.refusal is not None or request.tries:  # some of its callers may have given up meanwhile
-                # This is done at the last moment, since a caller that gave up may have been told that nothing was sent.
+            if request.refusal is not None or request.tries:
+                # This is a retry, and a request may combine the writes of several callers. One that gave up meanwhile
+                # may have been told that nothing was written. So leave its write out, at the last possible moment.
                 request.drop_finished_callers()
             request.begin_try()
             request.sent_at = now
@@ -244,6 +252,7 @@ class Connection:
         frames = self._decoder.feed(data)
         if frames:
             self._quiet_since, self._pinged_at = now, None
+        # Another PROGRESS_BYTES of an incomplete response are a sign of life, if a call still waits for it.
         if self._decoder.has_advanced and (request := self.calls.get(self._decoder.pending_call_id)) is not None:
             self._quiet_since, self._pinged_at = now, None
             request.extend_deadline(now)
@@ -277,9 +286,9 @@ class Connection:
             return False
         if self.state is ConnectionState.OPENING:
             self._quiet_since = now
-            self._quiet_s += self._opening_step_s
-            self._quiet_checks += 1
-            return self._quiet_s >= (GREETING_S_MAX if self.is_late else CONNECT_S_MAX)
+            self._opening_waited_s += self._opening_step_s
+            self._opening_checks += 1
+            return self._opening_waited_s >= (GREETING_S_MAX if self.is_late else CONNECT_S_MAX)
         if self._pinged_at is not None:
             return True
         self._ping(now)

@@ -1,7 +1,9 @@
 """Validate the blocks of a snapshot, so that a ledger restored from them has all invariants of the bank.
 
-restore.py calls one `verify_...` function for each block. state/blocks.py describes the blocks, and core/columns.py the
-optional columns of their rows. The `head` is the first block, with the snapshot's log index and row counts.
+restore.py calls one `verify_...` function for each block (state/blocks.py). The `head` is the first block, with the
+snapshot's log index and row counts. The other blocks hold rows, mostly column by column. A row refers to an account by
+its number, where 0 (`NO_ACCOUNT`) means none. Optional columns (core/columns.py) are sparse: `rows.optional["memo"]`
+maps only the rows that have a memo to their values. A row without a "kind" is a plain transfer.
 
 A snapshot has checksums. So a block that fails here was written wrongly, and not damaged later. Each function
 raises `StateInvalid` with the first fault that it finds. It relies on no length and no value in the columns, only on
@@ -61,10 +63,10 @@ Moment = tuple[int, int]  # log index and timestamp
 NO_MOMENT: Final = (0, 0)  # before the first entry
 
 _INDEX_MAX: Final = 2**63 - 1  # the highest log index that messages can carry
-_NEVER_OPENED: Final = (_INDEX_MAX + 1, 0)  # for an account that does not exist
+_NEVER_OPENED: Final = (_INDEX_MAX + 1, 0)  # the log index and opening balance of an account that does not exist
 _STATUSES: Final = bytes(Reason)
 _OK: Final = int(Reason.OK)
-_ACCOUNTS_NAMED: Final[Mapping[str, int]] = {  # by the kind of a row
+_ACCOUNTS_NAMED: Final[Mapping[str, int]] = {  # how many accounts a row of each kind names
     **dict.fromkeys((*WITH_TWO_ACCOUNTS, LegKind.EMPTY, LegKind.EXPIRE), 2),
     **dict.fromkeys((LegKind.OPEN, LegKind.UPDATE, LegKind.CHECK), 1),
     **dict.fromkeys((LegKind.CURRENCY, LegKind.CLOSE_PERIOD, LegKind.TRANSACTION), 0),
@@ -151,6 +153,7 @@ def _verify_usages(usages: Sequence[Usage], head: StateHead) -> None:
 
 @lru_cache(maxsize=256)  # many accounts have the same limits
 def _are_in_packed_order(limits: tuple[Limit, ...]) -> bool:
+    """Whether there are limits, and they are valid and in the order in which `pack_limits` stores them."""
     packed = pack_limits(limits)
     return bool(limits) and are_limits(packed) and unpack_limits(packed) == limits
 
@@ -167,13 +170,14 @@ def _verify_settings(settings: SettingsRows, rows: AccountRows, head: StateHead)
     _require_within(settings.updated_indexes, 0, head.applied_index, "the log index of an update")
     require(all(states) and values_well_formed(STORED["state"], states), "an unknown state")
     require(many_labels_well_formed(labels), "malformed labels")
+    # The default currency has the number 0, so `compress` selects the accounts in all other currencies.
     require(not any(compress(rows.initial_balances, currencies)), "an opening balance in another currency")  # K27
     closed = map(eq, states, repeat(AccountState.CLOSED))
     require(not any(compress(rows.balances, closed)), "a closed account that has money")  # M7
 
 
 def verify_requests(rows: RequestRows, head: StateHead, last_index: int, accounts: Accounts) -> None:
-    """Validate a block of requests against all `accounts`. `last_index` is that of the previous request."""
+    """Validate a block of requests to open an account. `last_index` is the log index of the previous request."""
     _require_equal_lengths(rows.ids, rows.accounts, rows.initial_balances, rows.indexes, rows.answers)
     _require_ids(rows.ids)
     _require_ids(rows.accounts)
@@ -183,22 +187,27 @@ def verify_requests(rows: RequestRows, head: StateHead, last_index: int, account
     _require_bytes(rows.answers, _ANSWERS, "answer to a request")
     decided = zip(rows.accounts, rows.initial_balances, rows.indexes, rows.answers, strict=True)
     for account, initial_balance, index, answer in decided:
-        if answer != RequestAnswer.LIMIT_EXCEEDED:  # then the account may exist or not
-            opened = accounts.opening(account) or _NEVER_OPENED
-            # OPENED: this very request must have opened the account. EXISTED: the account must not be newer.
-            fits = opened == (index, initial_balance) if answer == RequestAnswer.OPENED else opened[0] <= index
-            require(fits, f"answer {answer} to a request, which does not fit the accounts")
+        if answer == RequestAnswer.LIMIT_EXCEEDED:
+            continue  # The account may exist or not.
+        opened_index, opened_balance = accounts.opening(account) or _NEVER_OPENED
+        if answer == RequestAnswer.OPENED:  # This very request must have opened the account.
+            fits = opened_index == index and opened_balance == initial_balance
+        else:  # The account existed already.
+            fits = opened_index <= index
+        require(fits, f"answer {answer} to a request, which does not fit the accounts")
 
 
 def verify_entries(rows: EntryRows, head: StateHead, last_first_row: int, last: Moment, spilled_rows: int) -> None:
-    """Validate a block of log entries.
+    """Validate a block that has the first row, the index and the time of each log entry that recorded transfers.
 
-    `last_first_row` and `last` are those of the previous entry. `last_first_row` is -1 for the first one.
+    `last_first_row` and `last` describe the entry before this block. For the first block they are -1 and NO_MOMENT.
 
-    The first entry is that of the last of the `spilled_rows` in history files, if there are any.
+    The oldest `spilled_rows` transfers are in history files. The first block starts with the entry that recorded the
+    last of them, or at row 0 if there are none.
     """
     _require_equal_lengths(rows.first_rows, rows.indexes, rows.times)
-    require(last != NO_MOMENT or rows.first_rows[0] <= max(spilled_rows - 1, 0), "transfers before the first entry")
+    if last == NO_MOMENT:
+        require(rows.first_rows[0] <= max(spilled_rows - 1, 0), "transfers before the first entry")
     require(_ascends(rows.first_rows, last_first_row + 1, head.transfers - 1), "entries out of order")
     require(all(map(lt, rows.first_rows, islice(rows.first_rows, 1, None))), "an entry without transfers")
     _require_moments(rows.indexes, rows.times, head, last)
@@ -209,6 +218,7 @@ def verify_transfers(rows: TransferRows, accounts: Accounts) -> None:
     _require_equal_lengths(rows.ids, rows.sources, rows.targets, rows.amounts, rows.statuses)
     kinds = rows.optional.get("kind", {})
     expiries = _rows_of(kinds, LegKind.EXPIRE)
+    # Every row needs an id, except for the expiry of a hold.
     _require_ids([id_ for row, id_ in enumerate(rows.ids) if id_ or row not in expiries] if expiries else rows.ids)
     _require_bytes(rows.statuses, _STATUSES, "status")
     for numbers in (rows.sources, rows.targets):
@@ -236,7 +246,10 @@ def _rows_of(kinds: Mapping[int, str], *wanted: str) -> set[int]:
 
 
 def _verify_amounts(rows: TransferRows, kinds: Mapping[int, str]) -> None:
-    """Transfers and captures have an amount, except a refused capture of the rest. No other row has one."""
+    """Check that transfers and captures have an amount, and that all other rows have 0.
+
+    A capture of all that is still held (`rest`) names no amount, so it has 0 too if it was refused.
+    """
     without_amount = kinds.keys() - _rows_of(kinds, *PAYMENT_KINDS)
     without_amount.update([row for row in rows.optional.get("rest", ()) if rows.statuses[row] != _OK])
     amounts = (
@@ -244,19 +257,24 @@ def _verify_amounts(rows: TransferRows, kinds: Mapping[int, str]) -> None:
         if without_amount
         else rows.amounts
     )
-    _require_within(amounts or [1], 1, BALANCE_MAX, "an amount")
+    if amounts:
+        _require_within(amounts, 1, BALANCE_MAX, "an amount")
     require(not any(rows.amounts[row] for row in without_amount), "an amount in a row that is no transfer")
 
 
 def _verify_rows_of_holds(rows: TransferRows, kinds: Mapping[int, str]) -> None:
     """Check that exactly the rows that change a hold name it, and exactly the successful ones say what is held."""
+    # A capture with `named_hold` took nothing from its hold, and so did not change it.
     changes = _rows_of(kinds, *_CHANGE_A_HOLD).difference(rows.optional.get("named_hold", ()))
     placed = _rows_of(kinds, LegKind.HOLD)
-    done = {row for row in changes | placed if rows.statuses[row] == _OK}
-    released = done & _rows_of(kinds, LegKind.RELEASE, LegKind.EXPIRE)
-    # A release or an expiry must have a `released` amount. A capture may have one, and a new hold has none.
-    hold, held, freed = [set(rows.optional.get(name, ())) for name in ("hold", "held", "released")]
-    require(hold == changes and held == done and released <= freed <= done - placed, "a malformed row of a hold")
+    succeeded = {row for row in changes | placed if rows.statuses[row] == _OK}
+    must_release = succeeded & _rows_of(kinds, LegKind.RELEASE, LegKind.EXPIRE)
+    may_release = succeeded - placed  # A final capture, for example, releases what it leaves.
+    with_hold, with_held, with_released = [set(rows.optional.get(name, ())) for name in ("hold", "held", "released")]
+    require(
+        with_hold == changes and with_held == succeeded and must_release <= with_released <= may_release,
+        "a malformed row of a hold",
+    )
 
 
 def _verify_captures_beyond(rows: TransferRows, kinds: Mapping[int, str]) -> None:
@@ -277,6 +295,7 @@ def _verify_captures_beyond(rows: TransferRows, kinds: Mapping[int, str]) -> Non
 
 def verify_holds(rows: HoldRows, head: StateHead, last_id: str, accounts: Accounts) -> None:
     """Validate a block of holds against all `accounts`. `last_id` is that of the previous hold."""
+    # Transpose the `OpenHold` tuples into columns. `parts` counts the captures and releases of each hold.
     ids, callers, expiries, numbers, sources, targets, _, _, _, times, parts, *_ = zip(*rows.holds, strict=True)
     _require_ids(ids)
     require(all(map(lt, (last_id, *ids), ids)), "holds out of order")
@@ -289,7 +308,7 @@ def verify_holds(rows: HoldRows, head: StateHead, last_id: str, accounts: Accoun
     _require_within([hold.extensions for hold in rows.holds], 0, HOLD_EXTENSIONS_MAX, "the extensions of a hold")
     require(
         all(
-            hold.held > 0 <= hold.captured and hold.held + hold.captured <= hold.amount <= BALANCE_MAX
+            hold.held > 0 and hold.captured >= 0 and hold.held + hold.captured <= hold.amount <= BALANCE_MAX
             for hold in rows.holds
         ),
         "a hold whose figures do not add up",  # M9
@@ -308,7 +327,11 @@ def verify_holds(rows: HoldRows, head: StateHead, last_id: str, accounts: Accoun
 
 
 def _verify_available(rows: TransferRows) -> None:
-    """Check that each refusal for lack of funds records an available amount below the requested amount."""
+    """Check that each refusal for lack of funds records an available amount below the requested amount.
+
+    `rows.available` has one value for each row with a status in WITH_AVAILABLE. For a failed check leg, that is the
+    value that the check found, which may be anything.
+    """
     refused = places(rows.statuses, *WITH_AVAILABLE)
     require(
         len(refused) == len(rows.available),
@@ -318,31 +341,35 @@ def _verify_available(rows: TransferRows) -> None:
     asked = rows.optional.get("asked", {})
     require(
         all(
-            0 <= figure < asked.get(row, rows.amounts[row]) or rows.statuses[row] == Reason.CHECK_FAILED
-            for row, figure in available_by_row
+            0 <= available < asked.get(row, rows.amounts[row]) or rows.statuses[row] == Reason.CHECK_FAILED
+            for row, available in available_by_row
         ),
         "a refusal for funds, though the balance was enough",
     )
 
 
 def _verify_unknown_accounts(rows: TransferRows, account_ids: Sequence[AccountId], kinds: Mapping[int, str]) -> None:
-    """Check that only a refused row lacks the number of an account that it names. It then stores distinct ids."""
-    named = named_rows(rows.statuses, rows.sources, rows.targets)
-    unknown = places(rows.statuses, Reason.INVALID_ACCOUNT)
+    """Check the account numbers of the rows. Only a refused row may lack the number of an account that it names.
+
+    For example, a transfer to an account that does not exist has the target 0. The ids of its source and its target
+    are then stored in `rows.unknown_pairs`.
+    """
+    rows_with_ids = named_rows(rows.statuses, rows.sources, rows.targets)
+    refused_as_unknown = places(rows.statuses, Reason.INVALID_ACCOUNT)
     pairs = rows.unknown_pairs
-    require(len(named) == len(pairs), f"{len(pairs)} pairs of ids for {len(named)} unknown accounts")
-    names = dict(zip(named, pairs, strict=True))
-    require(all(row in names for row in unknown), "account numbers that do not fit the statuses")
+    require(len(rows_with_ids) == len(pairs), f"{len(pairs)} pairs of ids for {len(rows_with_ids)} unknown accounts")
+    stored_ids = dict(zip(rows_with_ids, pairs, strict=True))
+    require(all(row in stored_ids for row in refused_as_unknown), "account numbers that do not fit the statuses")
     has_only_plain_transfers = not kinds and NO_ACCOUNT not in rows.sources + rows.targets
-    require(
-        not has_only_plain_transfers or True not in map(eq, rows.sources, rows.targets),
-        "account numbers that do not fit the statuses",
-    )
-    for row in () if has_only_plain_transfers else _rows_to_check(rows, kinds, names):
+    if has_only_plain_transfers:
+        require(not any(map(eq, rows.sources, rows.targets)), "account numbers that do not fit the statuses")
+        return
+    for row in _rows_to_check(rows, kinds, stored_ids):
         numbers = (rows.sources[row], rows.targets[row])
         count = _ACCOUNTS_NAMED[kinds.get(row, LegKind.TRANSFER)]
-        # A plain transfer lacks a number only if it was refused for that. Other rows may be refused for another reason.
-        may_lack = row in names and (
+        # A single transfer with an unknown account is refused as INVALID_ACCOUNT. A leg of a transaction, or a row of
+        # another kind, may have been refused for another reason.
+        may_lack = row in stored_ids and (
             rows.statuses[row] == Reason.INVALID_ACCOUNT or row in rows.optional.get("leg", ()) or row in kinds
         )
         # The unused sides are 0, the used sides have numbers, and the source differs from the target.
@@ -352,31 +379,34 @@ def _verify_unknown_accounts(rows: TransferRows, account_ids: Sequence[AccountId
             and (not numbers[0] or numbers[0] != numbers[1])
         )
         require(fits, "account numbers that do not fit the statuses")
-        if row in names:
-            _verify_names(names[row], numbers, count, account_ids)
+        if row in stored_ids:
+            _verify_stored_ids(stored_ids[row], numbers, count, account_ids)
 
 
-def _rows_to_check(rows: TransferRows, kinds: Mapping[int, str], names: Mapping[int, object]) -> list[int]:
-    """Return the rows to check: all rows in `names`, and one sample for each other pattern of kind and accounts."""
+def _rows_to_check(rows: TransferRows, kinds: Mapping[int, str], stored_ids: Mapping[int, object]) -> list[int]:
+    """Return all rows in `stored_ids`, and one sample of each pattern among the other rows.
+
+    A pattern is (kind, has a source, has a target, source equals target). Rows of one pattern pass or fail together.
+    """
     all_rows, sources, targets = range(len(rows.ids)), rows.sources, rows.targets
     traits = map(kinds.get, all_rows), map(bool, sources), map(bool, targets), map(eq, sources, targets)
-    by_traits = {pattern: row for row, pattern in enumerate(zip(*traits, strict=True)) if row not in names}
-    return [*by_traits.values(), *names]
+    samples = {pattern: row for row, pattern in enumerate(zip(*traits, strict=True)) if row not in stored_ids}
+    return [*samples.values(), *stored_ids]
 
 
-def _verify_names(
-    names: Sequence[AccountId], numbers: Sequence[int], count: int, account_ids: Sequence[AccountId]
+def _verify_stored_ids(
+    ids: Sequence[AccountId], numbers: Sequence[int], count: int, account_ids: Sequence[AccountId]
 ) -> None:
     """Validate the account ids of a row against its account numbers.
 
     `count` is how many accounts a row of this kind names.
     """
-    _require_ids(names[:count])
-    _require_customers(names)
+    _require_ids(ids[:count])
+    _require_customers(ids)
     require(
-        all(number == NO_ACCOUNT or account_ids[number] == id_ for number, id_ in zip(numbers, names, strict=True))
-        and not any(names[count:])
-        and (count < len(names) or names[0] != names[1]),
+        all(number == NO_ACCOUNT or account_ids[number] == id_ for number, id_ in zip(numbers, ids, strict=True))
+        and not any(ids[count:])
+        and (count < len(ids) or ids[0] != ids[1]),
         "ids of unknown accounts that do not fit the account numbers",
     )
 
@@ -403,8 +433,9 @@ def _require_bytes(column: bytes, known: bytes, what: str) -> None:
 
 
 def _require_moments(indexes: Sequence[int], times: Sequence[int], head: StateHead, last: Moment) -> None:
-    require(_ascends(indexes, max(last[0], 1), head.applied_index), "log indexes out of order")
-    require(_ascends(times, last[1], head.last_time_ns), "timestamps out of order")
+    previous_index, previous_time_ns = last
+    require(_ascends(indexes, max(previous_index, 1), head.applied_index), "log indexes out of order")
+    require(_ascends(times, previous_time_ns, head.last_time_ns), "timestamps out of order")
 
 
 def _ascends(column: Sequence[int], least: int, most: int) -> bool:

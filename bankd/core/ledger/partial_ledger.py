@@ -74,6 +74,7 @@ class State:
     def copy_accounts(self, numbers: Iterable[int], gains: Mapping[int, int]) -> dict[AccountId, AccountCopy]:
         """Copy the accounts with these numbers. `gains` has amounts to add to balances, by account number."""
         ids, balances, settings = self.accounts.ids, self.accounts.balances, self.accounts.settings
+        # The default currency has the number 0, and a copy always names it "".
         codes = ["", *[currency.code for currency in self.accounts.currencies.by_number[1:]]]
         currencies, bounds, labels = settings.currencies, settings.bounds, settings.labels
         held, incoming, usages = self.accounts.held, self.accounts.incoming, self.accounts.usages
@@ -103,7 +104,7 @@ class State:
         return [number for number in map(self.accounts.numbers.get, accounts) if number is not None]
 
     def copy_rows(self, ids: Iterable[TxId], spilled: ReadBack, end: int) -> Iterator[tuple[TxId, RecordedRow]]:
-        """Yield the rows with these ids that are before row `end`. `spilled` has those that history files have."""
+        """Yield the rows with these ids that are before row `end`. `spilled` has the rows read from history files."""
         transfers = self.transfers
         for tx_id in ids:
             if (row := spilled.by_id.get(tx_id)) is not None:
@@ -116,7 +117,7 @@ class State:
             yield tx_id, RecordedRow(record, returned, reversals)
 
     def copy_requests(self, ids: Iterable[TxId], spilled: ReadBack, until_index: int) -> Iterator[tuple[TxId, Opening]]:
-        """Yield the requests with these ids that were recorded up to this log index."""
+        """Yield the requests to open an account that have these ids, and were recorded up to this log index."""
         for request_id in ids:
             opening = self.openings.find(request_id) or spilled.requests.get(request_id)
             if opening is not None and opening.index <= until_index:
@@ -128,11 +129,11 @@ def decide(
 ) -> Steps[tuple[list[Outcome], Excerpt]]:
     """Decide valid commands as if they were the entry after `index`, in a ledger that has nothing but the excerpt.
 
-    Like every entry, it first ends the holds that are due. Return the outcomes, and what the ledger then has
-    under the names in `keep`.
+    Like every entry, it first ends the holds that have expired. Return the outcomes, and an excerpt of the resulting
+    state with the accounts, rows, requests and holds that `keep` names.
     """
     state = yield from _restore(excerpt)
-    ended = dict.fromkeys((yield from _restore_holds(state, excerpt)))  # Holds that stay open overwrite their None.
+    restored_hold_ids = yield from _restore_holds(state, excerpt)
     ledger = make_ledger(**attrs.asdict(state, recurse=False))
     time_ns = TimeNs(excerpt.totals.time_ns)
     if state.holds.count_due(time_ns):
@@ -140,24 +141,28 @@ def decide(
         ledger.apply(LogIndex(index + 1), time_ns, [])
         yield
     outcomes: list[Outcome] = []
-    work = 0
+    rows_in_step = 0
     for command in commands:
-        parts: list[Outcome] = []
+        slice_outcomes: list[Outcome] = []
         # Each slice is applied as the same log entry, so the applied index is reset each time.
-        for part in slices(command, STEP_ROWS):
+        for command_slice in slices(command, STEP_ROWS):
             ledger.applied_index = index
-            decided = ledger.apply(LogIndex(index + 1), time_ns, [part])
+            decided = ledger.apply(LogIndex(index + 1), time_ns, [command_slice])
             assert isinstance(decided, list), "a partial ledger has no history files"
-            parts += decided
-            if (work := work + weight(part)) >= STEP_ROWS:
-                work = 0
+            slice_outcomes += decided
+            rows_in_step += weight(command_slice)
+            if rows_in_step >= STEP_ROWS:
+                rows_in_step = 0
                 yield
-        outcomes.append(_join(parts))
+        outcomes.append(_join(slice_outcomes))
+
     spilled = state.transfers.read_back
-    kept = Excerpt(state.accounts.currencies.by_number, state.copy_accounts(state.numbers(keep.accounts), {}))
+    kept = Excerpt(state.accounts.currencies.by_number, state.copy_accounts(state.numbers(keep.accounts), gains={}))
     kept.requests.update(state.copy_requests(keep.requests, spilled, index + 1))
     kept.totals = state.copy_totals(index + 1, time_ns, state.holds.placed, excerpt.totals.of_callers)
-    holds = excerpt.holds | ended | state.copy_holds(map(state.holds.find, keep.holds))
+    # In an excerpt, None marks a hold that has ended. Mark all restored holds, and then overwrite those still open.
+    still_open = state.copy_holds(map(state.holds.find, keep.holds))
+    holds = excerpt.holds | dict.fromkeys(restored_hold_ids) | still_open
     kept.holds = {id_: holds[id_] for id_ in keep.holds if id_ in holds}
     for ids in cut(keep.rows, STEP_ROWS):
         kept.rows.update(state.copy_rows(ids, spilled, len(state.transfers)))
@@ -184,7 +189,7 @@ def cut(items: Iterable[T], size: int) -> Iterator[list[T]]:
 
 def _restore(excerpt: Excerpt) -> Steps[State]:
     """Build the state of a ledger from an excerpt, except for its holds."""
-    accounts = Accounts(large_batch_rows=2**63)  # no batch is large, because a client may have no numpy
+    accounts = Accounts(large_batch_rows=2**63)  # Large batches would use numpy, which a client may not have.
     accounts.currencies.replace(excerpt.currencies)
     accounts.open(_OTHER_ACCOUNT, 0, LogIndex(0), TimeNs(0))
     for chunk in cut(excerpt.accounts.items(), STEP_ACCOUNTS):
@@ -192,6 +197,7 @@ def _restore(excerpt: Excerpt) -> Steps[State]:
             if account == OPENING_ACCOUNT:
                 accounts.balances[OPENING_NUMBER] = balance
             else:
+                # Open it empty and set the balance afterwards, because an opening balance would debit @opening.
                 accounts.open(account, 0, LogIndex(0), TimeNs(0), accounts.currencies.numbers[code], bounds, labels)
                 accounts.balances[-1] = balance
                 if held or incoming or usages:
@@ -212,9 +218,9 @@ def _restore(excerpt: Excerpt) -> Steps[State]:
     transfers = Transfers(accounts)
     transfers.index = TransferIndex(len(rows))  # New rows are numbered after the copied ones.
     transfers.read_back = ReadBack(
-        dict(enumerate(rows)),
-        {tx_id: (row.returned, row.reversals) for tx_id, row in excerpt.rows.items() if row.reversals},
-        {request_id: RecordedRequest(*fields) for request_id, fields in excerpt.requests.items()},
+        rows=dict(enumerate(rows)),
+        returned={tx_id: (row.returned, row.reversals) for tx_id, row in excerpt.rows.items() if row.reversals},
+        requests={request_id: RecordedRequest(*fields) for request_id, fields in excerpt.requests.items()},
     )
     day = excerpt.totals.last_closed_day
     periods = Periods((Closing(day, LogIndex(0), TimeNs(0)),) if day else ())
@@ -224,26 +230,31 @@ def _restore(excerpt: Excerpt) -> Steps[State]:
 def _restore_holds(state: State, excerpt: Excerpt) -> Steps[list[TxId]]:
     """Add the holds whose amounts the copied accounts already include, and return their ids.
 
-    Other holds are left out, and so are not open. No command names both of their accounts, or they were placed after an
-    account was copied for an earlier request of the same dry run.
+    Any other hold is left out, and so counts as not open. That happens if the commands do not name both of its
+    accounts. It also happens in a dry run of several calls, if an earlier call copied an account before the hold was
+    placed.
     """
     accounts = state.accounts
     holds = state.holds
     totals = excerpt.totals
     added = list[TxId]()
-    held, incoming, usages = accounts.held[:], accounts.incoming[:], dict(accounts.usages)  # minus the holds added
+    # Each added hold is subtracted from these copies, so they show what is left for the remaining holds.
+    held, incoming, usages = accounts.held[:], accounts.incoming[:], dict(accounts.usages)
     for chunk in cut(filter(None, excerpt.holds.values()), STEP_ROWS):
         for source_id, target_id, hold in chunk:
             source, target = [accounts.numbers.get(id_, NO_ACCOUNT) for id_ in (source_id, target_id)]
             # The accounts can include this hold only if releasing it would make no reserved amount, and no usage of a
             # velocity limit, negative. `left` has the usages after such a release.
+            payments = 0 if hold.captured else 1  # A partly captured hold would still count as a payment.
+            sides = (source, "out", hold.counts_out), (target, "in", hold.counts_in)
             left = {
-                number: given_back(usages[number], direction, hold.number, hold.held, not hold.captured, totals.time_ns)
-                for number, direction, counts in ((source, "out", hold.counts_out), (target, "in", hold.counts_in))
-                if counts and number in usages
+                account: given_back(usages[account], direction, hold.number, hold.held, payments, totals.time_ns)
+                for account, direction, limits_apply in sides
+                if limits_apply and account in usages
             }
-            is_counted = hold.held <= min(held[source], incoming[target]) and not any(map(_is_negative, left.values()))
-            if is_counted and hold.number < totals.next_hold and holds.can_add(hold):
+            is_reserved = hold.held <= min(held[source], incoming[target])
+            is_included = is_reserved and not any(map(_is_negative, left.values()))
+            if is_included and hold.number < totals.next_hold and holds.can_add(hold):
                 held[source] -= hold.held
                 incoming[target] -= hold.held
                 usages |= left
@@ -251,7 +262,9 @@ def _restore_holds(state: State, excerpt: Excerpt) -> Steps[list[TxId]]:
                 holds.add(hold._replace(source=source, target=target))
                 added.append(hold.hold_id)
         yield
-    holds.placed, holds.count = totals.next_hold, max(holds.count, totals.open_holds)
+    # The counters are those of the whole ledger, so they include the holds outside the excerpt.
+    holds.placed = totals.next_hold
+    holds.count = max(holds.count, totals.open_holds)
     holds.of_caller |= Counter(totals.of_callers)  # `|` keeps the greater count of each caller
     return added
 
@@ -268,5 +281,6 @@ def _join(parts: Sequence[Any]) -> Outcome:
     currencies = tuple({currency.code: currency for part in parts for currency in part.currencies}.values())
     if not isinstance(first, TransfersDone):
         return TransactionsDone(list(chain.from_iterable([part.outcomes for part in parts])), currencies)
+    # Each slice numbers its rows from 0. Renumber them as rows of the whole command.
     details = {at * STEP_ROWS + row: detail for at, part in enumerate(parts) for row, detail in part.details.items()}
     return TransfersDone(first.index, first.time_ns, b"".join([part.outcomes for part in parts]), details, currencies)

@@ -1,4 +1,4 @@
-"""Record new rows, and compare a retry with the recorded row. Batches of transfers and transactions share both.
+"""Record new rows, and compare a retry with the recorded row, both for batches of transfers and for transactions.
 
 A *row* is one transfer or leg in the history, and its *values* are its optional fields (core/columns.py).
 `Ledger.apply` makes one `Recorder` for each log entry. It then hashes the recorder's `trace` into the *state digest*,
@@ -39,20 +39,21 @@ class Recorder:
     index: LogIndex
     time_ns: TimeNs
     trace: list[bytes]
-    uses_fast_path: bool = True  # for transactions
-    leg_work: int = 0  # the count of the entry's legs and their values, to estimate the time that it took
+    uses_fast_path: bool = True  # whether transactions may take the shortcut in transaction_fast_path.py
+    leg_work: int = 0  # counts the entry's legs and their values, to estimate how long it took to apply
 
     def record(self, rows: TransferRows, sources: Sequence[int], targets: Sequence[int]) -> None:
-        """Record rows whose ids were just added. Add them to the digest, and what they changed in their accounts.
+        """Append rows to the history, and add them and the new state of their accounts to `trace`.
 
-        `sources` and `targets` are those of the rows. For a few rows they are lists, which are faster to read.
+        The caller has already added their ids to the id index, and adds their outcomes to `trace` itself. `sources` and
+        `targets` equal the arrays `rows.sources` and `rows.targets`. For a few rows they are lists, which are faster.
 
-        No id or text contains the NUL that separates them (K5). The appliers add the outcomes. `available` is left out,
-        because it follows from the rest.
+        NUL separates the ids and texts in `trace`, because none of them can contain it (K5). `rows.available` is left
+        out, because it follows from the rest.
         """
         self.transfers.record(rows, self.index, self.time_ns)
         accounts = self.accounts
-        column_format = f"{len(sources)}q"  # `pack` takes half the time of an array
+        column_format = f"{len(sources)}q"  # `pack` takes half the time of building an `array`
         if len(sources) >= accounts.large_batch_rows:
             source_balances, target_balances = map(accounts.arrays.packed_balances, (rows.sources, rows.targets))
         else:
@@ -69,32 +70,35 @@ class Recorder:
             target_balances,
         )
         # A column without values adds nothing, so that the digest equals that of releases without the column.
-        for name in sorted(rows.optional, key=_COLUMN_ORDER.__getitem__) if rows.optional else ():
-            label = STORED[name].digest_label
-            values = rows.optional[name]
-            # "<row> <value>" pairs, separated by NUL. A single `%` takes two thirds of the time of one per pair.
-            joined = (("\0%d %s" * len(values))[1:] % tuple(chain.from_iterable(values.items()))).encode()
-            self.trace += (label, joined) if label else (joined,)
-        if rows.optional and "held" in rows.optional:
+        if rows.optional:
+            for name in sorted(rows.optional, key=_COLUMN_ORDER.__getitem__):
+                label = STORED[name].digest_label
+                values = rows.optional[name]
+                # "<row> <value>" pairs, separated by NUL. A single `%` takes two thirds of the time of one per pair.
+                template = ("\0%d %s" * len(values))[1:]
+                joined = (template % tuple(chain.from_iterable(values.items()))).encode()
+                self.trace += (label, joined) if label else (joined,)
+        if rows.optional and "held" in rows.optional:  # A row has placed or changed a hold.
             held, incoming = accounts.held, accounts.incoming
             self.trace += (
                 pack(column_format, *[held[number] for number in sources]),
                 pack(column_format, *[incoming[number] for number in targets]),
                 pack("2q", self.holds.count, self.holds.placed),
             )
-        if usages := accounts.usages:
+        if usages := accounts.usages:  # what the velocity limits have counted, by account number
             self.trace += [describe(usages[number]) for number in sorted(usages.keys() & chain(sources, targets))]
 
 
 def differing_fields(
     first: TransferRecord, source: AccountId, target: AccountId, amount: int, values: Values, default_code: str
 ) -> tuple[str, ...]:
-    """Return the names of the compared columns in which a retry differs from the recorded row (K3, K25).
+    """Return the names of the compared columns in which a retry differs from the recorded row, `first` (K3, K25).
 
     `default_code` is the code that the default currency has when the retry is applied.
 
-    The retry's amount is compared with the amount that the first request named, which may differ from what moved. That
-    is the row's `asked` if it has one, and 0 for a leg that took the `rest` of a hold.
+    The retry's amount is compared with the amount that the first request named, which may differ from what moved. If
+    a transfer of up to 100 moved 60, its row has 100 in `asked`. A leg that took all that a hold had left has the value
+    `rest`, and named the amount 0.
     """
     named = 0 if "rest" in first.optional else first.optional.get("asked", first.amount)
     recorded = (first.tx_id, first.source, first.target, named)

@@ -5,8 +5,8 @@ leader has the same snapshot, and equal states give equal bytes. So the indexes 
 when a node started, what an operator has requested, or how fast the disk is.
 
 Every entry counts 1 / `entries`, and each byte of its commands 1 / `commands_bytes`. A snapshot is due each time the
-total reaches the next whole number. So one is due after `entries` entries at the latest, and after `commands_bytes`
-bytes at the latest. Two separate counters would do the same, but their snapshots would often follow each other
+total reaches the next whole number. For example, with limits of 1,000 entries and 10 MB, one is due after 600 entries
+that have 4 MB. Two separate counters would keep both limits too, but their snapshots would often follow each other
 closely. The log is kept from the second newest snapshot, and would then be very short.
 
 *History files* store old transfers and old requests to open an account, both called *rows*, so snapshots leave them
@@ -14,17 +14,18 @@ out. In a cluster with history files, a snapshot costs little more than writing 
 due:
 - after each entry that brings the transfers, or the requests, to a multiple of `rows`, which is half a history file.
   Rows leave the memory only with a snapshot, and a snapshot at the end of a file contains almost no rows itself. So
-  the memory and the log stay near the size of one file. The snapshot in the middle of a file speeds up a start, which
+  the memory and the log stay near the size of one file. The snapshot in the middle of a file speeds up a restart, which
   reads a row from a snapshot faster than it applies the row again.
-- after every `rows` / ENTRY_ROWS entries, which a start applies in about the same time as `rows` rows.
-- after the entry that raises the cluster to the version with history files, if it has that many rows or entries.
+- after every `rows` / ENTRY_ROWS entries, which a restart applies in about the same time as `rows` rows.
+- after the entry that upgrades the cluster to the version with history files, if the bank is already past one of these
+  thresholds.
 
-More accounts make snapshots larger, and so rarer: with more than `rows` accounts, every second one is skipped, and so
-on. The rows that open these accounts must leave the memory too, so a snapshot is also due after each file's worth of
-new accounts. Open holds count as accounts, but never delay the snapshot at the end of a file, because the rows would
-take more memory than the holds.
+More accounts make snapshots larger, so these extra snapshots become rarer. From `rows` accounts on, only every second
+one is taken, from twice as many every third one, and so on. The rows that open these accounts must leave the memory
+too, so a snapshot is also due after each file's worth of new accounts. Open holds make snapshots rarer just as accounts
+do. But they never delay the snapshot at the end of a file, because the rows would take more memory than the holds.
 
-CONFIG entries do not count by size: each node writes its first one itself, and the addresses in it can differ.
+The bytes of CONFIG entries do not count: each node writes its first one itself, and the addresses in it can differ.
 
 Limits: nodes with different policies take snapshots at different indexes.
 """
@@ -38,7 +39,7 @@ from bankd.types import LogIndex
 
 NEVER: Final = 2**63
 SNAPSHOT_ROWS: Final = FILE_ROWS // 2
-ENTRY_ROWS: Final = 16  # reading and applying an entry takes about as long as so many transfers in it
+ENTRY_ROWS: Final = 16  # The overhead of reading and applying an entry is about the time of this many transfers.
 
 
 class Counts(NamedTuple):
@@ -62,13 +63,13 @@ class SnapshotPolicy:
     rows: int = NEVER
 
     def next_marks(self, counts: Counts) -> Counts:
-        """Return the next threshold of each counter. `is_due` is false until a counter reaches its threshold."""
+        """Return each counter's *mark*: the next multiple of its step. `is_due` is false until a mark is reached."""
         return Counts(*[(count // step + 1) * step for count, step in zip(counts, self._steps, strict=True)])
 
     def is_due(self, marks: Counts, counts: Counts, open_holds: int = 0) -> bool:
         """Whether a snapshot is due in a cluster with history files.
 
-        `marks` are the thresholds from before the last entry. `counts` and `open_holds` are the values after it.
+        `marks` are the `next_marks` from before the last entry. `counts` and `open_holds` are the values after it.
         """
         steps = self._steps
         # More accounts and holds make a snapshot larger. So only one in `one_in` snapshots is taken.
@@ -85,8 +86,9 @@ class SnapshotPolicy:
 
     @property
     def _steps(self) -> Counts:
-        """The interval between two thresholds of each counter."""
-        return Counts(max(1, self.rows // ENTRY_ROWS), self.rows, self.rows, max(self.rows, FILE_ROWS))
+        """The interval between two marks of each counter."""
+        entries = max(1, self.rows // ENTRY_ROWS)
+        return Counts(entries=entries, transfers=self.rows, requests=self.rows, accounts=max(self.rows, FILE_ROWS))
 
     def distance_to_next(self, index: LogIndex, commands_bytes: int) -> int:
         """Return how far the next snapshot is from the entry at `index`. `commands_bytes` is the total up to there.

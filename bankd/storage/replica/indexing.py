@@ -7,9 +7,9 @@ jobs (jobs.py): `io_step` runs a blocking call, and `yield None` lets other task
 Two kinds of work run concurrently, so that a merge that takes a minute delays no snapshot. `add` appends segments when
 a snapshot is taken, received or restored at startup; its calls are serialized. `compact` replaces existing segments.
 
-A long merge would slow the node down, so it is incremental: each call of `compact` does a share of it, in proportion to
-the number of new history files. Short merges continue meanwhile, and other long ones wait. After a restart, an
-unfinished merge starts over.
+A merge of LONG_MERGE_FILES_MIN files or more is *long*. Done at once, it would slow the node down. So each call of
+`compact` does a share of it, in proportion to the number of new history files. Short merges continue meanwhile, and
+other long ones wait. After a restart, an unfinished merge starts over.
 
 A segment is complete and durable once it has its final name, and lists the history files that it covers. The segments
 that it replaces are deleted later. So a crash may leave overlapping segments, and startup picks the longest ones that
@@ -44,8 +44,9 @@ HASHED_BLOCKS_STEP: Final = 8  # the blocks whose ids are hashed between two pau
 LONG_MERGE_FILES_MIN: Final = 32  # Merging this many files takes more than a second.
 SHARE_FILES_MIN: Final = 3  # A long merge advances by at least this many files' ids for each new history file.
 
-_ADDING: Final = "indexing"  # This and the next two are the temporary names of segments being written.
-_TIDYING: Final = "merging"
+# The temporary file names of segments that are being written (drafts).
+_ADDING: Final = "indexing"
+_COMPACTING: Final = "merging"
 _MERGING_LONG: Final = "merging-long"
 
 
@@ -82,7 +83,7 @@ class Indexer:
         report: Report = no_report,
         collected: Mapping[HistoryFile, TableBuilder] | None = None,
     ) -> Work[Spilled | None]:
-        """Index all files that a snapshot lists, and return them for its ledger.
+        """Index all history files that a snapshot lists. Return them with their indexes, or None if there are none.
 
         `collected` holds the ids of files that have just been written, so that those need not be read back.
         """
@@ -97,8 +98,9 @@ class Indexer:
         if not files:
             return None
         ids, request_ids = self._indexes[RowKind.TRANSFERS], self._indexes[RowKind.REQUESTS]
-        rows, requests = (self._indexes[kind].rows_in(len(of_kind(files, kind))) for kind in RowKind)
-        return Spilled(rows, tuple(files), ids, requests, request_ids)
+        rows = ids.rows_in(len(of_kind(files, RowKind.TRANSFERS)))
+        requests = request_ids.rows_in(len(of_kind(files, RowKind.REQUESTS)))
+        return Spilled(rows=rows, files=tuple(files), ids=ids, requests=requests, request_ids=request_ids)
 
     def _add(
         self, kind: RowKind, files: Sequence[HistoryFile], report: Report, collected: Mapping[HistoryFile, TableBuilder]
@@ -106,8 +108,9 @@ class Indexer:
         """Extend the index of one kind to all `files`. Reuse segments on disk, and build the missing ones."""
         index = self._indexes[kind]
         if not _fits(index.files, files):
-            # The snapshot's files differ from the indexed ones, so one of the two states is wrong and will be replaced.
-            # Until then the current ledger keeps the old index, whose lookups may fail.
+            # The snapshot lists other files than the current ledger, so one of these two states is wrong and will be
+            # replaced. Start a new index from the segments that match the snapshot. Meanwhile the current ledger keeps
+            # the old index, whose lookups may fail.
             fitting = takewhile(lambda segment: _fits(segment.contents.files, files), index.segments)
             index = self._indexes[kind] = IdIndex(tuple(fitting))
         number = len(index.files)
@@ -118,10 +121,12 @@ class Indexer:
         names = yield from io_step(self._store.segment_names)
         while number < len(files):
             file = files[number]
-            segment = yield from io_step(partial(self._open_stored, names_from(file, names), file, files))
+            candidates = names_from(file, names)  # the stored segments that begin with this file
+            segment = yield from io_step(partial(self._open_stored, candidates, file, files))
             if segment is None:
                 segment = yield from self._make(file, end_row, _ADDING, collected.get(file))
-                self.files_read += file not in collected
+                if file not in collected:
+                    self.files_read += 1
             added.append(segment)
             number = segment.contents.files[-1].number + 1
             end_row = segment.contents.end_row
@@ -133,10 +138,10 @@ class Indexer:
     def _open_stored(self, names: Sequence[str], first: HistoryFile, files: Sequence[HistoryFile]) -> Segment | None:
         """Open the first segment in `names` that covers the right files and has an intact filter.
 
-        Its buckets are checked when they are read.
+        The rest of the segment is verified only when it is read.
 
-        If the snapshot is not the newest, a segment may cover more files than it lists. Those files must exist, or the
-        segment could not be rebuilt.
+        If `files` come from an older snapshot, a segment may also cover later files. Those must exist, or the segment
+        could not be rebuilt.
         """
         for name in names:
             with suppress(SegmentUnusable):
@@ -172,6 +177,7 @@ class Indexer:
         for row in range(first_row, reader.end_row, BLOCKS_STEP * ROWS_MAX):
             blocks = yield from io_step(partial(reader.blocks_from, row, BLOCKS_STEP))
             for count, block in enumerate(blocks, 1):
+                # A row that reverses a transfer or changes a hold is also indexed under that id, as a *link*.
                 if isinstance(block, HistoryBlock) and block.optional.keys() & LINKING_COLUMNS:
                     rows = block.rows()
                     builder.add(rows.ids, rows)
@@ -213,11 +219,12 @@ class Indexer:
     def compact(self, listed: Sequence[HistoryFile]) -> Work[bool]:
         """Rebuild damaged segments, merge those of the files in a durable snapshot, and delete unused ones.
 
-        Return True if a long merge has advanced by one part, so that another call may find more to do.
+        Return whether a long merge was in progress, in which case another call may find more to do.
 
         Raises SegmentUnusable if a merge finds a damaged segment. The next call rebuilds it.
         """
-        # A long merge gets one share of work for each file that is new since the last call, and at least one.
+        # A long merge gets one share of work for each file that is new since the last call. It gets a single share in
+        # the first call, and if no file is new.
         shares = max(len(listed) - self._files_compacted, 1) if self._files_compacted else 1
         self._files_compacted = len(listed)
         for kind, index in [*self._indexes.items()]:
@@ -229,14 +236,14 @@ class Indexer:
                     yield from self._merge_or_begin(index, group)
         has_long_merge = self._long_merge is not None
         with suppress(DiskFull):
-            yield from self._continue_long_merge(shares * _share_files(len(listed)))
+            yield from self._continue_long_merge(shares * _files_per_share(len(listed)))
         yield from io_step(self._delete_unused)
         return has_long_merge
 
-    def _groups(self, index: IdIndex, files: int) -> list[Sequence[Segment]]:
-        """Return the groups of segments to merge within the first `files` files, leaving out the running long merge."""
+    def _groups(self, index: IdIndex, file_count: int) -> list[Sequence[Segment]]:
+        """Return the groups of segments to merge within the first `file_count` files, except the running long merge."""
         merging = () if self._long_merge is None else self._long_merge.segments
-        listed = [segment for segment in index.segments if segment.contents.files[-1].number < files]
+        listed = [segment for segment in index.segments if segment.contents.files[-1].number < file_count]
         runs = [[*run] for is_merging, run in groupby(listed, merging.__contains__) if not is_merging]
         return [group for run in runs for group in merges(run) if len(group) > 1]
 
@@ -246,26 +253,29 @@ class Indexer:
         Before a long merge, the small segments at its end are merged into one. Otherwise every new id would be looked
         up in each of their filters until the long merge ends.
         """
-        last = group[-1].contents.files[-1].number
+        first_file = group[0].contents.files[0].number
+        last_file = group[-1].contents.files[-1].number
         short = group
-        if last - group[0].contents.files[0].number + 1 >= LONG_MERGE_FILES_MIN:
-            short = [
-                segment for segment in group if last - segment.contents.files[0].number < LONG_MERGE_FILES_MIN // 2
-            ]
+        if last_file - first_file + 1 >= LONG_MERGE_FILES_MIN:
+            tail_start = last_file + 1 - LONG_MERGE_FILES_MIN // 2
+            short = [segment for segment in group if segment.contents.files[0].number >= tail_start]
         if len(short) > 1:
-            draft = yield from self._begin_merge(short, _TIDYING)
+            draft = yield from self._begin_merge(short, _COMPACTING)
             yield from draft.write(len(draft.contents.files))
             merged = yield from draft.finish()
             yield from io_step(partial(_replace, index, short, [merged]))
             group = [*group[: -len(short)], merged]
         if len(group) > 1 and self._long_merge is None:
-            self._long_merge = _LongMerge(index, group, (yield from self._begin_merge(group, _MERGING_LONG)))
+            long_draft = yield from self._begin_merge(group, _MERGING_LONG)
+            self._long_merge = _LongMerge(index, group, long_draft)
 
-    def _continue_long_merge(self, files: int) -> Work[None]:
-        merge, self._long_merge = self._long_merge, None  # A failure drops the merge.
+    def _continue_long_merge(self, file_count: int) -> Work[None]:
+        """Merge about as many ids as `file_count` history files have."""
+        merge = self._long_merge
+        self._long_merge = None  # It is put back below, so an exception drops the merge.
         if merge is None:
             return
-        yield from merge.draft.write(files)
+        yield from merge.draft.write(file_count)
         if merge.draft.is_whole:
             merged = yield from merge.draft.finish()
             yield from io_step(partial(_replace, merge.id_index, merge.segments, [merged]))
@@ -275,9 +285,10 @@ class Indexer:
     def _abandon_outdated_merge(self) -> Work[None]:
         """Abandon the long merge if one of its segments was rebuilt, or its index was replaced."""
         merge = self._long_merge
-        if merge is not None and not (
-            merge.id_index in self._indexes.values() and set(merge.segments) <= set(merge.id_index.segments)
-        ):
+        if merge is None:
+            return
+        is_current = merge.id_index in self._indexes.values() and set(merge.segments) <= set(merge.id_index.segments)
+        if not is_current:
             self._long_merge = None
             yield from merge.draft.abandon()
 
@@ -294,9 +305,9 @@ class Indexer:
         made = list[Segment]()
         end_row = contents.first_row
         for file in contents.files:
-            made.append((yield from self._make(file, end_row, _TIDYING)))
+            made.append((yield from self._make(file, end_row, _COMPACTING)))
             end_row = made[-1].contents.end_row
-        loaded = yield from self._merge_and_load(made, _TIDYING)
+        loaded = yield from self._merge_and_load(made, _COMPACTING)
         yield from io_step(partial(index.replace, [segment], loaded))
 
     def _delete_unused(self) -> None:
@@ -307,25 +318,27 @@ class Indexer:
     def check(self, file: HistoryFile) -> None:
         """Verify one history file's share of the index, so that checking all files covers the whole index.
 
-        Blocks. Raises SegmentUnusable.
+        This call blocks. Raises SegmentUnusable.
         """
         for segment in self._segments():
             files = segment.contents.files
             if file in files:
-                segment.part(files.index(file), len(files))
+                segment.part(files.index(file), len(files))  # Reading a part verifies it.
 
     def _segments(self) -> Iterator[Segment]:
         return (segment for index in self._indexes.values() for segment in index.segments)
 
 
-def _share_files(files: int) -> int:
-    """Return how many files' ids are merged for each new file: one more than it takes to keep up.
+def _files_per_share(file_count: int) -> int:
+    """Return how many files' ids a long merge takes on for each new file: one more than it takes to keep up.
 
-    Long merges make segments of 32 files, of 64, and so on. Half of all ids pass through each of these sizes;
-    the others skip it.
+    Long merges make segments of 32 files, of 64, and so on. Only half of all ids are written at each of these sizes:
+    files 0 to 31 become a segment of 32, but files 32 to 63 go straight into one of 64. So each new file causes half a
+    file of work for each size.
     """
-    sizes = (files // LONG_MERGE_FILES_MIN).bit_length()
-    return max(-(-sizes // 2) + 1, SHARE_FILES_MIN)
+    size_count = (file_count // LONG_MERGE_FILES_MIN).bit_length()
+    files_to_keep_up = (size_count + 1) // 2
+    return max(files_to_keep_up + 1, SHARE_FILES_MIN)
 
 
 def _fits(indexed: Sequence[HistoryFile], files: Sequence[HistoryFile]) -> bool:

@@ -62,13 +62,13 @@ CHUNK_BYTES_MAX: Final = 2 << 20
 CONFIGURATION_BYTES_MAX: Final = 64 << 10  # hundreds of members with their addresses
 CONTENT_ID_BYTES: Final = 16
 DIGEST_BYTES: Final = 16
-# Ids are random, and nothing compresses them below their entropy. 100 MB of rows in chunks of 1 MiB came to 59.2 % at
-# level 1; level 3 made it 59.0 % in five times the processor time, level 6 58.9 % in eleven times.
+# Ids are random, and nothing compresses them below their entropy. Level 1 shrank 100 MB of rows in chunks of 1 MiB to
+# 59.2 %. Level 3 reached 59.0 % in five times the processor time, and level 6 reached 58.9 % in eleven times.
 ZSTD_LEVEL: Final = 1
 
 MAGIC: Final = b"BANKSNP\n"
 _HEADER: Final = struct.Struct(f"<8sIIQQQQQ{DIGEST_BYTES}s")
-_HEADER_BEGIN: Final = struct.Struct("<8sII")
+_HEADER_BEGIN: Final = struct.Struct("<8sII")  # magic, format, and the size of the header
 _FOOTER_MAGIC: Final = b"SNAPEND\n"
 _FOOTER: Final = struct.Struct(f"<8sQQQ{CONTENT_ID_BYTES}s")
 _CRC: Final = struct.Struct("<I")
@@ -158,16 +158,17 @@ def _encode_files(header: SnapshotHeader) -> bytes:
     return encoded
 
 
-def _decode_files(data: bytes, version: int) -> tuple[tuple[HistoryFile, ...], bytes] | None:
+def _decode_files(data: bytes, cluster_version: int) -> tuple[tuple[HistoryFile, ...], bytes] | None:
     """Decode the lists of history files that follow the fixed part of a header.
 
     Return the files and the remaining bytes, or None if the lists are longer than the data.
     """
     files = list[HistoryFile]()
-    for kind in spilled_kinds(version - 1):
+    for kind in spilled_kinds(cluster_version):
         if len(data) < _LENGTH.size:
             return None
-        end = _LENGTH.size + _LENGTH.unpack_from(data)[0] * _HISTORY_FILE.size
+        (count,) = _LENGTH.unpack_from(data)
+        end = _LENGTH.size + count * _HISTORY_FILE.size
         if end > len(data):
             return None
         listed = enumerate(_HISTORY_FILE.iter_unpack(data[_LENGTH.size : end]))
@@ -184,9 +185,12 @@ def own_bytes(data: bytes, stream_bytes: int) -> int | None:
     encoded = _sound_header(data)
     if encoded is None:
         return None
-    _, version, _ = _HEADER_BEGIN.unpack_from(encoded)
-    files_and_rest = _decode_files(encoded[_HEADER.size : -_CRC.size], version)
-    size = 0 if files_and_rest is None else stream_bytes - sum(file.size_bytes for file in files_and_rest[0])
+    _, file_format, _ = _HEADER_BEGIN.unpack_from(encoded)
+    files_and_rest = _decode_files(encoded[_HEADER.size : -_CRC.size], cluster_version=file_format - 1)
+    if files_and_rest is None:
+        return None
+    files, _ = files_and_rest
+    size = stream_bytes - sum(file.size_bytes for file in files)
     return size if size >= len(encoded) + FOOTER_BYTES else None
 
 
@@ -202,23 +206,34 @@ def decode_header(data: bytes, path: Path, cluster_id: ClusterId | None) -> tupl
     encoded = _sound_header(data)
     if encoded is None:
         raise damaged(path, 0, _expected_header(data))
-    magic, version, _ = _HEADER_BEGIN.unpack_from(encoded)
+    magic, file_format, _ = _HEADER_BEGIN.unpack_from(encoded)
     if magic != MAGIC:
         raise damaged(path, 0, "a snapshot of this program")
-    if version <= CLUSTER_VERSION_FIRST:
-        raise DataDirForeign(f"{path} has format {version}, which no released program wrote")
-    check_version(path, version - 1, CLUSTER_VERSION_NEWEST)
+    cluster_version = file_format - 1
+    if cluster_version < CLUSTER_VERSION_FIRST:
+        raise DataDirForeign(f"{path} has format {file_format}, which no released program wrote")
+    check_version(path, cluster_version, CLUSTER_VERSION_NEWEST)
     *_, found_id, index, term, time_ns, commands_bytes, digest = _HEADER.unpack_from(encoded)
     if cluster_id is not None and found_id != cluster_id:
         raise DataDirForeign(
             f"{path} belongs to cluster {found_id:016x}, this is {cluster_id:016x}: put back its own snapshots"
         )
-    files_and_rest = _decode_files(encoded[_HEADER.size : -_CRC.size], version)
+    files_and_rest = _decode_files(encoded[_HEADER.size : -_CRC.size], cluster_version)
     if files_and_rest is None:
         raise damaged(path, _HEADER.size, "a list of history files")
     files, configuration = files_and_rest
-    log_fields = LogIndex(index), Term(term), TimeNs(time_ns), commands_bytes
-    return SnapshotHeader(ClusterId(found_id), *log_fields, digest, configuration, version - 1, files), encoded
+    header = SnapshotHeader(
+        cluster_id=ClusterId(found_id),
+        index=LogIndex(index),
+        term=Term(term),
+        time_ns=TimeNs(time_ns),
+        commands_bytes=commands_bytes,
+        digest=digest,
+        configuration=configuration,
+        cluster_version=cluster_version,
+        files=files,
+    )
+    return header, encoded
 
 
 class SnapshotTooNew(DataDirForeign):
@@ -239,7 +254,7 @@ def encode_footer(footer: Footer) -> bytes:
 
 
 def ends_with_footer(data: bytes) -> bool:
-    """Whether these bytes look like a footer."""
+    """Whether a file seems to end with a footer. `data` is its last FOOTER_BYTES bytes."""
     return data.startswith(_FOOTER_MAGIC)
 
 
@@ -247,7 +262,8 @@ def sealed_bytes(data: bytes) -> int | None:
     """Return the size of the file that ends with this footer, or None if these bytes are no intact footer."""
     if not ends_with_footer(data) or len(data) != FOOTER_BYTES or not _crc_is_right(data):
         return None
-    return Footer(*_FOOTER.unpack_from(data)[1:]).file_bytes
+    _magic, *fields = _FOOTER.unpack_from(data)
+    return Footer(*fields).file_bytes
 
 
 def decode_footer(data: bytes, path: Path, file_bytes: int) -> Footer:

@@ -32,13 +32,16 @@ def read_columns(given: Mapping[str, object]) -> SubmitTransfers:
     """Return the arguments of `transfer_columns` as one batch of any size, whose values are not validated yet.
 
     `given` has the arguments by name. The batch has no ids if `tx_ids` is None. It shares no list with the caller.
-    Value dates are texts in the optional column "value_date", which no node takes in such a batch (`DatedBatch`).
+    Value dates are returned as texts in the optional column "value_date". No node accepts that column in a batch of
+    transfers, so `DatedBatch` (batches.py) sends such rows as transactions.
 
     Raises:
       TypeError: an argument or a value has the wrong type, or a value is missing.
       InvalidArgument: the columns differ in their lengths, or in their pandas indexes.
     """
-    given = {name: one for name, one in given.items() if one is not None or name not in (*_OPTIONAL, "tx_ids")}
+    may_be_omitted = (*_OPTIONAL, "tx_ids")
+    given = {name: one for name, one in given.items() if not (one is None and name in may_be_omitted)}
+    # `lists` has the arguments that are columns. Each other argument is a single value for all rows.
     lists = {name: values for name, one in given.items() if (values := _as_list(name, one)) is not None}
     if "tx_ids" in given and "tx_ids" not in lists:
         raise TypeError(f"tx_ids must be a column with an id for each row, not {type(given['tx_ids']).__name__}")
@@ -63,9 +66,10 @@ def _as_list(name: str, given: Any) -> list[Any] | None:
     # Only a dictionary-encoded column of Arrow has an `index_type`. Decode such a column first.
     if hasattr(getattr(given, "type", None), "index_type") and hasattr(given, "to_pylist"):
         given = given.cast(given.type.value_type)  # Arrow takes 50 times as long to list a dictionary
-    for method in () if isinstance(given, memoryview) else _TO_LIST:
-        if hasattr(given, method):
-            return getattr(given, method)()  # type: ignore[no-any-return]
+    if not isinstance(given, memoryview):  # It has `tolist` too, but is refused below.
+        for method in _TO_LIST:
+            if hasattr(given, method):
+                return getattr(given, method)()  # type: ignore[no-any-return]
     if isinstance(given, Sequence | KeysView | ValuesView) and not isinstance(given, bytearray | memoryview):
         return list(given)
     if hasattr(given, "__iter__"):  # a set has no order, an iterator may have no end, and a table yields its names
@@ -75,7 +79,7 @@ def _as_list(name: str, given: Any) -> list[Any] | None:
 
 
 def _in_microseconds(given: Any) -> Any:
-    """Return times of numpy in a unit that it converts to datetimes. Nanoseconds would become integers."""
+    """Convert numpy's datetime64 to microseconds, which `tolist` turns into datetimes. Nanoseconds become integers."""
     is_of_numpy = type(given).__module__ == "numpy" and given.dtype.kind == "M"
     return given.astype("datetime64[us]") if is_of_numpy else given
 
@@ -96,10 +100,13 @@ def _check_indexes(given: Mapping[str, Any]) -> None:
     # If pandas is not imported, no argument is a Series, and `isinstance(x, ())` is always false.
     series = getattr(sys.modules.get("pandas"), "Series", ())
     indexes = [(name, one.index) for name, one in given.items() if isinstance(one, series)]
+    if not indexes:
+        return
+    first_name, first_index = indexes[0]
     for name, index in indexes[1:]:
-        if not index.equals(indexes[0][1]):
+        if not index.equals(first_index):
             message = (
-                f"{indexes[0][0]} and {name} have different pandas indexes, so their rows may not belong together "
+                f"{first_name} and {name} have different pandas indexes, so their rows may not belong together "
                 "(take both from one DataFrame, or pass `.to_numpy()` to pair them by position)"
             )
             raise to_error(refuse(COLUMNS_UNEQUAL, message, column=name))
@@ -114,12 +121,12 @@ def _convert_column(name: str, values: list[Any]) -> list[Any]:
     if list(map(type, values)).count(kind) == len(values):
         return values
     missing = [type(value) is not kind and _is_missing(value) for value in values]
-    # This comes first because pandas turns a whole column of integers into floats if one of them is missing.
+    # Report a missing value before a wrong type: one missing integer makes pandas turn the whole column into floats.
     if name not in _OPTIONAL and True in missing:
         row = missing.index(True)
         raise TypeError(f"row {row} of {name} has no value: it is {values[row]!r}")
     return [
-        value if type(value) is kind else kind() if is_missing else convert(f"row {row} of {name}", value)
+        value if type(value) is kind else (kind() if is_missing else convert(f"row {row} of {name}", value))
         for row, (value, is_missing) in enumerate(zip(values, missing, strict=True))
     ]
 
@@ -133,8 +140,12 @@ def _convert_scalar(name: str, value: object) -> object:
 
 
 def _converter(name: str) -> tuple[type, Callable[[str, object], object]]:
-    is_number = name == "amounts" or (name in _OPTIONAL and _OPTIONAL[name].kind.is_number)
-    return (int, _amount) if is_number else (str, _day if name == _VALUE_DATES else _text)
+    """Return the type that a column's values need, and the function that converts other values to it."""
+    if name == "amounts" or (name in _OPTIONAL and _OPTIONAL[name].kind.is_number):
+        return int, _amount
+    if name == _VALUE_DATES:
+        return str, _day
+    return str, _text
 
 
 def _wanted(name: str) -> str:
@@ -150,7 +161,7 @@ def _amount(location: str, value: object) -> int:
     try:
         return whole(location, value, " of minor units")
     except TypeError as error:
-        is_inexact = hasattr(value, "as_integer_ratio") and not isinstance(value, bool)
+        is_inexact = hasattr(value, "as_integer_ratio") and not isinstance(value, bool)  # such as a float or a Decimal
         raise TypeError(f"{error}{_INEXACT if is_inexact else ''}") from None
 
 

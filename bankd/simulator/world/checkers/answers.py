@@ -4,8 +4,8 @@
 model of the ledger that applies the committed log. A node's *checked clock* is the time that it has verified against
 its peers' clocks. The ids refer to docs/reference/guarantees.md and docs/reference/rules.md.
 
-The checker finds out from the bytes of an entry which calls the leader put into it: the head is followed by the
-requests of waiting calls, in the order of their arrival. It then checks these rules:
+The checker finds out from the bytes of an entry which calls the leader put into it: a header of fixed size is followed
+by the requests of waiting calls, in the order of their arrival. It then checks these rules:
 - The outcome of a write must be the one that the reference bank computed for this place in the log.
 - A logged write may be answered with its outcome or as unknown, but not as failed.
 - The answer to a read must equal the bank's at the index that it names. That index must be as fresh as the caller
@@ -92,7 +92,8 @@ class Answers:
             if body.startswith(raw, offset):
                 del unlogged[reply_to]
                 waiting.index, waiting.term, waiting.place = entry.index, entry.term, calls_found
-                offset, calls_found = offset + len(raw), calls_found + 1
+                offset += len(raw)
+                calls_found += 1
         if offset != len(body):
             text = f"proposes entry {entry.index} with {len(body) - offset} bytes that no waiting call brought"
             raise node.violation("M3", text)
@@ -154,11 +155,14 @@ class Answers:
     def _check_read(
         self, node: NodeRecord, waiting: WaitingCall, call: ReadCall, result: ReadDone, clock_ns: int
     ) -> Wrong:
-        index = result.answer.index if isinstance(result.answer, SumsFound) else result.index  # a sum takes a while
+        # A sum may take several turns, so it has its own index, which may be older than that of the reply.
+        index = result.answer.index if isinstance(result.answer, SumsFound) else result.index
         if index > node.applied_index:
             return "R1", f"answers as of {index}, having applied {node.applied_index}"
         if mistake := BankAt(self._bank, index, clock_ns).mistake(call.query, result.answer):
             return "R1", f"answers {call.query} as of {index} with {mistake}"
+        # If at most one clock has reached `clock_ns`, that time must not affect the answer, for example by expiring a
+        # hold. So the answer must also be right at the time of the last entry, which `BankAt` uses by default.
         is_ahead = self._read_times.is_ahead(node, clock_ns)
         if is_ahead and (mistake := BankAt(self._bank, index).mistake(call.query, result.answer)):
             return "K41", f"answers {call.query} by a time that only one clock has reached, with {mistake}"
@@ -186,7 +190,8 @@ class Answers:
             return None
         age_ns = result.age_ms * MS
         drift_ppm = abs(self._plan.traits_of(node).drift_ppm)
-        age_ns += age_ns * 2 * drift_ppm // 1_000_000  # the node measures it with its own clock
+        # The node measures the age with its own clock, so allow for twice that clock's drift.
+        age_ns += age_ns * 2 * drift_ppm // 1_000_000
         # `seen_ns` has the commit times from entry 1 on, so this item belongs to entry `result.index + 1`.
         missed_ns = at_ns - seen_ns[result.index]
         if missed_ns <= age_ns:
@@ -197,8 +202,8 @@ class Answers:
     def _check_change(self, node: NodeRecord, report: MembershipReport) -> Wrong:
         """Check that a change that is reported as done is committed, and has left the joint configuration."""
         members = self._cluster.chain.configuration_at(report.index).members
-        reported = frozenset(report.voters), frozenset(report.learners), frozenset[NodeId]()
-        matches_log = reported == (members.voters, members.learners, members.voters_outgoing)
+        reported = frozenset(report.voters), frozenset(report.learners)
+        matches_log = reported == (members.voters, members.learners) and not members.voters_outgoing
         if report.is_done and (report.index > node.commit_index or not matches_log):
             return "S1", f"says that a change of the members is done, by entry {report.index}: {report}"
         return None

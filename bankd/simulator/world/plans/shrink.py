@@ -77,14 +77,14 @@ def thinned(items: Sequence[T], keeps: Callable[[Sequence[T]], bool]) -> None:
                 items = rest
             else:
                 start += size
-        size = min(size, len(items) + 1) // 2
+        size = min(size, len(items) + 1) // 2  # Halve the size, and take at most half of what is left, rounded up.
 
 
 # Passes
 
 
 def end_sooner(search: Shrinking[P]) -> None:
-    """End the phase of faults earlier. What would come later is removed."""
+    """Cut the phase of faults, which lasts `safety_ns`, to its minimum, or to 1/2, 3/4 or 7/8 of its length."""
     search.accept_variants(lambda plan: (cut_off(plan, plan.safety_ns * eighths // 8) for eighths in (0, 4, 6, 7)))
 
 
@@ -99,13 +99,16 @@ def cut_off(plan: Any, at_ns: int) -> Any:
 def fewer_items(name: str, search: Shrinking[P]) -> None:
     """Remove items from the plan's list with this name, if its class has such a list."""
     items = getattr(search.best, name, ())
-    make: Callable[..., object] = type(items)
-    thinned(sorted(items) if isinstance(items, frozenset) else items,
-            lambda rest: search.keeps(attrs.evolve(search.best, **{name: make(rest)})))  # fmt: skip
+    collection_type: Callable[..., object] = type(items)
+
+    def keeps(rest: Sequence[Any]) -> bool:
+        return search.keeps(attrs.evolve(search.best, **{name: collection_type(rest)}))
+
+    thinned(sorted(items) if isinstance(items, frozenset) else items, keeps)
 
 
 def fewer_nodes(search: Shrinking[P]) -> None:
-    """Remove nodes, the last ones first. A gossip cluster keeps its seeds, and a cluster one of its first members."""
+    """Remove nodes, the last ones first. A gossip cluster keeps its seeds, which are its first `plan.seeds` nodes."""
     nodes = search.best.nodes
     seeds = nodes[: getattr(search.best, "seeds", 0)]
     others = [node for node in reversed(nodes) if node not in seeds]
@@ -113,7 +116,7 @@ def fewer_nodes(search: Shrinking[P]) -> None:
 
 
 def among(plan: Any, kept: frozenset[NodeId]) -> Any:
-    """Return the plan with only these nodes, or the unchanged plan if none of its first members would be left."""
+    """Return the plan with only these nodes, or the unchanged plan if no founding member would be left."""
     changed = {
         "nodes": tuple(node for node in plan.nodes if node in kept),
         "faults": tuple(left for fault in plan.faults for left in fault_on_nodes(fault, kept)),
@@ -125,6 +128,7 @@ def among(plan: Any, kept: frozenset[NodeId]) -> Any:
         traits = zip(plan.nodes, plan.traits, strict=False)
         changed["traits"] = tuple(node_traits for node, node_traits in traits if node in kept)
         changed |= {"joining": plan.joining & kept, "upgraded": plan.upgraded & kept}
+        # Clients are numbered from 0. Drop those after the last one that makes a call.
         callers = [operation.client for operation in plan.operations]
         changed["clients"] = min(plan.clients, max(callers, default=0) + 1)
     return attrs.evolve(plan, **changed)
@@ -137,6 +141,7 @@ def fault_on_nodes(fault: Any, kept: frozenset[NodeId]) -> Iterator[Any]:
         if field.type is NodeId and value not in kept:
             return
         if field.type in (tuple[NodeId, ...], tuple[Link, ...]):
+            # An item is a node, or a link, which is a pair of nodes and needs both.
             left = tuple(item for item in value if kept.issuperset([item] if isinstance(item, str) else item))
             if value and not left:
                 return
@@ -151,11 +156,16 @@ def default_settings(search: Shrinking[P]) -> None:
 def with_defaults(plan: Any) -> Iterator[Any]:
     """Yield plans with default settings: first with all of them, and then with one group at a time.
 
-    The limits for delays and syncs follow from the election timeout, so the timeout changes only together with them.
+    The limits for network delays and disk syncs follow from the election timeout, which is in `plan.product`. So
+    `product` is reset only together with all other groups.
     """
     calm = {name: towards_defaults(getattr(plan, name)) for name in ("network", "disk") if hasattr(plan, name)}
-    calm |= {"traits": (), "idle_ns": 0} if isinstance(plan, Plan) else {"drift_ppm_max": 0}
-    yield attrs.evolve(plan, **calm, **({"product": ProductOptions()} if isinstance(plan, Plan) else {}))
+    if isinstance(plan, Plan):
+        calm |= {"traits": (), "idle_ns": 0}
+        yield attrs.evolve(plan, **calm, product=ProductOptions())
+    else:
+        calm |= {"drift_ppm_max": 0}
+        yield attrs.evolve(plan, **calm)
     yield from (attrs.evolve(plan, **{name: value}) for name, value in calm.items())
 
 
@@ -201,6 +211,7 @@ def simpler(item: Any) -> Iterator[Any]:
 
 
 def rows_of(move: Move, rows: Sequence[int]) -> Move:
+    """Return a batch of transfers with only these rows. An empty column stays empty."""
     columns = {name: column for name, column in attrs.asdict(move, recurse=False).items() if isinstance(column, tuple)}
     kept: dict[str, Any] = {name: tuple(column[row] for row in rows) for name, column in columns.items() if column}
     return attrs.evolve(move, **kept)
@@ -224,7 +235,9 @@ def simpler_transactions(transaction: Transaction) -> Iterator[Transaction]:
     if transaction.values:
         yield Transaction(transaction.tx_id, legs)
     for position, leg in enumerate(legs):
-        for values in simpler_values(leg.values) if leg.kind is not LegKind.CURRENCY else ():
+        if leg.kind is LegKind.CURRENCY:
+            continue
+        for values in simpler_values(leg.values):
             simpler_leg = attrs.evolve(leg, values=values)
             yield attrs.evolve(transaction, legs=(*legs[:position], simpler_leg, *legs[position + 1 :]))
 

@@ -3,9 +3,10 @@
 A plan describes a simulated run, and `text.py` builds the lines of its file from these words. For example, the fields
 of a `Crash` become `n3 power operations=3`.
 
-The words for a class follow from the names and types of its fields, so a new field needs nothing here. Ids and links
-stand alone, in the order of the class. Then come switches that are on, by their names, and numbers as `key=value`, in
-the unit that the field's name contains.
+The words for a class follow from the names and types of its fields, so a new field needs nothing here. Ids (`n3`) and
+links (`n1>n2`) are written without a key, in the order of the fields. A bool is a *switch*: its name is written if it
+is true. A number is written as `key=value`, and the unit moves from the field's name to the value: `delay_ns` becomes
+`delay=5ms`.
 
 A word contains no blank and no `#`. An id may contain any character: one that a word cannot contain is written as
 `\\{hex}`, its code point, and an empty id as `\\{}`. A time is a decimal number with a unit, exact to the nanosecond.
@@ -26,7 +27,7 @@ TIMING: Final = ("at_ns", "for_ns")  # `text.py` writes these fields in front of
 TIME_UNITS: Final = (("s", 10**9), ("ms", 10**6), ("us", 10**3), ("ns", 1))
 TIME: Final = re.compile(r"(-?)([0-9]{1,30})(?:\.([0-9]{1,30}))?(ns|us|ms|s)")
 COUNT: Final = re.compile(r"-?[0-9]{1,60}")
-UNSAFE: Final = re.compile(r"[^!-~]|[#\\>=]")
+UNSAFE: Final = re.compile(r"[^!-~]|[#\\>=]")  # all but visible ASCII, and the characters of a plan's syntax
 ESCAPED: Final = re.compile(r"\\\{([0-9a-f]{0,6})\}")
 CODE_POINT_MAX: Final = 0x10FFFF
 
@@ -49,14 +50,18 @@ def seconds(ns: int) -> str:
 
 def time(ns: int) -> str:
     """Write a time in the largest unit that fits into it."""
-    return _in_unit(ns, *next((unit for unit in TIME_UNITS if abs(ns) >= unit[1]), TIME_UNITS[0]))
+    for unit, unit_ns in TIME_UNITS:
+        if abs(ns) >= unit_ns:
+            return _in_unit(ns, unit, unit_ns)
+    return seconds(ns)
 
 
-def _in_unit(ns: int, name: str, size: int) -> str:
-    whole, rest = divmod(abs(ns), size)
-    # Adding `size` and dropping the leading 1 pads the fraction with zeros on the left.
-    digits = str(size + rest)[1:].rstrip("0") if rest else ""
-    return f"{'-' if ns < 0 else ''}{whole}{'.' if digits else ''}{digits}{name}"
+def _in_unit(ns: int, unit: str, unit_ns: int) -> str:
+    sign = "-" if ns < 0 else ""
+    whole, rest = divmod(abs(ns), unit_ns)
+    decimals = str(unit_ns).count("0")
+    fraction = "." + str(rest).zfill(decimals).rstrip("0") if rest else ""
+    return f"{sign}{whole}{fraction}{unit}"
 
 
 def read_time(word: str) -> int:
@@ -100,7 +105,9 @@ def name(text: str) -> str:
 
 
 def read_name(word: str) -> str:
-    if "\\" in ESCAPED.sub("", word) or any(int(code or "0", 16) > CODE_POINT_MAX for code in ESCAPED.findall(word)):
+    has_stray_backslash = "\\" in ESCAPED.sub("", word)
+    code_points = (int(digits, 16) for digits in ESCAPED.findall(word) if digits)
+    if has_stray_backslash or any(code_point > CODE_POINT_MAX for code_point in code_points):
         raise WordInvalid(f"{word!r} contains a backslash that does not begin \\{{hex}}")
     return ESCAPED.sub(lambda code: chr(int(code[1], 16)) if code[1] else "", word)
 
@@ -158,7 +165,7 @@ def _read_bare_words(types: Mapping[str, type | None], kind: str, words: Sequenc
     given: dict[str, Value] = dict(zip(ids, map(read_name, words), strict=False))
     switches = dict.fromkeys((field for field, type_ in types.items() if type_ is bool), False)
     for word in words[len(ids) :]:
-        if switches.get(word) is not False:  # The switch is unknown, or given twice.
+        if word not in switches or switches[word]:  # The switch is unknown, or given twice.
             raise WordInvalid(f"{kind} takes no {word!r}{one_of(switches)}")
         switches[word] = True
     return given | switches

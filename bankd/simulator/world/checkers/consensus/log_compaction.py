@@ -1,19 +1,21 @@
 """Check that snapshots keep the log bounded, in memory and on disk (B1).
 
-A *milestone* is a log entry at which a snapshot is due. A *turn* is one iteration of a node's event loop. With a
-snapshot, a node moves old transfers (*rows*) to *history files*, and then *forgets* them, that is, drops them from
-memory. Each `_check_...` method returns the description of a violation, or None.
+For example, a run fails if a node applies an entry at which a snapshot is due, and begins none. Such an entry is a
+*milestone*. This module computes the milestones on its own; core/replica/snapshot_policy.py has the reasons for them.
+`turned` runs after each *turn*, which is one iteration of a node's event loop. Each `_check_...` method returns the
+description of a violation, or None.
 
-- A snapshot begins at every milestone of the log (`_milestones`), in the turn that applies its entry. The rows of
-  history files create milestones too. A snapshot begins elsewhere only if the newest one is damaged. Milestones are the
-  same for all nodes, so all nodes have the same snapshots, and another leader can continue to send one.
-- A node makes one snapshot at a time. The next one waits until the transfers in the last one's history files have left
-  the memory. If the node passes several milestones meanwhile, it takes a snapshot only for the newest.
+- A snapshot begins at every milestone, in the turn that applies its entry. A snapshot begins elsewhere only if the
+  newest one is damaged. Milestones are the same for all nodes, so all nodes have the same snapshots, and another leader
+  can continue to send one.
+- A node makes one snapshot at a time. A snapshot moves old transfers (*rows*) to history files, and the next one waits
+  until the node has *forgotten* these, that is, dropped them from memory. If the node passes several milestones
+  meanwhile, it takes a snapshot only for the newest.
 - A snapshot becomes durable or fails within a bounded time, if the process runs and its disk is healthy.
 - In the turn in which a snapshot became durable, the log in memory drops the entries that two snapshots cover. Two
   things may delay this: an older snapshot on its way to a follower that answers, and entries that are not durable here
   yet. A suspended leader cannot hear its followers, so that time does not count as their silence.
-- A start finds none of the log files that were due for deletion, except the last two.
+- A restarted node finds at most two of the log files that were due for deletion.
 
 So the log in memory holds at most two snapshot intervals, plus what is applied while a snapshot is written.
 
@@ -77,7 +79,7 @@ class LogCompaction:
         self._history_file_ns = HISTORY_FILE_STEPS_NS + operations_ns
         self._history_file_rows = plan.limits.history_file_rows
         self._snapshot_rows = plan.limits.snapshot_rows
-        self._file_milestones = [0]  # by index: the number of history milestones up to there
+        self._history_milestones = [0]  # by log index: the number of milestones for history files up to there
         self._heard_ns_max = HEARD_ELECTION_TIMEOUTS * product.election_timeout_ns
         self._heartbeat_ns = product.heartbeat_ns
         self._processes: dict[NodeId, ProcessSnapshots] = {}
@@ -102,22 +104,23 @@ class LogCompaction:
     def turned(self, node: NodeRecord, replica: Replica, events: Sequence[Event], effects: Effects) -> None:
         """Check a turn. The node's record already shows the state after it."""
         process = self._processes[node.name]
-        # A leader that runs takes a turn with every heartbeat.
+        # A running leader takes a turn with every heartbeat, so the rest of a longer gap counts as suspension.
         process.ran_ns += min(self._cluster.now_ns - process.turned_ns, self._heartbeat_ns)
         process.turned_ns = self._cluster.now_ns
-        in_transit = [*self._snapshots_in_transit(process)]  # its leadership may end in this turn
+        # A snapshot may delay compaction if it was in transit either before or after this turn, because within the
+        # turn the leadership may end, or a silent follower may answer.
+        in_transit = [*self._snapshots_in_transit(process)]
         if node.leads or process.leads:
             self._note_sent(node, process, events, effects)
-        in_transit += self._snapshots_in_transit(process)  # a follower may have answered in this turn
+        in_transit += self._snapshots_in_transit(process)
         wrong = self._check_events(node, process, replica, events, in_transit)
         if effects.snapshot_due is not None:
             wrong = wrong or self._check_snapshot_start(node, process, events, effects.snapshot_due.index)
             process.in_progress, process.begun_ns = effects.snapshot_due.index, self._cluster.now_ns
             state = effects.snapshot_due.state
+            requests_per_file = RowKind.REQUESTS.file_rows(self._history_file_rows)
             new_files = (state.head.transfers - state.first_row) // self._history_file_rows
-            new_files += (state.head.requests - state.first_request) // RowKind.REQUESTS.file_rows(
-                self._history_file_rows
-            )
+            new_files += (state.head.requests - state.first_request) // requests_per_file
             process.duration_ns_max = self._duration_ns_max + new_files * self._history_file_ns
             process.milestones = self._milestones(node, process.in_progress)
         wrong = wrong or self._check_pace(node, process, is_forgetting=replica.snapshots.can_forget)
@@ -132,12 +135,13 @@ class LogCompaction:
         entries, size_bytes = index, self._bank.commands_bytes[index]
         # The progress is entries / entries_max + size_bytes / bytes_max, over a common denominator to avoid floats.
         progress = entries * self._bytes_max + size_bytes * self._entries_max
-        while len(self._file_milestones) <= index:
-            self._file_milestones.append(self._file_milestones[-1] + self._passes_step(len(self._file_milestones)))
-        file_milestones = self._file_milestones[index] if node.version_max >= HISTORY_SINCE else 0
-        return progress // (self._entries_max * self._bytes_max) + file_milestones
+        while len(self._history_milestones) <= index:
+            is_milestone = self._is_history_milestone(index=len(self._history_milestones))
+            self._history_milestones.append(self._history_milestones[-1] + int(is_milestone))
+        history_milestones = self._history_milestones[index] if node.version_max >= HISTORY_SINCE else 0
+        return progress // (self._entries_max * self._bytes_max) + history_milestones
 
-    def _passes_step(self, index: int) -> bool:
+    def _is_history_milestone(self, index: int) -> bool:
         """Whether this entry is a milestone for history files.
 
         Four counts matter: entries, transfers, requests, and the sum of opened accounts, placed holds and ended holds.
@@ -151,10 +155,10 @@ class LogCompaction:
         transfer_step_factor = max(counts.accounts // rows + 1, min(step_factor, 2))
         before, after = (self._counts(LogIndex(at)) for at in (index - 1, index))
         steps = (
-            max(1, rows // ENTRY_ROWS) * step_factor,
-            rows * transfer_step_factor,
-            rows * step_factor,
-            max(rows, FILE_ROWS),
+            max(1, rows // ENTRY_ROWS) * step_factor,  # entries
+            rows * transfer_step_factor,  # transfers
+            rows * step_factor,  # requests to open an account
+            max(rows, FILE_ROWS),  # accounts and holds
         )
         return any(now // step > then // step for then, now, step in zip(before, after, steps, strict=True))
 
@@ -184,6 +188,7 @@ class LogCompaction:
         events: Sequence[Event],
         in_transit: Sequence[LogIndex],
     ) -> str | None:
+        """Note the snapshots that ended in this turn, and check that the log in memory was compacted after them."""
         wrong = None
         for event in events:
             if isinstance(event, SnapshotSealed | SnapshotFailed):
@@ -205,6 +210,7 @@ class LogCompaction:
     def _note_sent(
         self, node: NodeRecord, process: ProcessSnapshots, events: Sequence[Event], effects: Effects
     ) -> None:
+        """Track which snapshot a leader is sending to each follower, and when it last heard from each."""
         if process.leads != node.leads:
             process.leads, process.sending, process.heard_ns = node.leads, {}, {}
         for message in effects.send_now:
@@ -220,6 +226,7 @@ class LogCompaction:
                         del process.sending[message.sender]
 
     def _check_pace(self, node: NodeRecord, process: ProcessSnapshots, *, is_forgetting: bool) -> str | None:
+        """Check that a snapshot that is due has begun, and that one in progress does not take too long."""
         duration_ns = self._cluster.now_ns - process.begun_ns
         if process.in_progress is None:
             if self._milestones(node, node.applied_index) > process.milestones and not is_forgetting:
