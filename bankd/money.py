@@ -38,7 +38,8 @@ def to_minor(amount: Decimal | str | int, exponent: int = 2) -> int:
     exponent = _exponent(exponent)
     if isinstance(amount, str):
         return parse_signed(amount, exponent)
-    units, _, decimals = f"{_exact('amount', amount, 'a Decimal, a text or an int'):f}".partition(".")
+    number = _checked_decimal("amount", amount, "a Decimal, a text or an int")
+    units, _, decimals = f"{number:f}".partition(".")
     decimals = decimals.rstrip("0")
     if len(decimals) > exponent:
         smallest = format_money(1, exponent)
@@ -83,7 +84,8 @@ def split(minor: int, shares: Iterable[int | Decimal | Fraction]) -> list[int]:
     exact = [divmod(abs(minor) * weight, total) for weight in weights]
     parts = [part for part, _ in exact]
     by_remainder = sorted(range(len(exact)), key=lambda position: -exact[position][1])
-    for position in by_remainder[: abs(minor) - sum(parts)]:
+    units_left = abs(minor) - sum(parts)
+    for position in by_remainder[:units_left]:
         parts[position] += 1
     return parts if minor >= 0 else [-part for part in parts]
 
@@ -105,7 +107,7 @@ def _weights(shares: Iterable[int | Decimal | Fraction]) -> list[int]:
 
 def _ratio(share: object) -> tuple[int, int]:
     if not isinstance(share, Fraction):
-        return _exact("a share", share, "a Fraction, a Decimal or an int").as_integer_ratio()
+        return _checked_decimal("a share", share, "a Fraction, a Decimal or an int").as_integer_ratio()
     # Convert to int, because a Fraction keeps numpy's integers, which overflow.
     numerator, denominator = int(share.numerator), int(share.denominator)
     if log10(max(abs(numerator), denominator)) >= _FRACTION_DIGITS_MAX:
@@ -113,7 +115,7 @@ def _ratio(share: object) -> tuple[int, int]:
     return numerator, denominator
 
 
-def _exact(name: str, value: object, types: str) -> Decimal:
+def _checked_decimal(name: str, value: object, types: str) -> Decimal:
     """Return an integer or a Decimal as a finite Decimal that is short enough to be written out."""
     if not isinstance(value, Decimal):
         if isinstance(value, bool) or not hasattr(value, "__index__"):
@@ -129,6 +131,7 @@ def _exact(name: str, value: object, types: str) -> Decimal:
 
 
 def _exponent(given: int) -> int:
-    if not 0 <= (exponent := whole("exponent", given)) <= EXPONENT_MAX:
+    exponent = whole("exponent", given)
+    if not 0 <= exponent <= EXPONENT_MAX:
         raise ValueError(f"exponent must be the number of decimals of a currency, which is 0 to {EXPONENT_MAX}")
     return exponent

@@ -181,7 +181,7 @@ class AccountOperations(Client, Protocol):
         freeze. Other errors are those of `submit`.
 
         With `sweep_expired`, the sweep also takes credit whose `spend_until` has passed. If the account has a
-        `spend_until`, a first leg lifts it, and the last leg puts it back. In both cases the sweep is `legs[-2]`.
+        `spend_until`, a first leg lifts it, and the last leg puts it back. The sweep is always `legs[-2]`.
 
         Raises:
           AccountExpired: the account's `spend_until` has passed, and there is a `sweep_to` but no `sweep_expired`.
@@ -256,7 +256,9 @@ class AccountOperations(Client, Protocol):
         if node is not None and node.inbox is not None and read is None and at_least is None and timeout_s is None:
             is_linearizable = self._options.read is LINEARIZABLE
             if is_linearizable and type(account) is str and (peeked := node.inbox.peek_balance(account)):
-                return calls.balance_of(account, peeked[0], peeked[1], 0, LINEARIZABLE)
+                found, index = peeked
+                age_ms = 0
+                return calls.balance_of(account, found, index, age_ms, LINEARIZABLE)
         return await run(self, calls.get_balance(account, mode_of(self, read, at_least)), timeout_s)
 
     async def list_accounts(
@@ -300,7 +302,7 @@ class AccountOperations(Client, Protocol):
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED"), or the nodes are too old for
             `expires_before` (reason "PROGRAM_TOO_OLD").
         """
-        when, mode = _moment_of(self, at, at_index, read, None)
+        when, mode = _moment_of(self, at, at_index, read, at_least=None)
         after = page_start(page_token) or after
         call = calls.list_accounts(
             after, limit, system, mode, when, prefix, labels, balances_only=balances_only, expires_before=expires_before
@@ -411,7 +413,8 @@ class AccountOperations(Client, Protocol):
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
         at = start_of_day(at, time_zone(timezone))  # type: ignore[assignment]
-        if one_of("by", by, ("time", "value-date")) == "value-date":
+        counted_by = one_of("by", by, ("time", "value-date"))
+        if counted_by == "value-date":
             if at is None:
                 raise ValueError("a trial balance by value date needs at, the first day that does not count")
             # The closing balances of an empty period at `at` are the balances by value date.
@@ -425,15 +428,18 @@ class AccountOperations(Client, Protocol):
                 read=read,
                 timeout_s=timeout_s,
             )
-            accounts = await _with_balances(self, turnover, prefix, labels, timeout_s)
+            accounts = await _accounts_with_closing_balances(self, turnover, prefix, labels, timeout_s)
             result = await _add_up(self, accounts, turnover.index, turnover.provisional, read, timeout_s)
             late_openings = _late_openings(accounts, turnover.since_ns) if labels else turnover.late_openings
             return attrs.evolve(result, by=by, late_openings=late_openings)
         pages = list[AccountsPage]()
         while not pages or pages[-1].more:
             after, index = (pages[-1].next_after, pages[0].index) if pages else ("", at_index)
-            when, mode = _moment_of(self, at, index, read, None)
-            call = calls.list_accounts(after, PAGE_RECORDS_MAX, True, mode, when, prefix, labels, balances_only=True)
+            when, mode = _moment_of(self, at, index, read, at_least=None)
+            call = calls.list_accounts(
+                after, PAGE_RECORDS_MAX, system=True, mode=mode, at=when, prefix=prefix, labels=labels,
+                balances_only=True,
+            )  # fmt: skip
             pages.append(await run(self, call, timeout_s))
         accounts = [account for page in pages for account in page.accounts]
         if not accounts:
@@ -441,7 +447,7 @@ class AccountOperations(Client, Protocol):
         return await _add_up(self, accounts, pages[0].index, pages[0].provisional, read, timeout_s)
 
 
-async def _with_balances(
+async def _accounts_with_closing_balances(
     client: Client, turnover: Turnover, prefix: str, labels: object, timeout_s: float | None
 ) -> list[Account]:
     """Return the accounts of a turnover that have these labels, with their closing balances.
@@ -453,7 +459,9 @@ async def _with_balances(
     after = ""
     mode = AtLeast(LogIndex(turnover.index))
     while True:
-        call = calls.list_accounts(after, PAGE_RECORDS_MAX, True, mode, Moment(), prefix, labels, balances_only=True)
+        call = calls.list_accounts(
+            after, PAGE_RECORDS_MAX, system=True, mode=mode, prefix=prefix, labels=labels, balances_only=True
+        )
         page = await run(client, call, timeout_s)
         accounts += [
             attrs.evolve(
@@ -472,9 +480,8 @@ def _late_openings(accounts: list[Account], at_ns: int) -> tuple[str, ...]:
 
     A turnover cannot filter by labels, so its own `late_openings` may name accounts that the caller did not select.
     """
-    return tuple(
-        [one.account for one in accounts if one.initial_balance and one.created_ns >= at_ns][:LATE_OPENINGS_MAX]
-    )
+    late_ids = [one.account for one in accounts if one.initial_balance and one.created_ns >= at_ns]
+    return tuple(late_ids[:LATE_OPENINGS_MAX])
 
 
 async def _add_up(
@@ -488,7 +495,8 @@ async def _add_up(
     """Return the trial balance of these accounts. The currencies are read only if an account has a currency code."""
     sums = RunningSums()
     sums.add(accounts)
-    mode = LINEARIZABLE if read in (None, LINEARIZABLE) else AtLeast(LogIndex(index))  # A stale read needs no leader.
+    # If the caller chose a weaker read mode, the read of the currencies must not need a leader either.
+    mode = LINEARIZABLE if read in (None, LINEARIZABLE) else AtLeast(LogIndex(index))
     currencies = await run(client, calls.list_currencies(mode), timeout_s) if sums.has_codes else None
     return TrialBalance(tuple(accounts), sums.sums(currencies or [DEFAULT_CURRENCY]), index, provisional)
 
@@ -503,12 +511,14 @@ def _moment_of(
     at_ns = 0 if at is None else max(moment("at", at), 1)  # 0 would mean that there is no time
     mode = read_mode(read, at_least, LINEARIZABLE) if at_ns else mode_of(client, read, at_least)
     if at_index is None:
-        return Moment(0, at_ns), mode
+        return Moment(time_ns=at_ns), mode
     at_index = whole("at_index", at_index)
     if not 0 < at_index < 2**64:
         raise ValueError(f"at_index must be a log index, which is 1 or more, not {at_index}")
     # A weaker read mode could reach a node that has not applied `at_index` yet, so `AtLeast` replaces it.
-    return Moment(at_index, at_ns), mode if isinstance(mode, Linearizable | Lease) else AtLeast(LogIndex(at_index))
+    if not isinstance(mode, Linearizable | Lease):
+        mode = AtLeast(LogIndex(at_index))
+    return Moment(at_index, at_ns), mode
 
 
 def _closing_legs(account: TextLike, sweeps: list[Leg], end: TimeLike | None) -> list[Leg]:
@@ -538,7 +548,7 @@ def _opened(done: Transaction, spend_until_ns: int | None) -> Account:
     """Return the account that a transaction of one `open` leg has opened, or raise as `CreateAccount` would."""
     [leg] = done.legs
     if isinstance(done.error, AccountTaken):
-        refused = AccountCreated(False, LogIndex(done.index), False, done.repeated)
+        refused = AccountCreated(success=False, index=LogIndex(done.index), repeated=done.repeated)
         raise AccountExists(calls.not_opened(leg.source, refused))
     if done.error is not None:
         raise done.error

@@ -120,6 +120,7 @@ def _record_rows(sequence: int | None, position: BatchPosition, records: tuple[R
 
 
 def _record_row(record: Record) -> LogFileRow:
+    """Describe a record. The row's sequence and offset are placeholders, which `_record_rows` fills in."""
     match record:
         case Entry():
             text, fields = _describe_entry(record)
@@ -167,11 +168,15 @@ def _describe_commands(body: bytes) -> tuple[str, Json]:
     parts = [counted(counts[name], word) for name, word in words if counts[name]]
     transaction_parts, transaction_fields = _describe_transactions(batch.commands)
     parts += transaction_parts
-    parts += [f"{counts['unreadable']} unreadable"] if counts["unreadable"] else []
+    if counts["unreadable"]:
+        parts.append(f"{counts['unreadable']} unreadable")
     fields: Json = {"time": rfc3339(batch.time_ns), "cluster_version": batch.version, "commands": len(batch.commands)}
+    fields = fields | counts | transaction_fields
     callers = sorted({name for command in batch.commands for name in _callers(command)})
+    if callers:
+        fields["callers"] = callers
     idle = "no commands (an idle leader lets holds expire)" if batch.version >= HOLDS_SINCE else "no commands"
-    return ", ".join(parts) or idle, fields | counts | transaction_fields | ({"callers": callers} if callers else {})
+    return ", ".join(parts) or idle, fields
 
 
 def _callers(command: Command) -> Sequence[str]:
@@ -190,7 +195,8 @@ def _describe_transactions(commands: Sequence[Command]) -> tuple[list[str], Json
     ]
     if not transactions:
         return [], {}
-    legs = dict(sorted(Counter(leg.kind.value for transaction in transactions for leg in transaction.legs).items()))
+    leg_counts = Counter(leg.kind.value for transaction in transactions for leg in transaction.legs)
+    legs = dict(sorted(leg_counts.items()))
     of_kinds = ", ".join([f"{count:,} {kind}" for kind, count in legs.items()])
     words = f"{counted(len(transactions), 'transaction')} (legs: {of_kinds or 'none'})"
     return [words], {"transactions": len(transactions), "legs": legs}

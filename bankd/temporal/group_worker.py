@@ -58,7 +58,7 @@ FIRST_TASK_EVENTS: Final = 3
 PAYMENTS_AT_ONCE: Final = 200
 # The limit of concurrent groups during an outage. Each group places a hold to test whether a cluster is back.
 GROUPS_IN_OUTAGE: Final = 2
-CONFLICT_ATTEMPTS_MAX: Final = 4  # about half a minute
+CONFLICT_ATTEMPTS_MAX: Final = 4  # for a group with only stuck payments; with RETRY, that is about half a minute
 OUTAGE_PAUSE_S: Final = 1.0  # between two payments that test whether a cluster is back
 BACKLOG_S: Final = 60.0  # A group that was put off is tried again within this time.
 
@@ -104,7 +104,7 @@ class GroupWorkflow:
         info = workflow.info()
         if info.get_current_history_length() > FIRST_TASK_EVENTS or info.parent:
             # An earlier attempt of this same call may have paid. The caller must not see that as a duplicate.
-            outcomes = [outcome and outcome | {"repeated": False} for outcome in outcomes]
+            outcomes = [(outcome | {"repeated": False}) if outcome else outcome for outcome in outcomes]
         if rest := [payment for payment, outcome in zip(payments, outcomes, strict=True) if outcome is None]:
             await workflow.start_child_workflow(
                 GROUP,
@@ -220,7 +220,8 @@ class GroupActivities:
                 f"each payment goes on in its own workflow: {tried[payments[0]]}", non_retryable=True
             )
         ended = {payment: outcome for payment, outcome in tried.items() if isinstance(outcome, dict)}
-        if failures := [f"{one.tx_id}: {_describe(why)}" for one, why in tried.items() if isinstance(why, Exception)]:
+        failures = [f"{one.tx_id}: {_describe(why)}" for one, why in tried.items() if isinstance(why, Exception)]
+        if failures:
             message = (
                 f"{len(payments) - len(ended)} of {len(payments)} payments will be repeated, such as {failures[0]}"
             )
@@ -243,7 +244,8 @@ class GroupActivities:
         tried = {}
         rest = list(payments)
         while rest and route.outage:
-            payment = rest.pop(random.randrange(len(rest)))  # The first payment may be stuck for a reason of its own.
+            # Pick at random. If the first payment were stuck for a reason of its own, the outage would never end.
+            payment = rest.pop(random.randrange(len(rest)))
             tried[payment] = result = await self._try(payment, route, deadline)
             if _is_outage(result):
                 await asyncio.sleep(OUTAGE_PAUSE_S)

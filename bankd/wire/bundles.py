@@ -55,16 +55,20 @@ _ONE_TRANSFER_SHAPES: Final = frozenset(
     for optional in combinations(OPTIONAL, count)
 )
 _FIELDS_MAX: Final = len(REQUIRED) + len(OPTIONAL)
-[_AMOUNTS] = bytes_tag(SubmitTransfersRequest.AMOUNTS_FIELD_NUMBER)
+[_AMOUNTS_TAG] = bytes_tag(SubmitTransfersRequest.AMOUNTS_FIELD_NUMBER)  # the tag's only byte, as an int
 _CONTINUATION_BYTES: Final = bytes(range(0x80, 0x100))  # the bytes of a varint that are not its last one
 
+# Reads the row of a Transfer request: its required fields, and then the optional columns.
 _ROW: Final = attrgetter("client_tx_id.id", "from.id", "to.id", "amount", *BY_NAME)
 # A bundle of balance reads sends this placeholder, so that all its calls share one linearizable read.
 _ANY_BALANCE: Final = encode_get_balance(SHARED_READ.account, Linearizable())
 
 
 def read_part(method: int, body: bytes) -> tuple[bytes, Part] | None:
-    """Return the shape of a request and its part of a bundle, or None if the call must go alone."""
+    """Return the shape of a request and its part of a bundle, or None if the call must go alone.
+
+    Transfer and GetBalance requests are parsed and not concatenated, so they all have the shape b"".
+    """
     if len(body) > BUNDLED_BYTES_MAX:
         return None
     if method == _TRANSFERS:
@@ -96,7 +100,7 @@ def _read_shape(body: bytes) -> bytes:
             offset += 1
         # Amounts are a packed field, which may hold any number of varints. It holds exactly one if a single byte is
         # left after the leading continuation bytes.
-        if tag == _AMOUNTS and len(body[offset : offset + length].lstrip(_CONTINUATION_BYTES)) != 1:
+        if tag == _AMOUNTS_TAG and len(body[offset : offset + length].lstrip(_CONTINUATION_BYTES)) != 1:
             return b""
         tags.append(tag)
         offset += length
@@ -114,7 +118,8 @@ def _read_transfer(body: bytes) -> tuple[bytes, Part] | None:
 def _read_balance(body: bytes) -> tuple[bytes, Part] | None:
     """Parse a GetBalance request into its account. Return None unless the read is linearizable."""
     request = GetBalanceRequest.FromString(body)
-    return (b"", request.account.id) if not request.HasField("read") or request.read.mode == LINEARIZABLE else None
+    is_linearizable = not request.HasField("read") or request.read.mode == LINEARIZABLE
+    return (b"", request.account.id) if is_linearizable else None
 
 
 def join_parts(method: int, parts: Sequence[Part]) -> tuple[int, bytes]:
@@ -147,7 +152,8 @@ def transfer_answers(batch: SubmitTransfers, done: TransfersDone) -> list[bytes 
     if not (done.details or done.currencies) and done.outcomes.count(TransferStatus.COMMITTED_OK) == len(tx_ids):
         return [_answer_to(tx_ids[0], "", done)] * len(tx_ids)  # the fast path: all rows get the same bytes
     codes = batch.optional.get("currency") or repeat("")
-    return list(map(_answer_to, tx_ids, codes, split_outcome(done, [1] * len(tx_ids))))
+    rows_per_call = [1] * len(tx_ids)
+    return list(map(_answer_to, tx_ids, codes, split_outcome(done, rows_per_call)))
 
 
 def _answer_to(tx_id: TxId, currency: str, done: TransfersDone) -> bytes | Refusal:
@@ -176,4 +182,5 @@ def _codes_in(request: bytes) -> list[str]:
     """Return the currencies that the legs of a valid request name, each once and in their order."""
     [transaction] = SubmitTransactionsRequest.FromString(request).transactions
     leg_bodies = [getattr(leg, leg.WhichOneof("kind") or "", None) for leg in transaction.legs]
-    return [*{getattr(step, "currency", ""): None for step in leg_bodies}]
+    distinct_codes = {getattr(body, "currency", ""): None for body in leg_bodies}  # Unlike a set, a dict keeps order.
+    return [*distinct_codes]

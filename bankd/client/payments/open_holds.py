@@ -38,7 +38,8 @@ class OpenHolds:
 
     def __attrs_post_init__(self) -> None:
         if self._selection.account or not self._selection.prefix:
-            self._accounts_left, self._after_account = [self._selection.account or None], None
+            self._accounts_left = [self._selection.account or None]
+            self._after_account = None
 
     @property
     def are_known(self) -> bool:
@@ -55,9 +56,10 @@ class OpenHolds:
                 self._times_ns.sort()
 
     def period_left(self, reached_ns: int | None) -> range:
-        """Return the range of times of the open holds that remain for a list that has got to `reached_ns`.
+        """Return the span of the creation times of the open holds that the scan of the history has not passed yet.
 
-        Holds placed at exactly that time count as remaining. Pass None if the list has not started.
+        The scan has got to the time `reached_ns`, or has not started if that is None. A hold that was placed at exactly
+        that time is not passed yet.
         """
         times_ns = self._times_ns
         begin, end = 0, len(times_ns)
@@ -71,12 +73,14 @@ class OpenHolds:
         """Find those accounts of the prefix that have open holds. Return how many accounts were read."""
         after = self._after_account or ""
         prefix = self._selection.prefix
-        page = await self._node.run(calls.list_accounts(after, PAGE_RECORDS_MAX, False, self._node.mode, prefix=prefix))
+        call = calls.list_accounts(after, PAGE_RECORDS_MAX, system=False, mode=self._node.mode, prefix=prefix)
+        page = await self._node.run(call)
         self._note_index(page.index)
         # With many accounts, list the holds of the whole bank instead. That needs a caller who is not limited to
         # certain prefixes.
         if page.more and await self._node.read_prefixes() == ():
-            self._accounts_left, self._after_account = [None], None
+            self._accounts_left = [None]
+            self._after_account = None
             return 0
         self._accounts_left = [account.account for account in page.accounts if account.held or account.incoming]
         self._after_account = page.next_after if page.more else None
@@ -98,5 +102,5 @@ class OpenHolds:
         return len(page.holds)
 
     def _note_index(self, index: int) -> None:
-        self.index = self.index or index
+        self.index = self.index or index  # Keep the index of the first page.
         self._node.note_index(index)

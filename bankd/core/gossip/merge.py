@@ -111,8 +111,13 @@ class ClaimMerger:
             self._table.add(claim)
 
     def _merge_known(self, record: Record, claim: Claim, from_itself: bool) -> None:
-        """Merge a claim about a name that is in the table, by the rules in the module's docstring."""
+        """Merge a claim about a name that is in the table, by the rules in the module's docstring.
+
+        Without the option `lifeguard`, this is plain SWIM, which believes at once that a member is dead.
+        """
         known = record.claim
+        # A member raises its incarnation with each refutation, and this node may have missed some. So a member's claim
+        # about itself may exceed `believed_max` by REFUTATIONS_MISSED_MAX.
         believed_max = max(known.incarnation, INCARNATION_FROM_OTHERS_MAX)
         if claim.incarnation > believed_max + (REFUTATIONS_MISSED_MAX if from_itself else 0):
             if from_itself or claim.state not in LIVE_STATES:
@@ -130,7 +135,7 @@ class ClaimMerger:
                 self._state.broadcasts.add(claim)
         elif (after := merge_claims(known, claim)) is not known:
             self._table.update(record, after)
-            if after.state is _DEAD and claim.state in LIVE_STATES:
+            if after.state is _DEAD and claim.state in LIVE_STATES:  # It may be running, so let it refute its death.
                 self._state.ping(after)
 
     def _merge_death(self, record: Record, claim: Claim) -> None:

@@ -99,7 +99,10 @@ class Openings:
         return len(self._row_by_id) == len(self._ids)
 
     def forget(self, end: int, *, is_last: bool) -> None:
-        """Forget the rows before row `end`. They are in history files. `is_last`: this is the last step for now."""
+        """Forget the rows before row `end`. They are in history files.
+
+        The caller may forget many rows in several calls. It sets `is_last` in the final one, to free the memory.
+        """
         count = end - self.first_row
         self.first_row = end
         for request_id in self._ids[:count]:
@@ -128,7 +131,9 @@ class Openings:
     def _recorded_answer(
         self, command: CreateAccount, spilled: Mapping[str, RecordedRequest]
     ) -> AccountCreated | RequestConflict | None:
-        first = None if command.request_id is None else self.find(command.request_id) or spilled.get(command.request_id)
+        if command.request_id is None:
+            return None
+        first = self.find(command.request_id) or spilled.get(command.request_id)
         if first is None:
             return None
         same = {

@@ -65,8 +65,9 @@ class DiskWrites:
     truncated index on.
 
     Stalled disks. If a completion does not arrive, the disk hangs. Such a node must not lead or campaign, because it
-    could not do a leader's work. The time that a write waits behind earlier ones does not count. Under load each write
-    waits for one sync and then needs another, so a slow disk that works would seem to hang at half of the limit.
+    could not do a leader's work. The time that a write waits behind earlier ones does not count. Under load a write
+    first waits for the fsync in progress, and then for its own. If both counted, a working disk would seem to hang as
+    soon as one fsync took half of the time limit.
 
     Invariant: numbers increase by one along `_pending`, and stable indexes never decrease.
 
@@ -141,8 +142,10 @@ class State:
     # The id of the data directory with which this node joined; None for a founding member.
     joined_with: DirectoryId | None = None
     refill: Refill | None = None  # set while this node recovers entries that its disk lost, and counts in no quorum
-    takes_commands: bool = True  # False: disk or memory is short, so a follower stores little (see `follower`)
-    catches_up: bool = True  # False: there is no room even for the entries that a new leader needs
+    # While disk or memory is short, `takes_commands` is false, and a follower stores little more than the entries that
+    # a new leader needs (follower.py). If there is no room even for those, `catches_up` is false too.
+    takes_commands: bool = True
+    catches_up: bool = True
     applies_backlog: bool = False  # this node has so much to apply that another one should lead
     role: Role = Role.FOLLOWER
     leads: bool = False
@@ -156,7 +159,7 @@ class State:
     quick_until_tick: int = 0  # while there is no leader, election timeouts are short until then
     writes: DiskWrites = attrs.field(factory=DiskWrites)
     outbox: Outbox = attrs.field(factory=Outbox)
-    # Of `configurations.newest`; copied because every quorum reads it.
+    # These two are cached from `configurations.newest`, because every quorum check reads the configuration.
     configuration: Configuration = attrs.field(init=False)
     addresses: Addresses = attrs.field(init=False)
 
@@ -232,7 +235,8 @@ class State:
         if term > self.term:
             self.term = term
             self.voted_for = None
-        self.role, self.leads = role, role is Role.LEADER
+        self.role = role
+        self.leads = role is Role.LEADER
         self.leader_id = leader_id
         self.election_elapsed_ticks = 0
         self.election_timeout_ticks = self._draw_election_timeout()
@@ -243,12 +247,12 @@ class State:
         """Note that a leader has sent a new round to confirm, or that this node has forwarded a read."""
         is_in_row = self.now_tick - self.read_round_tick <= self.options.heartbeat_ticks
         self.read_round_tick = self.now_tick
-        self.read_rounds_in_row = self.read_rounds_in_row * is_in_row + 1  # After a pause, the count restarts at 1.
+        self.read_rounds_in_row = self.read_rounds_in_row + 1 if is_in_row else 1
 
     def hurry_election(self) -> None:
         """Campaign after a short random wait, which makes it unlikely that another node campaigns at the same time.
 
-        For an election timeout, further attempts follow soon, too: there may still be a split vote.
+        The vote may still be split. So the timeouts stay short until one normal election timeout has passed.
         """
         self.quick_until_tick = self.now_tick + self.options.election_ticks
         self.election_timeout_ticks = 1 + self.random.below(self._quick_election_ticks)
@@ -340,6 +344,7 @@ class State:
         return ready
 
     def _report_refilled(self, refill: Refill) -> None:
+        """Report, once, that the log is durable up to the *barrier*: the index that the leader set for the refill."""
         barrier_index = refill.take_reached_barrier(self.term, self.log.stable_index)
         if barrier_index is not None:
             self.outbox.events.append(Refilled(barrier_index))

@@ -21,8 +21,8 @@ from bankd.core.replica.events import PeerMessage
 from bankd.server.turns.ticks import NEVER_NS
 from bankd.types import NodeId
 
-GATHER_NS: Final = 40_000_000  # A spare member gets one message for the small appends of this time.
-PAUSE_NS: Final = 7_000_000  # An append that comes this long after the last one would wait alone, so it is not held.
+GATHER_NS: Final = 40_000_000  # The small appends within this time reach a spare follower as one message.
+PAUSE_NS: Final = 7_000_000  # After a pause this long, an append is not held, as no other is likely to join it soon.
 # Held appends leave after this time, unless further appends show that entries are committed without them.
 HOLD_NS_MAX: Final = 10_000_000
 # The release timer is postponed at most once in this time, because that costs CPU. This is just often enough that the
@@ -55,7 +55,7 @@ class SpareAppends:
         self._timer_set_ns = 0  # when the release timer was last set
 
     def send(self, messages: Sequence[PeerMessage], now_ns: int) -> None:
-        """Send the messages, but hold appends that can wait. These leave before any other message to their member."""
+        """Send the messages, but hold appends that can wait. Any other message to a follower flushes them first."""
         was_holding = bool(self._held)
         old_commit_index = self._commit_index
         due: list[PeerMessage] = []
@@ -93,7 +93,8 @@ class SpareAppends:
             else:
                 append = both
         if now_ns < self._gathers_until_ns.get(peer, 0) and self._is_spare(peer) and _is_small(append):
-            self._held[peer], self._commit_index = append, append.commit_index
+            self._held[peer] = append
+            self._commit_index = append.commit_index
         else:
             self._gathers_until_ns[peer] = now_ns + GATHER_NS
             due.append(append)

@@ -1,11 +1,10 @@
 """Gather from a history what is known of every id and every log index.
 
-This is the first step of `witness.py`, which checks clients' answers by their log indexes. A `Finding` reports a broken
-guarantee: M3 (an id has one outcome), S1 (no acknowledged write is lost) or R1 (linearizability). A `Decision` is the
-tuple (source, target, amount, status, available, record number, log index), so `decision[5]` is its record and
-`decision[6]` its index. `Asked` is the first three of these fields.
+A history has one *record* for each call of a client, with its answer. If one answer says that transfer t1 was paid at
+log index 7, and a lookup as of index 9 does not find t1, an acknowledged write was lost. That is a `Finding` against
+the guarantee S1. The other guarantees here are M3 (an id has one outcome) and R1 (linearizability).
 
-One pass over the records; after `gather` everything is grouped by log index, ready to be replayed:
+This is the first step of `witness.py`. `gather` passes over the records once, and prepares these for the replay:
 
 - `groups`: what was decided at an index, each id once, however many answers mention it. Answers that contradict each
   other (one id at two indexes, or with two outcomes) are findings already.
@@ -65,6 +64,12 @@ from bankd.types import (
 )
 
 NS_PER_MS: Final = 1_000_000
+
+# A `Decision` is a plain tuple. It begins with what was `Asked` (source, target, amount), and these fields follow.
+_STATUS: Final = 3
+_AVAILABLE: Final = 4  # the available balance, or None if the answer does not have it
+_RECORD: Final = 5  # the number of the record with the answer
+_INDEX: Final = 6  # the log index
 
 # A transfer's id, ("request", id) for an opening, or ("open", record number) for an opening without a request id.
 Key = TxId | tuple[str, object]
@@ -135,7 +140,10 @@ class Evidence:
     _conflicts: list[IdConflict] = attrs.field(factory=list)
 
     def gather(self, records: Sequence[Record], left_out: Container[int] = ()) -> None:
-        """Collect the claims of the records. `left_out` numbers those that share no account and no id with the rest."""
+        """Collect the claims of the records.
+
+        The records whose numbers are in `left_out` are skipped. They share no account and no id with the rest.
+        """
         self._records = records
         for number, record in enumerate(records):
             if number in left_out:
@@ -187,7 +195,7 @@ class Evidence:
                 group.append(decision)
             else:
                 self._compare(tx_id, decision)
-                self._mention(tx_id, self._records[number], number, carried=True)
+                self._mention(tx_id, self._records[number], number, may_have_decided=True)
                 self._add_sender(tx_id, number)
 
     def _row(self, number: int, record: Record, operation: Move, result: Moved, row: int) -> None:
@@ -197,6 +205,7 @@ class Evidence:
         if status == ROW_ID_CONFLICT:
             self._conflicts.append(IdConflict(key, asked, result.differs.get(row, ()), number))
             return
+        # `result.decided` has the log index of each row that was not decided at `record.index`, such as a retry.
         decided = result.decided.get(row, record.index)
         if decided is None:
             self.unjudged += 1
@@ -206,7 +215,7 @@ class Evidence:
         known = key in self._decided  # an earlier answer mentions it
         self._add_decision(key, (*asked, status, result.available.get(row), number, decided))
         if known or row in result.decided:
-            self._mention(key, record, number, carried=True)
+            self._mention(key, record, number, may_have_decided=True)
             self._add_sender(key, number)
         if row in result.decided:
             self._check_not_after(decided, record.index, number, f"transfer {key}")
@@ -218,7 +227,7 @@ class Evidence:
         match record.result:
             case Opened(decided=int(decided)) as opened:
                 self._add_decision(key, (*asked, opening_status(opened), None, number, decided))
-                self._mention(key, record, number, carried=True)
+                self._mention(key, record, number, may_have_decided=True)
             case Conflict(differs=differs):
                 self._conflicts.append(IdConflict(key, asked, differs, number))
             case None | Opened():
@@ -237,23 +246,27 @@ class Evidence:
 
     def _add_decision(self, key: Key, decision: Decision) -> None:
         if self._decided.setdefault(key, decision) is decision:
-            self.groups.setdefault(decision[6], []).append(decision)
+            self.groups.setdefault(decision[_INDEX], []).append(decision)
         else:
             self._compare(key, decision)
 
     def _compare(self, key: Key, decision: Decision) -> None:
         """Report a finding if this decision differs from the one that an earlier answer gave for the same id."""
         first = self._decided[key]
-        if first[:4] != decision[:4] or first[6] != decision[6] or differ(first[4], decision[4]):
-            outcomes = [f"{described(answer)} at index {answer[6]}" for answer in (first, decision)]
+        is_other_outcome = first[:_AVAILABLE] != decision[:_AVAILABLE]  # the request and its status
+        if is_other_outcome or first[_INDEX] != decision[_INDEX] or differ(first[_AVAILABLE], decision[_AVAILABLE]):
+            outcomes = [f"{described(answer)} at index {answer[_INDEX]}" for answer in (first, decision)]
             self._report(
-                "M3", f"{named(key)} has two outcomes: {outcomes[0]}, and {outcomes[1]}", first[5], decision[5]
+                "M3",
+                f"{named(key)} has two outcomes: {outcomes[0]}, and {outcomes[1]}",
+                first[_RECORD],
+                decision[_RECORD],
             )
 
-    def _mention(self, key: Key, record: Record, number: int, *, carried: bool) -> None:
-        """Narrow the time at which an id was decided. `carried` says whether this call could have decided it."""
+    def _mention(self, key: Key, record: Record, number: int, *, may_have_decided: bool) -> None:
+        """Narrow the time at which an id was decided. A lookup or an id conflict gives only an upper bound."""
         mentions = self._mentions.setdefault(key, Mentions())
-        if carried:
+        if may_have_decided:
             mentions.called_min = min(mentions.called_min, record.call_ns)
         if record.return_ns is not None and record.return_ns < mentions.returned_min:
             mentions.returned_min, mentions.record = record.return_ns, number
@@ -288,7 +301,7 @@ class Evidence:
         if isinstance(result, OutcomeFound):
             asked = (result.source, result.target, result.amount)
             self._add_decision(key, (*asked, result.status, result.available, number, result.decided))
-            self._mention(key, record, number, carried=False)
+            self._mention(key, record, number, may_have_decided=False)
             self._check_not_after(result.decided, index, number, f"transfer {key}")
         elif type(result) is NotFound and index is not None:
             self._absences.append((key, index, number))
@@ -312,9 +325,9 @@ class Evidence:
             self._check_conflict(conflict)
         for key, mentions in self._mentions.items():
             self._add_decision_time(key, mentions)
-        for key, tries in self._attempts.items():
+        for key, attempts in self._attempts.items():
             if key not in self._decided:
-                self._add_unknown(key, tries)
+                self._add_unknown(key, attempts)
         for key, senders in self._senders.items():
             if key in self._decided:
                 self._free_from_row_order(key, senders)
@@ -323,9 +336,9 @@ class Evidence:
         decision = self._decided.get(key)
         if decision is None:
             self._absent[key] = max(index, self._absent.get(key, 0))
-        elif decision[6] <= index:
-            text = f"{named(key)} was not there as of index {index}, but was decided at {decision[6]}"
-            self._report("S1", text, decision[5], number)
+        elif decision[_INDEX] <= index:
+            text = f"{named(key)} was not there as of index {index}, but was decided at {decision[_INDEX]}"
+            self._report("S1", text, decision[_RECORD], number)
 
     def _check_conflict(self, conflict: IdConflict) -> None:
         """Check that an id conflict names exactly the fields that differ from the recorded request.
@@ -335,43 +348,47 @@ class Evidence:
         key, record = conflict.key, conflict.record
         fields = OPENING_FIELDS if isinstance(key, tuple) else TRANSFER_FIELDS
         decision = self._decided.get(key)
-        known = [asked for asked, _ in self._attempts.get(key, ())] if decision is None else [decision[:3]]
-        if set(conflict.differs) not in [_differing(asked, conflict.asked, fields) for asked in known]:
+        if decision is None:
+            maybe_recorded = [asked for asked, _ in self._attempts.get(key, ())]
+        else:
+            maybe_recorded = [decision[:_STATUS]]
+        valid_reports = [_differing(asked, conflict.asked, fields) for asked in maybe_recorded]
+        if set(conflict.differs) not in valid_reports:
             reported_fields = ", ".join(conflict.differs) or "nothing"
             recorded = "nothing that was asked with it" if decision is None else described(decision)
-            numbers = (record,) if decision is None else (decision[5], record)
+            numbers = (record,) if decision is None else (decision[_RECORD], record)
             self._report(
                 "M3", f"{named(key)}: reported to differ in {reported_fields}, recorded is {recorded}", *numbers
             )
         elif decision is not None:
-            self._mention(key, self._records[record], record, carried=False)
+            self._mention(key, self._records[record], record, may_have_decided=False)
 
     def _add_decision_time(self, key: Key, mentions: Mentions) -> None:
         """Tell `real_time` between which times an id was decided, or report that no client ever sent it."""
         decision = self._decided[key]
-        first = self._records[decision[5]]
-        calls = [call_ns for asked, call_ns in self._attempts.get(key, ()) if asked == decision[:3]]
+        first = self._records[decision[_RECORD]]
+        calls = [call_ns for asked, call_ns in self._attempts.get(key, ()) if asked == decision[:_STATUS]]
         if type(first.operation) is not OutcomeOf:
             calls.append(first.call_ns)
         called = min([mentions.called_min, *calls])
         if called == NEVER:
             self._report("M3", f"{named(key)}, {described(decision)}, was never asked for", mentions.record)
             return
-        self.real_time.add(2 * decision[6], called, mentions.returned_min, mentions.record)
+        self.real_time.add(2 * decision[_INDEX], called, mentions.returned_min, mentions.record)
 
     def _free_from_row_order(self, key: Key, senders: Iterable[int]) -> None:
         """Free a decision from the row order of its batch, if a different batch also sent its id."""
         decision = self._decided[key]
-        rows = _ids(self._records[decision[5]])
+        rows = _ids(self._records[decision[_RECORD]])
         if len(rows) > 1 and any(_ids(self._records[sender]) != rows for sender in senders):
             new_record = len(self._records) + len(self.record_of)
-            self.record_of[new_record] = decision[5]
-            group = self.groups[decision[6]]
-            group[group.index(decision)] = (*decision[:5], new_record, decision[6])
+            self.record_of[new_record] = decision[_RECORD]
+            group = self.groups[decision[_INDEX]]
+            group[group.index(decision)] = (*decision[:_RECORD], new_record, decision[_INDEX])
 
-    def _add_unknown(self, key: Key, tries: Iterable[tuple[Asked, int]]) -> None:
+    def _add_unknown(self, key: Key, attempts: Iterable[tuple[Asked, int]]) -> None:
         first_calls: dict[Asked, int] = {}
-        for asked, call_ns in tries:
+        for asked, call_ns in attempts:
             first_calls[asked] = min(call_ns, first_calls.get(asked, NEVER))
         self.unknown += [
             UnknownWrite(key, asked, call_ns, self._absent.get(key, 0) + 1) for asked, call_ns in first_calls.items()

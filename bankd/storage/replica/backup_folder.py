@@ -39,13 +39,14 @@ def fetch_stream(size_bytes: int, fetch: Fetch, fetch_history: FetchHistory, wri
     first_part = bytearray()
     fetch(0, FIRST_PART, first_part.extend)
     try:
-        files = decode_header(bytes(first_part), Path(), None)[0].files
+        files = decode_header(bytes(first_part), Path(), cluster_id=None)[0].files
     except (SnapshotDamaged, DataDirForeign):  # Copy the stream as it is; the caller verifies it.
         files = ()
-    begin = size_bytes - sum(file.size_bytes for file in files)
-    write(bytes(first_part[:begin]))
-    if len(first_part) < begin:
-        fetch(len(first_part), begin, write)
+    snapshot_bytes = size_bytes - sum(file.size_bytes for file in files)
+    write(bytes(first_part[:snapshot_bytes]))
+    if len(first_part) < snapshot_bytes:
+        fetch(len(first_part), snapshot_bytes, write)
+    begin = snapshot_bytes
     for file in files:
         write(fetch_history(file, begin))
         begin += file.size_bytes
@@ -66,12 +67,12 @@ class BackupFolder:
         Raises:
           SnapshotDamaged: these are not the bytes of a snapshot.
           DataDirForeign: a newer program wrote it.
-          FileUnusable: nothing can be written here, or there is such a file.
+          FileUnusable: nothing can be written here, or the snapshot's name is taken by a file that must stay.
           DiskFull.
         """
         first_part = bytearray()
         fetch(0, FIRST_PART, first_part.extend)
-        header, _ = decode_header(bytes(first_part), self.path, None)
+        header, _ = decode_header(bytes(first_part), self.path, cluster_id=None)
         snapshot_bytes = own_bytes(bytes(first_part), size_bytes) or size_bytes
         name = file_name(header.index, header.term, header.cluster_version)
         if not (replace or self._may_replace(self.path / name, header.cluster_id)):
@@ -86,7 +87,7 @@ class BackupFolder:
                 fetch(draft.size, snapshot_bytes, draft.append)
             begin = snapshot_bytes
             for file in header.files:
-                self._fetch_history(file, begin, fetch_history)
+                self._ensure_history_file(file, begin, fetch_history)
                 begin += file.size_bytes
         except BaseException:
             draft.abandon()
@@ -103,7 +104,7 @@ class BackupFolder:
             return False
         return header is not None and header.cluster_id == cluster_id
 
-    def _fetch_history(self, file: HistoryFile, begin: int, fetch_history: FetchHistory) -> None:
+    def _ensure_history_file(self, file: HistoryFile, begin: int, fetch_history: FetchHistory) -> None:
         path = self.path / history_name(file)
         if path.is_file() and path.stat().st_size == file.size_bytes and _content_id(path) == file.content_id:
             return
@@ -129,7 +130,7 @@ def _content_id(path: Path) -> bytes:
 class PendingBackup:
     """A snapshot that was fetched, and still has a temporary name.
 
-    Verify it, and then call `publish_backup`.
+    Verify it, and then call `publish_backup` (backup_replacing.py).
     """
 
     draft: PendingFile

@@ -80,15 +80,15 @@ def verify(path: Path, watch: Watch = lambda _size, _total: None) -> Found:
       SnapshotTooNew: a newer program wrote it.
     """
     with closing(open_read_only(path)) as file:
-        checked = _read_header(path, file)
+        found = _salvage_header(path, file)
         try:
             reader = _reader(path, file)
             state = read_state(reader, watch)
             with closing(BackupHistory(reader)) as history:
                 other_rows = history.check(state.ledger.freeze(), lambda size: watch(size, _total_bytes(reader)))
         except SnapshotDamaged as damage:
-            return attrs.evolve(checked, damage=damage)
-        return attrs.evolve(checked, content=_content(reader, state, other_rows))
+            return attrs.evolve(found, damage=damage)
+        return attrs.evolve(found, content=_content(reader, state, other_rows))
 
 
 def open_snapshot(path: Path) -> SnapshotReader:
@@ -109,8 +109,9 @@ def open_snapshot(path: Path) -> SnapshotReader:
 
 def _reader(path: Path, file: OsFile) -> SnapshotReader:
     try:
-        return SnapshotReader(path, file, None, partial(find_history, open_read_only, path))
+        return SnapshotReader(path, file, cluster_id=None, open_history=partial(find_history, open_read_only, path))
     except SnapshotDamaged:
+        # If another tool has only compressed or encrypted the file, this raises FileUnusable instead.
         refuse_packed(path, pread_or_damaged(file, path, HEAD_BYTES, 0))
         raise
 
@@ -133,7 +134,7 @@ def open_read_only(path: Path) -> OsFile:
 def read_header(path: Path) -> SnapshotHeader | None:
     """Return the header of a backup, or None if the file has no sound one. Raises as `verify` does."""
     with closing(open_read_only(path)) as file:
-        return _read_header(path, file).header
+        return _salvage_header(path, file).header
 
 
 def refuse_backup_folder(path: Path) -> None:
@@ -194,7 +195,7 @@ def read_state(
             spilled = history.spilled()
     builder = StateBuilder(str(reader.path), spilled)
     for chunk in reader.chunks():
-        for _ in builder.take(chunk):
+        for _ in builder.take(chunk):  # The generator adds one block in each step.
             pass
         watch(len(chunk), _total_bytes(reader))
     return builder.finish(reader.header)
@@ -245,15 +246,15 @@ def create(path: Path) -> PendingFile:
         raise unwritable(path, cause) from error
 
 
-def _read_header(path: Path, file: OsFile) -> Found:
+def _salvage_header(path: Path, file: OsFile) -> Found:
     """Return what can be read of the header, even if the file is damaged."""
-    checked = Found(file.size())
+    found = Found(file.size())
     try:
-        header, _ = decode_header(file.pread(HEADER_BYTES_MAX, 0), path, None)
-        checked = attrs.evolve(checked, header=header)
-        return attrs.evolve(checked, configuration=decode_configuration(header.configuration)[0])
+        header, _ = decode_header(file.pread(HEADER_BYTES_MAX, 0), path, cluster_id=None)
+        found = attrs.evolve(found, header=header)
+        return attrs.evolve(found, configuration=decode_configuration(header.configuration)[0])
     except (SnapshotDamaged, DiskFailed, ProtocolError):
-        return checked
+        return found
 
 
 def _content(reader: SnapshotReader, state: State, other_rows: Counter[str]) -> Content:

@@ -63,7 +63,7 @@ def encode_message(message: PeerMessage) -> bytes:
     """Return the body of an ITEM frame of Method.RAFT."""
     if isinstance(message, AppendRequest):
         return _encode_append(message)
-    kind = _KIND_OF.get(type(message))
+    kind = _KIND_BY_CLASS.get(type(message))
     if kind is None:
         assert isinstance(message, SnapshotRequest), f"{message} is not a message of a node"
         return _encode_snapshot_request(message)
@@ -91,8 +91,8 @@ def _encode_snapshot_request(message: SnapshotRequest) -> bytes:
 
 
 def _encode_append(message: AppendRequest) -> bytes:
-    """A pb.Message with an append_request, the entries' bodies joined in as they are."""
-    append: list[bytes | bytearray] = [
+    """Encode a pb.Message with an append_request. The entries' bodies are copied only by the final join."""
+    parts: list[bytes | bytearray] = [
         varint_fields(
             (_PREV_INDEX, message.prev_index), (_PREV_TERM, message.prev_term), (_COMMIT_INDEX, message.commit_index)
         )
@@ -103,8 +103,9 @@ def _encode_append(message: AppendRequest) -> bytes:
         head = varint_fields(
             (_ENTRY_INDEX, entry.index), (_ENTRY_TERM, entry.term), (_ENTRY_TYPE, entry.type), (_ENTRY_BODY, len(body))
         )
-        append += varint_fields((_ENTRY, len(head) + len(body))), head, body
-    return b"".join((varint_fields((_TERM, message.term), (_APPEND, sum(map(len, append)))), *append))
+        parts += varint_fields((_ENTRY, len(head) + len(body))), head, body
+    message_head = varint_fields((_TERM, message.term), (_APPEND, sum(map(len, parts))))
+    return b"".join((message_head, *parts))
 
 
 def decode_message(body: bytes, *, sender: NodeId, to: NodeId) -> PeerMessage:
@@ -117,7 +118,7 @@ def decode_message(body: bytes, *, sender: NodeId, to: NodeId) -> PeerMessage:
     term = Term(message.term)
     if name == "append_request":
         return _append_request(message.append_request, to, sender, term)
-    kind = _KINDS.get(name)
+    kind = _KIND_BY_NAME.get(name)
     if kind is None:
         if name == "snapshot_request":
             return _snapshot_request(message.snapshot_request, to, sender, term)
@@ -139,16 +140,16 @@ def _check_counters(counters: Iterable[int]) -> None:
 def _append_request(request: pb.AppendRequest, to: NodeId, sender: NodeId, term: Term) -> AppendRequest:
     """Decode an AppendRequest, and check that its entries can follow (prev_index, prev_term) in a log of `term`."""
     prev_index, prev_term, commit_index = _APPEND_NUMBERS(request)
-    index, term_before = prev_index, prev_term
+    index, last_term = prev_index, prev_term
     entries: list[Entry] = []
-    for sent_index, entry_term, kind, body in map(_ENTRY_FIELDS, request.entries):
+    for sent_index, entry_term, entry_type, body in map(_ENTRY_FIELDS, request.entries):
         index += 1
         if sent_index != index:
             raise ProtocolError(f"entry {sent_index} where entry {index} was due")
-        if not term_before <= entry_term <= term or entry_term == 0:
-            raise ProtocolError(f"entry {index} has term {entry_term}, after {term_before} and from a leader of {term}")
-        entries.append(Entry(index, entry_term, known(_ENTRY_TYPES, kind, "entry type"), body))
-        term_before = entry_term
+        if not last_term <= entry_term <= term or entry_term == 0:
+            raise ProtocolError(f"entry {index} has term {entry_term}, after {last_term} and from a leader of {term}")
+        entries.append(Entry(index, entry_term, known(_ENTRY_TYPES, entry_type, "entry type"), body))
+        last_term = entry_term
     _check_counters((term, index, prev_term, commit_index))
     return AppendRequest(to, sender, term, prev_index, prev_term, commit_index, tuple(entries))
 
@@ -211,7 +212,7 @@ def _getter(names: Sequence[str]) -> Callable[[object], tuple[Any, ...]]:
     return lambda message: tuple([getattr(message, name) for name in names])
 
 
-_KINDS: Final[Mapping[str | None, _Kind]] = {
+_KIND_BY_NAME: Final[Mapping[str | None, _Kind]] = {
     kind.name: kind
     for kind in (
         _Kind("vote_request", VoteRequest, "last_index", "last_term"),
@@ -228,4 +229,4 @@ _KINDS: Final[Mapping[str | None, _Kind]] = {
         _Kind("clock_response", ClockResponse, "asked_ns", "wall_ns"),
     )
 }
-_KIND_OF: Final[Mapping[type, _Kind]] = {kind.message_class: kind for kind in _KINDS.values()}
+_KIND_BY_CLASS: Final[Mapping[type, _Kind]] = {kind.message_class: kind for kind in _KIND_BY_NAME.values()}

@@ -15,8 +15,8 @@ LedgerBuilder checks whether they are a valid state.
 Fields added in cluster version 7 or later are absent unless the state uses them. Older releases would ignore them, but
 never get that far: they refuse the header of the snapshot, which has the cluster version (storage/snapshots/format.py).
 
-512 transfers with ids of 36 characters take 24 KB. Encoding them takes 0.15 ms, and decoding 0.2 ms. A slice of a
-repeated field is a list, which is faster to read than the field.
+512 transfers with ids of 36 characters take 24 KB. Encoding them takes 0.15 ms, and decoding 0.2 ms. The decoders write
+`field[:]` to copy a repeated protobuf field into a list, which is faster to read than the field.
 """
 
 from array import array
@@ -50,8 +50,8 @@ from bankd.wire.by_name import to_message, to_value
 from bankd.wire.protobuf import bytes_field, bytes_tag, known, parse
 
 VERSION: Final = 1
-# ROWS_MAX rows, all refused for unknown accounts, with the longest values in all columns, have 1.6 MB. No kind of row
-# has all columns, so those that a ledger records have less.
+# The worst case takes 1.6 MB: a full block of transfers that were refused for unknown accounts, and so store the
+# accounts' ids, with the longest value in every column. Real blocks are smaller, as no kind of row uses all columns.
 BLOCK_BYTES_MAX: Final = 1792 << 10
 
 _BLOCK: Final = bytes_tag(pb.Blocks.BLOCKS_FIELD_NUMBER)
@@ -61,7 +61,8 @@ _STATES: Final[Mapping[str, AccountState]] = {state.value: state for state in Ac
 
 def encode_block(block: Block) -> bytes:
     """Encode one block. The result can be appended to the blocks before it."""
-    field, message = _message(block)  # a `pb.Block` would copy the message, which takes a quarter of the time
+    # Wrap the message by hand. Building a `pb.Block` would copy it, which takes a quarter of the time.
+    field, message = _message(block)
     return bytes_field(_BLOCK, bytes_field(bytes_tag(field), message.SerializeToString()))
 
 
@@ -188,7 +189,8 @@ def _encode_numbered_column(column: Column, values: Mapping[int, Any]) -> pb.Col
 
 
 def _holds(rows: HoldRows) -> pb.Holds:
-    columns: dict[str, Any] = dict(zip(_HOLD_COLUMNS, zip(*rows.holds, strict=True), strict=False))
+    transposed = zip(*rows.holds, strict=True)  # This yields no columns at all if there are no holds.
+    columns: dict[str, Any] = dict(zip(_HOLD_COLUMNS, transposed, strict=False))
     columns["callers"] = _encode_texts(columns.get("callers", ()))
     if not any(columns.get("extensions", ())):  # The block then has the same bytes as before cluster version 12.
         columns["extensions"] = ()
@@ -210,7 +212,8 @@ def decode_blocks(body: bytes) -> Iterator[Block]:
 
 
 def _decode_block(message: pb.Block) -> Block:
-    return known(_DECODERS, message.WhichOneof("kind"), "kind of block")(message)
+    decode = known(_DECODERS, message.WhichOneof("kind"), "kind of block")  # raises ProtocolError for any other kind
+    return decode(message)
 
 
 def _decode_head(message: pb.Block) -> StateHead:

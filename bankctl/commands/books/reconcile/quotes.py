@@ -21,7 +21,7 @@ class Width(NamedTuple):
 def double_quotes(text: str, separator: str, header_line: int, width: Width | None) -> tuple[str, list[int]]:
     """Return the repaired text, and the numbers of the repaired lines.
 
-    A repaired row below `header_line` must fit `width`. The lines of a title may have any number of cells.
+    A repaired row below `header_line` must fit `width`. Earlier lines, such as a title, may have any width.
     """
     if '"' not in text:
         return text, []
@@ -51,14 +51,16 @@ def double_quotes(text: str, separator: str, header_line: int, width: Width | No
 
 def _certain_cells(row: str, separator: str, width: Width | None) -> list[str] | None:
     """Return the cells of an invalid row, or None if it fits neither kind of writer, or both with different cells."""
-    quoted, unquoted = _split_row(row, separator, width), _split_unquoted_texts(row, separator, width)
+    quoted = _split_quoted_texts(row, separator, width)
+    unquoted = _split_unquoted_texts(row, separator, width)
     is_in_doubt = width is not None and quoted and unquoted and quoted != unquoted
     return None if is_in_doubt else quoted or unquoted
 
 
-def _split_row(row: str, separator: str, width: Width | None) -> list[str] | None:
+def _split_quoted_texts(row: str, separator: str, width: Width | None) -> list[str] | None:
     """Split a row of the first kind of writer, which quotes its cells. Keep the quotes. Return None if in doubt."""
-    # This cuts wherever a cell could end. So it also cuts `"UAB "Takas", Vilnius"`, into halves with an unpaired quote.
+    # A quoted cell ends at the first quote that a separator follows, or else with the row. That wrongly cuts
+    # `"UAB "Takas", Vilnius"` in two, which shows as an unpaired quote in each half.
     cells = re.findall(rf'("(?:.*?"|.*)|[^{separator}]*)[{separator}]', row + separator)
     unpaired = [column for column, cell in enumerate(cells) if cell.count('"') % 2]
     if len(unpaired) > 2:
@@ -73,6 +75,7 @@ def _split_row(row: str, separator: str, width: Width | None) -> list[str] | Non
 
 def _split_unquoted_texts(row: str, separator: str, width: Width | None) -> list[str] | None:
     """Split a row of the second kind of writer, where text may follow a closing quote. Return None if in doubt."""
+    # A cell either begins with a quoted part, which plain text and more quoted parts may follow, or with no quote.
     cell = rf'(?:"[^"]*+"(?:"[^"]*+"|[^"{separator}])*+|(?!")[^{separator}]*+)'
     if not re.fullmatch(rf"{cell}(?:[{separator}]{cell})*+", row):
         return None
@@ -91,7 +94,8 @@ def _fits(cells: list[str], separator: str, width: Width | None) -> bool:
     if width is None or len(cells) == width.full:
         return True
     is_cut_plainly = not any(separator in cell or cell.count('"') % 2 for cell in cells)
-    return is_cut_plainly and len(cells) >= width.needed and not any(cell.strip(' "') for cell in cells[width.full :])
+    extra_cells = cells[width.full :]
+    return is_cut_plainly and len(cells) >= width.needed and not any(cell.strip(' "') for cell in extra_cells)
 
 
 def _requote(cell: str) -> str:

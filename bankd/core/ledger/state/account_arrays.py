@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 _Column: TypeAlias = "npt.NDArray[np.int64]"
 
-CACHED_BYTES_MAX: Final = 64
+CACHED_BYTES_MAX: Final = 64  # Only ids that are shorter than this are cached.
 _WORD_BYTES: Final = 8
 _SLOT_BITS: Final = 3  # there are 8 slots for each account or more, so about 94% of the accounts have their own
 # One odd multiplier for each 8-byte word of an id: the powers of the constant of Fibonacci hashing.
@@ -60,7 +60,7 @@ class NumberCache:
         """Empty the cache, with room for the present accounts, and for ids of fewer than `width` bytes."""
         account_bits = len(self._numbers).bit_length()
         self._ids = np.zeros(1 << account_bits, f"S{width}")  # by number
-        self._slots = np.zeros(1 << account_bits + _SLOT_BITS, np.uint32)  # an account number; 0: vacant
+        self._slots = np.zeros(1 << (account_bits + _SLOT_BITS), np.uint32)  # an account number; 0: vacant
         self._shift = np.uint64(64 - account_bits - _SLOT_BITS)  # The top bits of a hash select the slot.
 
     def find(self, ids: Sequence[AccountId]) -> array[int]:
@@ -97,7 +97,8 @@ class NumberCache:
         if longest >= padded.itemsize:
             self._clear((longest // _WORD_BYTES + 1) * _WORD_BYTES)
         else:
-            self._ids[numbers[kept]], self._slots[slots[kept]] = padded[kept], numbers[kept]
+            self._ids[numbers[kept]] = padded[kept]
+            self._slots[slots[kept]] = numbers[kept]
 
     def _look_up(self, ids: Sequence[AccountId]) -> list[int]:
         return list(map(self._numbers.get, ids, repeat(0)))
@@ -132,7 +133,8 @@ class AccountArrays:
         payers, payees = np.asarray(sources, np.intp), np.asarray(targets, np.intp)
         if int(moved.max(initial=0)) * len(moved) > BALANCE_MAX:
             return False
-        # Now each account's sum is below 2**63. So a balance that wraps around has moved in the wrong direction.
+        # Now the amounts of each account add up to less than 2**63. So an overflow shows as a debit that raises a
+        # balance, or a credit that lowers it. The comparisons with `before` catch that.
         before, least = _try_adding(balances, payers, -moved)
         if not ((lowest[payers] <= least) & (least < before)).all():
             return False

@@ -19,10 +19,12 @@ from bankd.types import NodeId
 
 JOINING_MAX: Final = 3
 NODES_MAX: Final = 9
+# Each run picks one value from each of these tuples.
 CHANGES_MAX: Final = (3, 10, 30)
-LENGTHS: Final = (3, 10, 30, 100)  # One of these limits the time for a change, in election timeouts.
-GAPS: Final = (1, 5, 20)  # One of these limits the time between two changes, in election timeouts.
+LENGTHS: Final = (3, 10, 30, 100)  # the longest time for a change, in election timeouts
+GAPS: Final = (1, 5, 20)  # the longest time between two changes, in election timeouts
 VOTERS_MIN: Final = (1, 2, 3, 3, 3, 3)
+
 ARBITRARY_PPM: Final = 150_000  # This share of the changes ignores the present roles of the nodes.
 # An operator tries for this many election timeouts to remove or add a node that lost its disk.
 REJOIN_TIMEOUTS: Final = 40
@@ -55,7 +57,7 @@ def draw_changes(
 ) -> tuple[Fault, ...]:
     """Draw a sequence of changes, and the changes that bring back nodes that lost their disks."""
     timeout_ns = product.election_timeout_ns
-    roles = Roles([*founders], [], [*joining], stream.pick(VOTERS_MIN))
+    roles = Roles(voters=[*founders], learners=[], waiting=[*joining], voters_min=stream.pick(VOTERS_MIN))
     gap_ns_max = min(timeout_ns * stream.pick(GAPS), safety_ns // 4)
     for_ns_max = timeout_ns * stream.pick(LENGTHS)
     changes = [change for fault in damage if isinstance(fault, Wipe) for change in _rejoin(stream, fault, timeout_ns)]
@@ -95,15 +97,17 @@ def _arbitrary_change(stream: Stream, at_ns: int, for_ns: int, nodes: Sequence[N
 
 def _sensible_change(stream: Stream, at_ns: int, for_ns: int, roles: Roles) -> MemberChange:
     """Draw a change that fits the current roles, and update `roles` as if it succeeds."""
-    # Multiplying by a bool leaves out the kinds that are impossible now. A promotion has twice the weight.
-    kinds = [
-        *["promote"] * 2 * bool(roles.learners),
-        *["add", "replace"] * bool(roles.waiting),
-        *["remove"] * (len(roles.voters) > roles.voters_min),
-    ]
+    kinds: list[str] = []
+    if roles.learners:
+        kinds += ["promote", "promote"]  # twice as likely as each other kind
+    if roles.waiting:
+        kinds += ["add", "replace"]
+    if len(roles.voters) > roles.voters_min:
+        kinds.append("remove")
     match stream.pick(kinds or ["none"]):
         case "promote":
-            roles.voters.append(node := _pop_random(stream, roles.learners))
+            node = _pop_random(stream, roles.learners)
+            roles.voters.append(node)
             return AddNode(at_ns, for_ns, node)
         case "add":
             node = _pop_random(stream, roles.waiting)

@@ -1,9 +1,14 @@
 """Record what the bank has decided and the database lacks, and run the handlers in the bank's order. This pays nothing.
 
-This is the part of a repair that deals with a restored database (repair/__init__.py). The bank has *decided* an id once
-it has paid or refused it. A *handler* is the application's callback for that outcome. To *adopt* a payment is to
-rebuild its outbox entry from the bank's record. A *tombstone* is a refused transaction that only uses up the id of an
-entry that ended unpaid. A *mark* keeps other processes from sending an entry meanwhile (marks.py).
+Suppose the database was restored to 09:00, and the bank paid an order at 09:05. If the order's outbox entry is pending
+again, the repair records the outcome, and runs the *handler*, which is the application's callback for it. If the entry
+is gone, the repair *adopts* the payment: it rebuilds the entry from the bank's record. Where it would have to guess, it
+raises a `Question` for the operator. repair/__init__.py has the other steps, such as the *replay* of payments that the
+bank has lost.
+
+The bank has *decided* an id once it has paid or refused it. A *tombstone* is a refused transaction that only uses up
+the id of an entry that ended unpaid. A *mark* keeps other processes from sending an entry meanwhile (marks.py). The
+mark ADDED says that a handler has added the entry during the repair.
 
 The step for an id depends on its row in `bankd_outbox`, and on what the bank has under the id:
 
@@ -46,11 +51,11 @@ class Recorder(Generic[S]):
         self._run = run
         self._sender = sender
         self._entries = sender.entries
-        self._order = BankOrder(run, sender.bank)
-        self._decided_ids: set[str] = set()  # all ids that were ever queued in `_order`
+        self._queue = BankOrder(run, sender.bank)
+        self._decided_ids: set[str] = set()  # all ids that were ever queued in `_queue`
         self._last_pending = 0  # the highest row id that `_look_up_pending` has read
         # The names that have an `on_done` handler.
-        self._on_done = [name for name, present in sender.handlers.by_name.items() if State.DONE in present]
+        self._on_done_names = [name for name, present in sender.handlers.by_name.items() if State.DONE in present]
         self._handled: set[str] = set()  # the ids whose handlers this run has called, or would call
         self._last_handled: Transaction | None = None  # the latest payment so far that has an `on_done` handler
 
@@ -77,7 +82,7 @@ class Recorder(Generic[S]):
         """Record the queued transactions in order, up to the first question. Return whether all were recorded."""
         await self._look_up_pending()  # The replay may have sent a pending entry that a lost payment needed.
         done = 0
-        while (decided := await self._order.pop()) is not None:
+        while (decided := await self._queue.pop()) is not None:
             try:
                 await self._record(*decided)
             except Question as question:
@@ -85,20 +90,22 @@ class Recorder(Generic[S]):
                 if isinstance(question, _Overtaken):
                     await self._ask_about_overtaken()
                 return False
-            await self._look_up(self._sender.follow_ups)
+            await self._look_up(self._sender.follow_ups)  # the ids of the entries that the handler has added
             self._sender.follow_ups.clear()
-            self._run.report("recording", done := done + 1, len(self._decided_ids))
+            done += 1
+            self._run.report("recording", done, len(self._decided_ids))
         return True
 
     async def _ask_about_overtaken(self) -> None:
         """Ask about the overtaken payments that follow, too, so that the operator need not run a repair for each."""
-        while (decided := await self._order.pop()) is not None:
+        while (decided := await self._queue.pop()) is not None:
             tx_id, payment = decided
             try:
                 entry = await self._entries.find(tx_id)
                 if entry is not None and entry.state != State.UNKNOWN:
                     break
-                if (await self._handler_and_data(entry, payment))[0]:  # Its handler could run, so it is not overtaken.
+                handler, _ = await self._handler_and_data(entry, payment)
+                if handler:  # Its handler could run, so it is not overtaken.
                     break
                 self._run.note("wait", tx_id)
             except _Overtaken as question:
@@ -109,18 +116,18 @@ class Recorder(Generic[S]):
             self._run.note("wait", decided[0])
 
     def note_waiting(self) -> None:
-        for tx_id in self._order.ids():
+        for tx_id in self._queue.ids():
             self._run.note("wait", tx_id)
 
     async def _look_up(self, tx_ids: Iterable[str]) -> None:
         """Queue those of the ids that the bank has decided, unless they were queued before."""
         for tx_id in tx_ids:
-            if (
-                tx_id not in self._decided_ids
-                and (decided := await self._sender.bank.get_transaction(tx_id)) is not None
-            ):
+            if tx_id in self._decided_ids:
+                continue
+            decided = await self._sender.bank.get_transaction(tx_id)
+            if decided is not None:
                 self._decided_ids.add(tx_id)
-                self._order.add(tx_id, decided)
+                self._queue.add(tx_id, decided)
 
     async def _look_up_pending(self) -> None:
         """Look up the pending entries that were added since the last call."""
@@ -149,20 +156,20 @@ class Recorder(Generic[S]):
         """Try the step of the table above once. Return False if the row has changed since it was read."""
         is_own = decided.ok and decided.tx_id == tx_id and decided.labels.get(OUTBOX_LABEL) == self._sender.name
         if entry is None or entry.state == State.UNKNOWN:
-            return not is_own or await self._adopt(entry, decided)
+            return await self._adopt(entry, decided) if is_own else True
         if entry.state == State.PENDING:
             self._require_handlers(entry)
             if refusal := tombstones.error_in(decided):
-                return await self._finish(entry, entry, refusal)
+                return await self._finish(entry, refusal)
             async with self._entries.transaction() as session:
                 mark = await marks.read(self._entries.database, session, tx_id)
             if (matching := await self._as_decided(entry, decided)) is not None:
                 if mark == Mark.LOST and decided.ok:
                     await self._check_not_overtaken(decided, entry.handler, repr(json.loads(entry.data)), entry)
-                return await self._finish(entry, matching, decided.error or decided)
+                return await self._finish(entry, decided.error or decided, matching)
             if not is_own:
                 conflict = id_conflict(f"the bank has another transaction with the id {tx_id}", tx_id)
-                return await self._finish(entry, entry, conflict)
+                return await self._finish(entry, conflict)
             if mark == Mark.ADDED:
                 return await self._adopt(entry, decided)
         if is_own and entry.state in (State.PENDING, State.CONFLICT, State.REFUSED):
@@ -189,8 +196,9 @@ class Recorder(Generic[S]):
             return await self._sender.as_decided(as_resent(entry, decided), decided)
         return same
 
-    async def _finish(self, stored: Entry, entry: Entry, outcome: Outcome) -> bool:
-        """Record an outcome, and replace the row `stored` by `entry`. Return False if the row has changed."""
+    async def _finish(self, stored: Entry, outcome: Outcome, new_content: Entry | None = None) -> bool:
+        """Record an outcome in the row `stored`, with `new_content` if given. Return False if the row has changed."""
+        entry = stored if new_content is None else new_content
         if not self._run.is_dry:
             recorded = await self._sender.record(entry, outcome, None, replaces=stored, is_awaited=False)
             if recorded is None:
@@ -230,11 +238,14 @@ class Recorder(Generic[S]):
     async def _check_not_overtaken(self, payment: Transaction, handler: str, data: str, entry: Entry | None) -> None:
         """Raise _Overtaken if the handler of a later payment has already run.
 
-        The keys of this payment are lost, so both payments may concern the same item. Running the older handler now
-        could then overwrite what the newer one has delivered.
+        An entry's keys say which items it concerns, and those of this payment were lost in the restore. So both
+        payments may concern the same item, and the older handler could overwrite what the newer one has delivered.
+        `data` is the handler's data as Python source, for the call that the question suggests.
         """
-        idle_names = [name for name in self._sender.handlers.by_name if name not in self._on_done]
-        if handler in self._on_done and (later := await self._entries.first_handled_after(payment.index, idle_names)):
+        idle_names = [name for name in self._sender.handlers.by_name if name not in self._on_done_names]
+        if handler not in self._on_done_names:
+            return
+        if later := await self._entries.first_handled_after(payment.index, idle_names):
             deliver = _adopt_call(payment.tx_id, handler, data)
             refund = _give_up_advice(payment.tx_id, entry)
             answer = f"to deliver it, call {deliver}; if that would undo a later order, {refund}"
@@ -242,7 +253,7 @@ class Recorder(Generic[S]):
 
     def _note_handled(self, handler: str, payment: Transaction) -> str:
         """Remember that a payment's `on_done` handler has run, if it has one. Return the `detail` for its step."""
-        if handler not in self._on_done:
+        if handler not in self._on_done_names:
             return ""
         self._handled.add(payment.tx_id)
         self._last_handled = payment
@@ -252,11 +263,12 @@ class Recorder(Generic[S]):
     async def _handler_of(self, entry: Entry | None, payment: Transaction) -> str:
         """Return the name of a lost payment's `on_done` handler, or "" if it had none. Raises Question."""
         name = payment.labels.get(THEN_LABEL)
-        if name is None and self._on_done:
-            entry_has_handler = entry is not None and entry.handler in self._on_done
-            if None in self._sender.handlers.on_lost or entry_has_handler or not await self._had_no_handler(payment):
+        if name is None and self._on_done_names:
+            entry_has_handler = entry is not None and entry.handler in self._on_done_names
+            can_ask_for_name = None in self._sender.handlers.on_lost  # The application has registered `on_lost(None)`.
+            if can_ask_for_name or entry_has_handler or not await self._had_no_handler(payment):
                 name = await self._call_on_lost(None, payment)
-        if name and name not in self._on_done:
+        if name and name not in self._on_done_names:
             raise _missing_handler(payment.tx_id, f"on_done({name!r})")
         return name or ""
 
@@ -266,10 +278,12 @@ class Recorder(Generic[S]):
         The label is also missing if it did not fit, or if release 0.8.0 or an older one added the entry. So the name of
         every handler must fit, and the last earlier payment with a handler must have the label.
         """
-        if not all(labels_fit(pack_labels({**payment.labels, THEN_LABEL: name})) for name in self._on_done):
+        if not all(labels_fit(pack_labels({**payment.labels, THEN_LABEL: name})) for name in self._on_done_names):
             return False
-        if self._last_handled is None and (last := await self._entries.last_handled_by(self._on_done, payment.index)):
-            self._last_handled = await self._sender.bank.get_transaction(last.tx_id)
+        if self._last_handled is None:
+            last = await self._entries.last_handled_by(self._on_done_names, payment.index)
+            if last is not None:
+                self._last_handled = await self._sender.bank.get_transaction(last.tx_id)
         return self._last_handled is not None and THEN_LABEL in self._last_handled.labels
 
     async def _call_on_lost(self, name: str | None, payment: Transaction) -> Any:
@@ -290,7 +304,7 @@ class Recorder(Generic[S]):
         try:
             recalled = function(payment)
             recalled = await recalled if isawaitable(recalled) else recalled
-            data_json(recalled)
+            data_json(recalled)  # raises if the value cannot be stored
         except Exception as error:
             log.exception("on_lost(%r) has failed for %s", name, tx_id)
             cause = f"on_lost({name!r}) has failed with {error!r}"

@@ -15,8 +15,8 @@ and refuse its connections.
 D1: a node begins a refill only after damage, and never ends one without a leader. It may refuse to start only if
 
 - its identity may be wrong;
-- its term and vote may be wrong. They are in the log and in a copy next to it. So the copy must be damaged, and either
-  the log as well, or an intact log was just being set aside;
+- its term and vote may be wrong. They are in the log and in a copy next to it. So this needs a damaged copy, and a
+  log that is damaged too or is being set aside;
 - the cluster has one or two voters: then no leader can refill it;
 - it runs the old release, and the new release wrote its snapshots.
 
@@ -61,7 +61,9 @@ class Refills:
         `before` is what the disk had before it, and `is_whole` tells whether all of that is still there.
         """
         cluster = self._cluster
-        begins_refill = found.refilling and not (node.refilling and is_whole)
+        # `node` still describes the previous process, and `found` is what the new one has read from the disk.
+        resumes_refill = node.refilling and is_whole
+        begins_refill = found.refilling and not resumes_refill
         if begins_refill and not cluster.is_tampered(node.name, Rot, OlderCopy, Wipe):
             raise node.violation("D1", "says that its disk lost something, and that only crashed")
         # Peers treat a node with a new directory id as a different node, even if the content is the same.
@@ -75,7 +77,7 @@ class Refills:
         node.refilled = False
         node.copied = found.copied
         self._setting_aside.discard(node.name)
-        self._flipped[node.name] &= {META}
+        self._flipped[node.name] &= {META}  # Only a flip in META can still excuse a later refusal to start.
 
     def process_ended(self, node: NodeId, why: str) -> None:
         if why == MustRefill.reason:
@@ -91,21 +93,24 @@ class Refills:
         may_have_lost_vote = STATE in flipped and (
             node.refilling or node.name in self._setting_aside or bool(flipped - HARMLESS)
         )
-        if META not in flipped and not may_have_lost_vote and (not flipped or self._cluster.chain.voters_min > 2):
+        if META in flipped or may_have_lost_vote:
+            return
+        lacks_voters_for_refill = bool(flipped) and self._cluster.chain.voters_min <= 2
+        if not lacks_voters_for_refill:
             files = f"of which {', '.join(sorted(flipped))} rotted" if flipped else "that only crashed"
             raise node.violation("D1", f"refuses a disk {files}: {error}")
 
     # Turns
 
     def turned(self, node: NodeRecord, replica: Replica, events: Sequence[ReplicaEvent]) -> None:
-        """A node that is refilling took a turn."""
+        """After a refilling node has handled a batch of events, check whether it has ended its refill too early."""
         node.refilled |= any(type(event) is Refilled for event in events)
         if not replica.raft.is_refilling:
             self._check_refill_complete(node)
             node.refilling = node.refilled = False
 
     def sent(self, node: NodeRecord, message: PeerMessage) -> None:
-        """A node that lost data sends a message."""
+        """Check that a node that lost data sends nothing that would count towards a quorum."""
         is_vote = isinstance(message, VoteResponse) and message.granted
         if node.refilling:
             if is_vote:
@@ -125,10 +130,11 @@ class Refills:
         cluster = self._cluster
         if not node.refilled:
             raise node.violation("D1", "counts itself in again, and no leader has refilled it")
+        # `chain` lists the committed entries from index 1 on. `reach` is the index up to which a disk has them all.
         held_index = cluster.reach(node.content)
         held_index_before = max(map(cluster.reach, node.lost), default=0)
         if held_index < held_index_before:
-            lost = name(cluster.chain[held_index])
+            lost = name(cluster.chain[held_index])  # the first entry that it lacks
             text = f"counts itself in again without {lost}, which it held and which is committed"
             raise node.violation("S1", text)
         node.lost = ()
