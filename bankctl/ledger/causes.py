@@ -41,11 +41,11 @@ def find_missing(context: CommandContext, answers: Iterable[Transfer]) -> Mappin
     """
     refused = [transfer for transfer in answers if transfer.reason is Reason.INVALID_ACCOUNT]
     known: dict[str, tuple[str, ...]] = {transfer.tx_id: transfer.missing for transfer in refused if transfer.missing}
-    refused = [transfer for transfer in refused if not transfer.missing]  # nodes of 0.2.0 and earlier do not name them
-    if not refused:
+    unnamed = [transfer for transfer in refused if not transfer.missing]  # nodes of 0.2.0 and earlier do not name them
+    if not unnamed:
         return known
-    names = {name for transfer in refused for name in (transfer.source, transfer.target)}
-    last_index = max(transfer.index for transfer in refused)
+    names = {name for transfer in unnamed for name in (transfer.source, transfer.target)}
+    last_index = max(transfer.index for transfer in unnamed)
     try:
         opened_at = Lookups(context, limit_s=LOOK_S).accounts(names, at_least=last_index)
     except (BankError, CommandFailed):
@@ -54,7 +54,7 @@ def find_missing(context: CommandContext, answers: Iterable[Transfer]) -> Mappin
         transfer.tx_id: missing_at(
             transfer.index, {name: opened_at.get(name) for name in (transfer.source, transfer.target)}
         )
-        for transfer in refused
+        for transfer in unnamed
     }
 
 
@@ -78,14 +78,19 @@ def expired_source_notes(context: CommandContext, transaction: Transaction) -> l
     """
     # `leg` is the number of the refused leg, from 1 on, so that leg comes last.
     legs = list(transaction.legs[: transaction.leg])
-    if not (legs and (legs[-1].continues or legs[-1].to_ceiling) and legs[-1].reason is Reason.INSUFFICIENT_FUNDS):
+    if not legs:
         return []
-    # A payment from several sources is a chain of legs, in which all but the first have `continues`.
+    refused = legs[-1]
+    # A payment with several sources or targets is a chain of legs, in which all but the first have `continues`. A leg
+    # with `to_ceiling` fills one of several targets.
+    is_in_chain = refused.continues or refused.to_ceiling
+    if not is_in_chain or refused.reason is not Reason.INSUFFICIENT_FUNDS:
+        return []
     chain_start = max([position for position, leg in enumerate(legs) if not leg.continues], default=0)
     names = dict.fromkeys([leg.source for leg in legs[chain_start:][:ONE_BY_ONE_MAX]])
     with suppress(BankError, CommandFailed):
         found = Lookups(context, limit_s=LOOK_S).settings(names, at_least=transaction.index)
-        accounts = Background.of_accounts(legs[-1], found).accounts
+        accounts = Background.of_accounts(refused, found).accounts
         expired = [
             account for account in accounts if account.spend_until_ns and account.spend_until_ns <= transaction.time_ns
         ]
@@ -100,9 +105,8 @@ def unusable_funds_notes(transaction: Transaction) -> list[str]:
     if not isinstance(error, InsufficientFunds):
         return []
     if error.exceeded is not None:
-        reached = _WORDING.limit_reached(
-            transaction.legs[transaction.leg - 1], error.metadata["account"], error.exceeded
-        )
+        refused = transaction.legs[transaction.leg - 1]
+        reached = _WORDING.limit_reached(refused, error.metadata["account"], error.exceeded)
         notes.append(f"when bankctl looked afterwards, {reached}")
     if left_out := error.metadata.get("sources_left_out"):
         notes.append(f"{left_out} more sources with money were left out (a payment has at most {LEGS_MAX:,})")

@@ -188,7 +188,10 @@ def check_bound(text: str) -> str:
 
 
 def _in_some_currency(text: str, parse: Callable[..., int]) -> str:
-    """Check that some currency could have this amount. 1,250 passes, and is refused later with better advice."""
+    """Check that some currency could have this amount.
+
+    The ambiguous "1,250" passes. It is refused once the currency is known, when the error can give better advice.
+    """
     for exponent, mark in product(range(EXPONENT_MAX + 1), ".,"):
         with suppress(ValueError):
             parse(text, exponent, decimal_mark=mark)
@@ -243,7 +246,8 @@ def to_labels(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
 
 def parse_kinds(text: str) -> tuple[LegKind, ...]:
     """Kinds of rows, separated by commas, or `all`."""
-    words = [*map(one_of(KINDS), text.split(","))]
+    parse_kind = one_of(KINDS)
+    words = [parse_kind(word) for word in text.split(",")]
     return tuple(LegKind) if "all" in words else tuple(map(LegKind, words))
 
 

@@ -112,11 +112,14 @@ class HistoryOperations(Client, Protocol):
           AccountNotFound: the account did not exist then, and no payment counts before then.
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
-        at, at_index = either("at", at, "time", time), either("at_index", at_index, "index", index)
-        by_value_date = one_of("by", by, ("time", "value-date")) == "value-date"
+        at = either("at", at, "time", time)
+        at_index = either("at_index", at_index, "index", index)
+        counted_by = one_of("by", by, ("time", "value-date"))
+        by_value_date = counted_by == "value-date"
         if by_value_date and at is None:
             raise TypeError("a balance by value date needs at, the first day that does not count")
-        if not by_value_date and (at is None) is (at_index is None):
+        has_both_or_neither = (at is None) == (at_index is None)
+        if not by_value_date and has_both_or_neither:
             raise TypeError("give either at or at_index")
         at_index = None if at_index is None else whole("at_index", at_index)
         if at_index is not None and at_index < 1:
@@ -138,13 +141,14 @@ class HistoryOperations(Client, Protocol):
         if by_value_date:
             last_index = min(at_index or page.index, page.index)
             adjustment = await _value_date_adjustment(self, text("account", account), afterwards, last_index, left_s)
-            if (
-                page.balance is None and adjustment is not None
-            ):  # The account was opened later, and payments were dated back.
+            if page.balance is None and adjustment is not None:
+                # The account was opened after `at`, but has payments that were dated back to before it. They count, and
+                # its opening balance does not. `late_openings` tells the caller so.
                 opened = await run(self, calls.get_account(account, AtLeast(LogIndex(page.index))), left_s())
                 late_openings = (opened.account,) if opened.initial_balance else ()
             balance = page.balance if adjustment is None else (page.balance or 0) + adjustment
             page = attrs.evolve(page, balance=balance, index=last_index)
+        # This raises if the log has not reached `at_index`, or if there is no balance.
         past = calls.past_balance(text("account", account), page, at_index, read_mode(read, None, LINEARIZABLE))
         # Only a transfer that took effect certainly has the currency of the account.
         with_currency: Transfer | Balance | None = next((row for row in page.transfers if row.ok), None)
@@ -309,7 +313,8 @@ async def _value_date_adjustment(
             for transfer in page.transfers:
                 received = -transfer.amount if transfer.source == account else transfer.amount
                 adjustment = (adjustment or 0) + sign * received
-            if not (token := page.next_page_token):
+            token = page.next_page_token
+            if not token:
                 break
     return adjustment
 

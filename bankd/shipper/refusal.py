@@ -1,10 +1,12 @@
 """Turn a verdict into an error for the operator, and into the note (`Replacement`) that blocks a folder's writes.
 
-The *verdict* says whether a bank is up to date with its backup archive (verdict.py). A *folder* is the data directory
-of an embedded bank. A *timeline* is one gapless history in the archive, and a *head* is a timeline that no other
-supersedes. An operator picks one of several heads with `bankctl backup keep`.
+Suppose a bank was restored on a new host, and has accepted payments there. If someone opens the old *folder* (the data
+directory of an embedded bank), it lacks those payments, and must be refused. This module words such refusals, and
+decides when a folder's note is lifted.
 
-This module also decides when a folder's note is lifted.
+The *verdict* says whether a bank is up to date with its backup archive (verdict.py). A *timeline* is one gapless
+history in the archive, and a *head* is a timeline that no other supersedes. An operator picks one of several heads with
+`bankctl backup keep`, and `marks.choice` records the last such choice.
 
 The operator may act on an error minutes later, when either copy of the bank may have accepted more payments. So no
 advice assumes that a copy has stayed idle.
@@ -30,6 +32,7 @@ def refusal_at_opening(comparison: ArchiveComparison) -> Replacement | None:
     """Return why the folder must not open, or None if it may."""
     if comparison.may_open:
         return None
+    # `successor` is the head of a bank that was restored from this one, and has taken over.
     return refusal_while_running(comparison) or _superseded_by(comparison.successor or comparison.heads[-1], comparison)
 
 
@@ -47,16 +50,18 @@ def refusal_while_running(comparison: ArchiveComparison) -> Replacement | None:
 
 
 def conflict_of(comparison: ArchiveComparison) -> NodeError | None:
-    """Return the error for `bank.backup.wait` if a restore may not give this bank, even with all its writes shipped."""
+    """Return the error for `bank.backup.wait` if a restore might yield another history, however much is shipped."""
     if (replacement := refusal_while_running(comparison)) is not None:
         return error_of(replacement, comparison)
-    if comparison.verdict is Verdict.OUTDATED and comparison.is_dormant:
+    if comparison.verdict is Verdict.OUTDATED and comparison.is_dormant:  # an idle copy, which uploads nothing
         return error_of(_superseded_by(comparison.heads[-1], comparison), comparison)
-    return fork_error(comparison.heads_after, f"{KEEP}; {comparison.decision}") if comparison.is_forked else None
+    if comparison.is_forked:
+        return fork_error(comparison.heads_after, f"{KEEP}; {comparison.decision}")
+    return None
 
 
 def error_of(replacement: Replacement, comparison: ArchiveComparison) -> BankReplaced:
-    if not comparison.folder:
+    if not comparison.folder:  # The bank is a server, and not embedded.
         # The error tells the operator which timeline to `keep`. It must not name one that a copy has continued, because
         # that would keep the copy instead of this bank.
         own = comparison.own_or_former if comparison.verdict is Verdict.REPLACED else comparison.own
@@ -88,7 +93,7 @@ def is_lifted(note: Replacement, comparison: ArchiveComparison) -> bool:
 def _has_caught_up(note: Replacement, comparison: ArchiveComparison) -> bool:
     """Return whether the folder now has the other bank's writes, because that bank's files were copied over it.
 
-    Such a copy does not delete the refusal note.
+    Such a copy does not delete the refusal note. But it brings along `left_at`, where that bank's shipper stopped.
     """
     if note.archive != comparison.archive or comparison.left_at is None or not comparison.heads:
         return False
@@ -104,11 +109,12 @@ def _superseded_by(other: Timeline, comparison: ArchiveComparison) -> Replacemen
     if other.origin is not None and comparison.is_later_restore(other):
         began = f"began timeline {other.number} at {rfc3339(other.origin.start.seen_ns)}"
         return _note(comparison, other.number, f"a restored {where} {began}")
-    # `left_at` is None if the folder has never shipped to this archive.
-    if comparison.is_overruled_rewind or (comparison.has_keep_since_restore and comparison.left_at is None):
+    has_never_shipped = comparison.left_at is None
+    # A rewind is a restore to an earlier moment. Until it has shipped, a `keep` or another restore overrules it.
+    if comparison.is_overruled_rewind or (comparison.has_keep_since_restore and has_never_shipped):
         why = f"the {where} was kept or has taken over since this folder was restored, in {extent}"
         return _note(comparison, other.number, why)
-    if comparison.restore is not None and comparison.left_at is None:
+    if comparison.restore is not None and has_never_shipped:
         why = f"the {where} has written since this folder was restored, in {extent}"
         return attrs.evolve(_note(comparison, other.number, why), advice=_RESTORE_AGAIN)
     return _note(comparison, other.number, f"the {where} has writes that this folder lacks, in {extent}")

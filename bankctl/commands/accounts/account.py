@@ -60,7 +60,7 @@ FIRST_COLUMNS: Final = (
     Column("created_at", TIME),
     Column("created_index", INT),
 )
-HOLDS: Final = (Column("held", MONEY, rare=True), Column("incoming", MONEY, aside=True, rare=True))  # if it has any
+HOLDS: Final = (Column("held", MONEY, rare=True), Column("incoming", MONEY, aside=True, rare=True))
 AVAILABLE: Final = Column("available", MONEY, aside=True, rare=True)  # with holds, or with a floor that is not 0
 SETTINGS: Final = (  # only those that differ from the defaults have a value
     Column("floor", BOUND, rare=True),
@@ -83,9 +83,9 @@ LATER_COLUMNS: Final = (
 LISTED: Final = (*FIRST_COLUMNS, *LATER_COLUMNS)
 SHOWN: Final = (*FIRST_COLUMNS, Column("index", INT), *LATER_COLUMNS)
 CURRENCIES: Final = (Column("code", WORD), Column("exponent", SMALL_INT), Column("is_default", YES_NO, "DEFAULT"))
-MOMENT: Final = (
-    Column("after_index", INT, in_table=False),  # of a balance in the past: what counts ends with this index
-    Column("before", TIME, in_table=False),  # or right before this time
+MOMENT: Final = (  # the fields of `PastMoment`, for a balance in the past
+    Column("after_index", INT, in_table=False),
+    Column("before", TIME, in_table=False),
 )
 BY_VALUE_DATE: Final = (Column("by", WORD), Column("timezone", WORD))
 BALANCE: Final = (
@@ -121,9 +121,10 @@ def create(
         hint = "leave out --initial, and transfer the money from an account with --floor none"
         raise usage("an account that is opened with a currency or settings begins with the balance 0", hint)
     find_currency = partial(Currencies(context).named, currency or "")
+    # The `read_` functions convert the values of flags for the client. Amounts need the decimals of the currency.
     bounds, _ = read_balances({"floor": floor, "ceiling": ceiling}, find_currency, command="account create")
     limits = read_limits(velocity, (), find_currency, command="account create") if velocity else []
-    spend_end = read_end(context, account, spend_until, timezone)
+    spend_until_ns = read_end(context, account, spend_until, timezone)
     is_generated_id = tx_id is None
     tx_id = tx_id or context.bank.make_tx_id()
     stopwatch = Stopwatch()
@@ -142,7 +143,7 @@ def create(
             state=state,
             labels=label,
             velocity=limits or None,
-            spend_until=spend_end,
+            spend_until=spend_until_ns,
         )
     details = context.printer.details(f"index {created.index}", str(stopwatch))
     is_repeated = created.repeated and not is_generated_id  # A retry within this command is no news to the user.
@@ -173,10 +174,10 @@ def show(context: CommandContext, *, account: str, read: ReadMode) -> Exit:
 def record_of(account: Account, *words: str) -> Record:
     """Return an account as a result. As text, holds and settings have a second line, and each limit another."""
     row = row_of(account)
-    first = "   ".join([f"{account.account}  {money_of(account, account.balance)}", *words])
+    first_line = "   ".join([f"{account.account}  {money_of(account, account.balance)}", *words])
     settings = "   ".join(named_values((*HOLDS, *SETTINGS, SPEND_UNTIL, EXPIRED), row))
     limits = [f"velocity {use_text(use, row)}" for use in account.velocity]
-    return Record(SHOWN, row, "\n  ".join(filter(None, [first, settings, *limits])))
+    return Record(SHOWN, row, "\n  ".join(filter(None, [first_line, settings, *limits])))
 
 
 @attrs.frozen
@@ -277,18 +278,20 @@ def balance(
     age_ms = None if isinstance(found.read, Linearizable | AtLeast) else found.age_ms
     row: Row = {"account": account, "balance": found.balance, "index": found.index, "read": read_mode, "age_ms": age_ms}
     row = {**row, "after_index": at_index, "before": before_ns, **currency_values(found.currency, found.exponent)}
-    if (holds := hold_values(found, always=available)) or found.expired:
+    holds = hold_values(found, always=available)
+    if holds or found.expired:
         row = {**row, **holds, "available": found.available, "expired": found.expired or None}
     columns = (*BALANCE, *BY_VALUE_DATE) if by_value_date else BALANCE
     if by_value_date:
         row = {**row, "by": by, "timezone": str(timezone)}
     freshness = read_mode if age_ms is None else f"{read_mode} ({how_old(age_ms)})"
-    index = f"index {found.index}" if moment is None else f"{moment}, read at index {found.index}"
-    # Even without -v, a balance that may not be the present one says so.
+    as_of = f"index {found.index}" if moment is None else f"{moment}, read at index {found.index}"
+    # On a terminal, `printer.details` is empty without -v. The line must still say if the balance is past or stale.
     caveats = [str(moment or ""), "" if age_ms is None else freshness]
-    details = context.printer.details(f"{index}  {freshness}  {stopwatch}") or filter(None, caveats)
-    text = "   ".join([f"{account}  {money_in(found.balance, row)}", *details])
-    context.printer.record(Record(columns, row, "   ".join([text, *named_values((*HOLDS, AVAILABLE, EXPIRED), row)])))
+    details = context.printer.details(f"{as_of}  {freshness}  {stopwatch}") or filter(None, caveats)
+    balance_text = f"{account}  {money_in(found.balance, row)}"
+    hold_texts = named_values((*HOLDS, AVAILABLE, EXPIRED), row)
+    context.printer.record(Record(columns, row, "   ".join([balance_text, *details, *hold_texts])))
     if found.late_openings:
         context.printer.warn(late_openings_warning(found.late_openings))
     if moment is not None and found.provisional:

@@ -52,7 +52,8 @@ def list_all(context: CommandContext, *, archive: str) -> Exit:
     contents = Archive(archive).list()
     for warning in contents.warnings:
         context.printer.warn(warning)
-    context.printer.listing(Listing("timelines", TIMELINE, list(map(_row, contents.timelines)), _lines))
+    rows = list(map(_row, contents.timelines))
+    context.printer.listing(Listing("timelines", TIMELINE, rows, line=_lines))
     return Exit.OK
 
 
@@ -102,14 +103,16 @@ def check(context: CommandContext, *, archive: str, max_age: float | None, repla
         row = {**row, **newest, "age_ms": int(checked.age_s * 1000)}
     lines += [f"FAULT    {fault}" for fault in faults]
     depth = "every object was replayed" if replay else "--replay also reads every object"
-    verdict = f"verdict  {context.printer.verdict(not faults)}{'' if faults else f' ({depth})'}"
+    verdict = f"verdict  {context.printer.verdict(not faults)}"
+    if not faults:
+        verdict += f" ({depth})"
     row = {**row, "ok": not faults, "faults": "\n".join(faults) or None}
     context.printer.record(Record(CHECKED, row, "\n".join([*map(one_line, lines), verdict])))
     return Exit.UNHEALTHY if faults else Exit.OK
 
 
 def to_timedelta(seconds: float) -> timedelta:
-    """Convert seconds to a positive timedelta. A value out of range is clamped, which has the same effect here."""
+    """Convert seconds to a positive timedelta. Clamping is harmless for a time limit that is so long or so short."""
     if seconds >= timedelta.max.total_seconds():
         return timedelta.max
     return max(timedelta(seconds=seconds), timedelta.resolution)
@@ -133,11 +136,12 @@ def extract(
         raise usage("--until and --index both name the moment", "leave one out")
     if file == "-":
         raise usage("a backup cannot be written to standard output", "name a file")
-    target = Target(nanoseconds("--until", until, timezone or UTC), index, timeline)
-    refuse_target(Path(file), force)
+    moment = Target(nanoseconds("--until", until, timezone or UTC), index, timeline)
+    refuse_target(Path(file), force)  # raises if the file exists and may not be replaced
+    # If the command is interrupted, its error message includes these words.
     context.reached = Reached(f"{file} was not written", "no partial file is left")
     with context.printer.progress() as progress:
-        extracted, verified = extract_file(archive, target, Path(file), progress.report, context.printer.warn)
+        extracted, verified = extract_file(archive, moment, Path(file), progress.report, context.printer.warn)
     for warning in extracted.warnings:
         context.printer.warn(warning)
     row = {

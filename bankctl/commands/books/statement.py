@@ -30,6 +30,7 @@ from bankd.client.toolkit.statement_reader import StatementReader
 from bankd.errors import AccountNotFound, Exit
 from bankd.types import ReadMode
 
+# In a narrow terminal, an `aside` column moves below its row.
 STATEMENT: Final = (
     Column("account", EXACT_TEXT, in_table=False),
     Column("time", TIME),
@@ -42,11 +43,12 @@ STATEMENT: Final = (
     Column("reference", EXACT_TEXT, aside=True),
     Column("reverses", EXACT_TEXT, in_table=False),
     Column("index", INT, in_table=False),
-    *optional_columns(EXACT_TEXT, later=True, aside=True),
+    *optional_columns(EXACT_TEXT, later=True, aside=True),  # the fields that are newer than `reverses`
     *leg_columns(EXACT_TEXT),
     HOLD,
 )
-# `day` is the day on which a line counts. The time of recording follows at the end.
+# The same columns, with `day` in second place instead of `time`, which moves to the end. `day` is the day on which a
+# line counts, so a table leaves out `value_date`.
 BY_VALUE_DATE: Final = (
     STATEMENT[0],
     Column("day", WORD),
@@ -77,12 +79,12 @@ def statement(
     reader = StatementReader(context.bank, account_info, span, read, lambda: context.left_s() or HISTORY_S)
     if at_index is not None and at_index > account_info.index:
         raise refusal("NOT_APPLIED", f"the log has not reached index {at_index}", f"it ends at {account_info.index}")
-    dated = None if by == "time" else run_blocking(reader.by_value_date(at_index))
-    listing = (
-        by_time(context, reader, account_info, span, wide=wide)
-        if dated is None
-        else by_value_date(dated, account_info, span)
-    )
+    dated: Statement | None = None
+    if by == "time":
+        listing = by_time(context, reader, account_info, span, wide=wide)
+    else:
+        dated = run_blocking(reader.by_value_date(at_index))
+        listing = by_value_date(dated, account_info, span)
     context.printer.listing(in_zone(listing, timezone, is_json=context.printer.for_programs))
     if dated is not None and dated.late_openings:
         context.printer.warn(late_openings_warning(dated.late_openings))
@@ -124,6 +126,7 @@ def by_time(context: CommandContext, reader: StatementReader, account: Account, 
     zone = "" if is_utc(span.zone) else f" ({span.zone})"
     head = Record(PERIOD, period_row, f"{name}, from {for_people(since_ns, span.zone)} to {end}{zone}")
     sample = [common, *(row_of(line.transfer) for line in first_lines if line.transfer is not None)]
+    # Wide CSV or tab-separated output also has the columns of rarely used features.
     is_wide = wide or needs_wide(context, STATEMENT, sample, more=False)
     return Listing("lines", STATEMENT, rows(), head=head, is_wide=is_wide)
 
@@ -146,7 +149,8 @@ def by_value_date(dated: Statement, account: Account, span: Period) -> Listing:
         "first_day": first_day,
         "last_day": last_day,
     }
-    text = f"{account.account}, by value date from {first_day} {f'to {last_day}' if last_day else 'on'} ({span.zone})"
+    end = f"to {last_day}" if last_day else "on"
+    text = f"{account.account}, by value date from {first_day} {end} ({span.zone})"
     head = Record(DAYS, {**period_row, "index": index}, f"{text}  as of index {index} (repeat with --at-index {index})")
     return Listing("lines", BY_VALUE_DATE, rows, head=head, is_wide=True)
 

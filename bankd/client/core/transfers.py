@@ -63,7 +63,8 @@ class TransferRow(BatchRow[Transfer]):
 
     @classmethod
     def batch(cls, rows: Sequence[Self]) -> "TransferBatch":
-        return TransferBatch(columns_of(*zip(*map(_FIELDS, rows), strict=True)))
+        columns = zip(*map(_FIELDS, rows), strict=True)
+        return TransferBatch(columns_of(*columns))
 
     def single_call(self) -> ClientCall[list[Transfer]] | None:
         """Return the call of a transfer that travels alone, or None if it is invalid or does not fit the fast path.
@@ -72,7 +73,8 @@ class TransferRow(BatchRow[Transfer]):
         """
         if not _FAST_PATH_TEXTS.issuperset(self.optional):
             return None
-        return FastTransfer(self.idempotency_key, self.source, self.target, self.amount, **self.optional).call(self)
+        transfer = FastTransfer(self.idempotency_key, self.source, self.target, self.amount, **self.optional)
+        return transfer.call(self)  # This row is the `direct_write`: it has `command` and `read`.
 
     def command(self) -> SubmitTransfers:
         """Return the command for a node in this process, which then need not decode the request (see `DirectWrite`)."""
@@ -120,7 +122,7 @@ class FastTransfer(NamedTuple):
 
     def _decode(self, body: bytes) -> list[Transfer]:
         if (committed := decode_committed(body)) is None:
-            return _decode(self.batch().read, 1, body)
+            return _decode_and_read(self.batch().read, 1, body)
         index, time_ns, exponents = committed
         tx_id, source, target, amount, memo, reference, reverses, currency = self
         result = unfrozen_transfer(tx_id, source, target, amount, _OK, index, time_ns)
@@ -147,7 +149,7 @@ class TransferBatch:
         rows = len(self.command)
         features = needed_features(self.command)
         body = encode_submit_transfers(*self.command.columns)
-        decode = partial(_decode, read, rows)
+        decode = partial(_decode_and_read, read, rows)
         return ClientCall(Method.SUBMIT_TRANSFERS, body, decode, write=True, features=features)
 
     def read(self, done: TransfersDone) -> list[Transfer]:
@@ -225,14 +227,15 @@ def validate_batch(columns: SubmitTransfers, first_row: int, *, has_made_ids: bo
     return Refusal(Code.INVALID_ARGUMENT, "REQUEST_TOO_LARGE", message)
 
 
-def _decode(read: Callable[[TransfersDone], T], rows: int, body: bytes) -> T:
+def _decode_and_read(read: Callable[[TransfersDone], T], rows: int, body: bytes) -> T:
     return read(decode_submit_transfers(body, rows))
 
 
 @cache
 def _features_of_texts(*has_texts: bool) -> Feature:
     """Return what a node must announce for a transfer. Each argument says whether it has one of TRANSFER_TEXTS."""
-    return COLUMN_FEATURES[needed_version(dict.fromkeys(compress(TRANSFER_TEXTS, has_texts), ""))]
+    present_names = compress(TRANSFER_TEXTS, has_texts)
+    return COLUMN_FEATURES[needed_version(dict.fromkeys(present_names, ""))]
 
 
 def _set_exponents(results: Sequence[Transfer], done: TransfersDone) -> None:
@@ -254,4 +257,5 @@ def _apply_outcome(transfer: Transfer, outcome: int, detail: RowDetail | None) -
         _set(transfer, "error", error)
     elif outcome != _OK:
         _set(transfer, "status", TransferStatus(outcome))
-        refused_write(transfer, (detail and detail.reason) or Reason(outcome))
+        reason = (detail and detail.reason) or Reason(outcome)
+        refused_write(transfer, reason)  # sets `transfer.error` in place

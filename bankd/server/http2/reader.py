@@ -50,8 +50,8 @@ class FrameReader:
             data = self._incomplete + data
         start, end = (0, len(data)) if self.greeted else self._take_preface(data)
         while (body_start := start + HEAD_BYTES) <= end:
-            high, low, kind, flags, number = HEAD.unpack_from(data, start)
-            size = high << 8 | low
+            size_high, size_low, kind, flags, number = HEAD.unpack_from(data, start)
+            size = (size_high << 8) | size_low  # 24 bits, which `struct` cannot read as one field
             if size > FRAME_BYTES_MAX:
                 raise Broken(ErrorCode.FRAME_SIZE_ERROR, f"a frame of {size} bytes")
             if body_start + size > end:
@@ -60,7 +60,8 @@ class FrameReader:
             frame = kind, flags, number & STREAM_MAX, data[body_start:start]
             # Most frames need no further work. The exceptions are a HEADERS frame that is incomplete or has padding or
             # a priority, a CONTINUATION, and any frame that arrives within a header block.
-            if self._block is None and (flags & _LAYOUT == END_HEADERS if kind == HEADERS else kind != CONTINUATION):
+            is_plain = (flags & _LAYOUT) == END_HEADERS if kind == HEADERS else kind != CONTINUATION
+            if self._block is None and is_plain:
                 yield frame
             elif (whole := self._take_headers(*frame)) is not None:
                 yield whole
@@ -117,7 +118,8 @@ def check_priority(number: int, body: bytes) -> None:
     """
     if len(body) != PRIORITY_BYTES:
         raise Broken(ErrorCode.FRAME_SIZE_ERROR, f"a priority of {len(body)} bytes")
-    if number in (0, int.from_bytes(body[:-1], "big") & STREAM_MAX):
+    depends_on = int.from_bytes(body[:-1], "big") & STREAM_MAX  # The last byte is the weight.
+    if number in (0, depends_on):
         raise Broken(ErrorCode.PROTOCOL_ERROR, "a priority of no stream, or a stream that depends on itself")
 
 

@@ -6,8 +6,8 @@ file, and bootstraps only if no response reveals an earlier bank. That check can
 With `cluster.manual_begin`, a node therefore always waits until one of these happens:
 
     a node that knows a leader accepts it     it joins that bank, which can then add it
-    a person runs `bankd begin` beside it     it begins the bank, if every address answers and none knows a bank
-    another first member has just begun       the same, so the person acts on one node only
+    a person runs `bankd begin` on its host   it begins the bank, if every address answers and none knows a bank
+    another first member has just begun       it begins on the same condition, so one `bankd begin` is enough
 
 A waiting node holds the lock of its directory, and writes nothing there. It listens, and refuses every handshake
 (`Hello`) with a message that says what it is waiting for. So no client pins its cluster id to it, and no peer counts
@@ -81,7 +81,7 @@ class EmptyNode:
         # The last round's answers by address: a Hello, a refusal, or a string that says why the node was unreachable.
         self._answers: dict[str, Answer] = {}
         self._connections = 0
-        # These two outlast a round, because a bank does not end when its nodes stop answering.
+        # The next two fields are kept from round to round, because a bank still exists when its nodes stop answering.
         self._evidence_of_bank = ""  # why a bank seems to exist, in words that follow "waits"; "" if none does
         self._had_directory = False  # whether a peer knows this node's id with another data directory
 
@@ -115,7 +115,7 @@ class EmptyNode:
         listen_until_s = trio.current_time() + LISTEN_S_MIN
         while True:
             self.admission = self._find_admission()
-            operator_asked = self._take_marker() and trio.current_time() >= listen_until_s
+            operator_asked = self._take_begin_file() and trio.current_time() >= listen_until_s
             peer_has_begun = any(map(_has_just_begun, self._answers.values()))
             self.may_begin = (operator_asked or peer_has_begun) and self._is_first_member and not self._obstacle()
             if self.admission is not None or self.may_begin:
@@ -124,7 +124,7 @@ class EmptyNode:
             await trio.sleep(PAUSE_S)
             await self._ask_all(ANSWER_S)
 
-    def _take_marker(self) -> bool:
+    def _take_begin_file(self) -> bool:
         """Return whether `bankd begin` has left its file, and delete it: the permission holds for one round."""
         disk = self._environment.disk
         if BEGIN in disk.listdir(self._path):
@@ -173,13 +173,15 @@ class EmptyNode:
     def _find_admission(self) -> Admission | None:
         """Return the admission to an existing bank, if one of the last answers makes it safe to join, or else None."""
         for address, answer in sorted(self._answers.items()):
-            # Without a leader, a member with an old log could be elected by the votes of empty nodes that it never met.
+            # Join only a bank that has a leader. Otherwise empty nodes could join a member with an outdated log, and
+            # elect it with their votes.
             if not isinstance(answer, Hello) or not answer.leader_id:
                 continue
             # If this node has lost a directory and is still listed as a member, it must be removed first. Otherwise a
             # leader that never met the lost directory would count this node as the old voter, which has forgotten its
             # votes.
-            if not (self._had_directory and answer.address_of(self._our_hello.node_id)):
+            must_be_removed = self._had_directory and answer.address_of(self._our_hello.node_id)
+            if not must_be_removed:
                 return admission_by(address, self._our_hello, answer)
         return None
 
@@ -232,7 +234,7 @@ class EmptyNode:
         if refusal is None and theirs.role is not PeerRole.CLIENT and theirs.cluster == self._our_hello.cluster:
             self._note_hello(theirs)
             self._report()
-        refusal = refusal or self._health.absence
+        refusal = refusal or self._health.absence  # the refusal that `_report` has stored
         await accepted.stream.send_all(encode_frame(FrameKind.ERROR, Method.NONE, 0, encode_refusal(refusal)))
 
 

@@ -1,10 +1,12 @@
 """Track which writes of unknown outcome can have taken effect so far.
 
 Such a write got no answer, for example because of a timeout. `replay.py` replays the answered calls in log order, and
-must allow for these writes. A `Decision` is one answered command: `[:2]` are its source and target, and `[3]` is its
-status. A *hypothesis* is one set of unknown writes that are assumed to have taken effect. All hypotheses share the
-balances that follow from known writes; each adds what its own writes moved. The replay asks for every answer whether it
-fits some hypothesis:
+must allow for these writes. If a transfer of 10 from A timed out, and a later read finds A lower by 10, the transfer
+must have taken effect.
+
+A *hypothesis* is one set of unknown writes that are assumed to have taken effect. All hypotheses share the balances
+that follow from known writes; each adds what its own writes moved. The replay asks for every answer (a `Decision`)
+whether it fits some hypothesis:
 
 1. A hypothesis in which the answer fits is kept as it is.
 2. Otherwise it is extended by unknown writes on the accounts concerned, one at a time and fewest first, until the
@@ -27,7 +29,8 @@ from typing import Final
 
 import attrs
 
-from bankd.simulator.history.decisions import ACCOUNT_EXISTED, OPENED, BalanceOf, Decision, fits, fits_somehow
+from bankd.simulator.history.decisions import ACCOUNT_EXISTED, OPENED, BalanceOf, Decision, fits_somehow
+from bankd.simulator.history.decisions import fits as fits_exactly
 from bankd.simulator.history.evidence import Key, UnknownWrite
 from bankd.types import OPENING_ACCOUNT, AccountId
 
@@ -71,13 +74,15 @@ class Hypotheses:
 
     def __attrs_post_init__(self) -> None:
         for number, write in enumerate(self.unknown):
-            for account in write.asked[:2]:
+            source, target, _amount = write.asked
+            for account in (source, target):
                 self._touching.setdefault(account, []).append(number)
 
     def give_up(self, accounts: Iterable[AccountId]) -> None:
         """Stop checking these accounts. Keep only the writes that are in all hypotheses."""
         self.given_up |= set(accounts)
-        self._settle([Hypothesis(frozenset.intersection(*(hypothesis.added for hypothesis in self.hypotheses)))])
+        common = frozenset.intersection(*(hypothesis.added for hypothesis in self.hypotheses))
+        self._settle([Hypothesis(common)])
 
     def touches(self, account: AccountId) -> bool:
         """Whether this account is the source or the target of an unknown write."""
@@ -85,10 +90,13 @@ class Hypotheses:
 
     def fits(self, decision: Decision, balance_of: BalanceOf) -> bool:
         """Whether a decision fits these balances. An account that was given up may have any balance."""
-        if fits(decision, balance_of):
+        if fits_exactly(decision, balance_of):
             return True
-        given_up = self.given_up.intersection(decision[:2])
-        return given_up == set(decision[:2]) or (bool(given_up) and fits_somehow(decision, balance_of, given_up))
+        source_and_target = decision[:2]
+        given_up = self.given_up.intersection(source_and_target)
+        if given_up == set(source_and_target):
+            return True
+        return bool(given_up) and fits_somehow(decision, balance_of, given_up)
 
     def fit_reads(self, reads: Sequence[Decision], index: int) -> bool | None:
         """Keep the hypotheses in which all these reads fit, extended where necessary. Return as `extend_all` does."""
@@ -138,7 +146,7 @@ class Hypotheses:
         """Return the smallest extensions of a hypothesis in which all decisions fit, or None after too many tries.
 
         If the decisions fit already, the only result is the hypothesis itself. `view` gives the balances under the
-        hypothesis, including any decisions of the entry that the caller has placed.
+        hypothesis, after those decisions of the log entry `index` that the caller has already replayed.
         """
         fitting: list[Hypothesis] = []
         seen = {hypothesis.added}
@@ -174,7 +182,8 @@ class Hypotheses:
         for decision in decisions:
             if not self.fits(decision, balance_of):
                 return _concerned(decision)
-        touched = {account for number in tried.added - hypothesis.added for account in self.unknown[number].asked[:2]}
+        new_writes = tried.added - hypothesis.added
+        touched = {account for number in new_writes for account in self.unknown[number].asked[:2]}  # source and target
         touched -= self.given_up | {OPENING_ACCOUNT}
         return {account for account in touched if (balance_of(account) or 0) < 0 or balance_of(account) is None}
 
@@ -193,9 +202,10 @@ class Hypotheses:
             return False
         if write.key in self._settled_keys or any(self.unknown[other].key == write.key for other in hypothesis.added):
             return False
-        if not write.opens or write.asked[1] in self.given_up:
+        _source, target, _amount = write.asked
+        if not write.opens or target in self.given_up:
             return True
-        return write.asked[1] not in self.balances and write.asked[1] not in hypothesis.opened
+        return target not in self.balances and target not in hypothesis.opened
 
     def _extended(self, hypothesis: Hypothesis, number: int) -> Hypothesis:
         source, target, amount = self.unknown[number].asked
@@ -211,6 +221,7 @@ class Hypotheses:
             move_money(self.balances, *self.unknown[number].asked)
         self._settled |= common
         self._settled_keys |= {self.unknown[number].key for number in common}
+        # Rebuild each hypothesis from the writes that remain uncertain.
         self.hypotheses = [
             reduce(self._extended, sorted(hypothesis.added - common), Hypothesis()) for hypothesis in hypotheses
         ]
@@ -225,6 +236,7 @@ def move_money(balances: dict[AccountId, int], source: AccountId, target: Accoun
 
 def _concerned(decision: Decision) -> set[AccountId]:
     """Return the accounts whose balances could make this decision fit if they changed."""
-    if decision[3] in (OPENED, ACCOUNT_EXISTED):
-        return {decision[1]}
-    return set(decision[:2])
+    source, target, _amount, status = decision[:4]
+    if status in (OPENED, ACCOUNT_EXISTED):
+        return {target}
+    return {source, target}

@@ -43,19 +43,15 @@ NUMBERS: Final = Struct("<IBQ")  # the head of a column of numbers: count, bytes
 BYTES: Final = Struct("<I")  # the length prefix of a byte string
 NEGATIVE: Final = 128  # added to the width in the head if the least value is negative
 _TOO_SHORT: Final = "the end of the bytes within a column"
-CODES: Final[dict[int, Literal["B", "H", "I", "Q"]]] = {
-    1: "B",
-    2: "H",
-    4: "I",
-    8: "Q",
-}  # The type codes of `array`, by the size of a value in bytes.
+# The type codes of `array`, by the size of a value in bytes.
+CODES: Final[dict[int, Literal["B", "H", "I", "Q"]]] = {1: "B", 2: "H", 4: "I", 8: "Q"}
 _UUID: Final = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 _UUID_SHAPE: Final = b"00000000-0000-0000-0000-000000000000 "
 _DIGITS_TO_ZEROS: Final = bytes.maketrans(b"0123456789abcdef", b"0" * 16)
 UUID_BYTES: Final = 16
 _UUID_LETTERS: Final = 36
-_DASHES: Final = (8, 13, 18, 23)
-_DIGITS: Final = tuple(position for position in range(_UUID_LETTERS) if position not in _DASHES)
+_DASH_OFFSETS: Final = (8, 13, 18, 23)
+_DIGIT_OFFSETS: Final = tuple(position for position in range(_UUID_LETTERS) if position not in _DASH_OFFSETS)
 
 
 @attrs.define(eq=False)
@@ -226,8 +222,9 @@ def pack_numbers_head(count: int, least: int, most: int) -> tuple[bytes, int]:
     """Return the head of a column of numbers, and the size of each difference that follows it."""
     span = most - least
     # Take the smallest width in bytes that can hold the largest difference.
-    width = 0 if not span else next(width for width in CODES if not span >> 8 * width)
-    return NUMBERS.pack(count, width + NEGATIVE * (least < 0), abs(least)), width
+    width = 0 if not span else next(width for width in CODES if span >> (8 * width) == 0)
+    sign = NEGATIVE if least < 0 else 0
+    return NUMBERS.pack(count, width + sign, abs(least)), width
 
 
 def encode_texts(texts: Sequence[str]) -> bytes:
@@ -252,11 +249,11 @@ def encode_ids(ids: Sequence[str]) -> bytes:
     if uuids is not None:
         return encode_numbers(()) + encode_texts(()) + BYTES.pack(len(uuids)) + uuids
     places = [position for position, id_ in enumerate(ids) if not _UUID.fullmatch(id_)]
-    texts = set(places)
-    uuids = bytes.fromhex("".join([id_ for position, id_ in enumerate(ids) if position not in texts]).replace("-", ""))
-    return (
-        encode_numbers(places) + encode_texts([ids[position] for position in places]) + BYTES.pack(len(uuids)) + uuids
-    )
+    text_places = set(places)
+    uuid_ids = [id_ for position, id_ in enumerate(ids) if position not in text_places]
+    uuids = bytes.fromhex("".join(uuid_ids).replace("-", ""))
+    text_ids = [ids[position] for position in places]
+    return encode_numbers(places) + encode_texts(text_ids) + BYTES.pack(len(uuids)) + uuids
 
 
 def _uuid_bytes(ids: Sequence[str]) -> bytes | None:
@@ -281,8 +278,8 @@ def _uuids(data: bytes) -> list[str]:
     digits = data.hex().encode()
     count = len(data) // UUID_BYTES
     letters = bytearray(b"-" * (count * _UUID_LETTERS))
-    for position, at in enumerate(_DIGITS):
-        letters[at::_UUID_LETTERS] = digits[position :: len(_DIGITS)]
+    for position, at in enumerate(_DIGIT_OFFSETS):
+        letters[at::_UUID_LETTERS] = digits[position :: len(_DIGIT_OFFSETS)]
     text = letters.decode()
     return [text[at : at + _UUID_LETTERS] for at in range(0, len(text), _UUID_LETTERS)]
 
@@ -334,8 +331,10 @@ class ColumnReader:
         least, steps = column.least, column.steps
         if steps is None:
             values = bytes([least]) * len(column)
-        else:  # values above 255 become 0; `translate` is much faster than adding to each value
-            values = steps.tobytes().translate(bytes(range(least, 256)).ljust(256, b"\0"))
+        else:
+            # `translate` is much faster than adding to each value. A sum above 255 becomes 0, and is refused below.
+            add_least = bytes(range(least, 256)).ljust(256, b"\0")
+            values = steps.tobytes().translate(add_least)
         if len(values) != len(column) or 0 in values:
             raise ValueError("numbers that are not from 1 to 255")
         return values

@@ -36,14 +36,15 @@ def find_history(open_file: OpenFile, snapshot: Path, file: HistoryFile) -> Disk
       FileUnusable: this user may not read it, or it is compressed or encrypted.
     """
     name = file_name(file)
-    path = next(
-        (path for path in (snapshot.with_name(name), snapshot.parent.parent / HISTORY / name) if path.exists()), None
-    )
+    next_to_snapshot = snapshot.with_name(name)
+    in_data_dir = snapshot.parent.parent / HISTORY / name
+    path = next((path for path in (next_to_snapshot, in_data_dir) if path.exists()), None)
     if path is None:
         # If the file is there with a suffix such as .gz, tell the user to unpack it.
         for packed in filter(Path.is_file, snapshot.parent.glob(f"{name}.*")):
             with closing(open_file(packed)) as opened:
                 refuse_packed(packed, pread_or_damaged(opened, packed, HEAD_BYTES, 0))
+        # The arguments of `damaged` are a file, an offset in it, and what was expected there.
         raise damaged(snapshot, 0, f"the history file {name} next to it")
     try:
         history_file = open_file(path)
@@ -109,7 +110,10 @@ class BackupHistory:
             if reader.first_row != ends[file.kind]:
                 raise damaged(reader.path, 0, f"rows from {ends[file.kind]} on, not {reader.first_row}")
             ends[file.kind] = reader.end_row
-        return Spilled(ends[RowKind.TRANSFERS], files, AnyIds(), ends[RowKind.REQUESTS], AnyIds()) if files else None
+        if not files:
+            return None
+        transfers, requests = ends[RowKind.TRANSFERS], ends[RowKind.REQUESTS]
+        return Spilled(rows=transfers, files=files, ids=AnyIds(), requests=requests, request_ids=AnyIds())
 
     def check(self, state: FrozenState, watch: Callable[[int], object]) -> Counter[str]:
         """Read and check all rows (`row_check`). Return how many are neither transfers nor captures, by kind.

@@ -16,7 +16,7 @@ Rules:
 - A history file is deleted after the last snapshot that lists it. A snapshot is usable without its history files,
   because a start needs only their ids (storage/replica/indexing.py).
 - Programs that do not know history files would take the log for damaged. So before the first snapshot that may list
-  them, META is changed to keep those programs from starting here.
+  them, the format version in the data directory's file META is raised, which keeps those programs from starting.
 
 Limits: a sealed snapshot is not read again before it is needed.
 """
@@ -199,7 +199,8 @@ class SnapshotStore:
         path = self._directory / stored.name
         try:
             reader = self._open(path)
-        except DiskFailed as error:  # an operator deleted it; a failing disk shows at the next write
+        except DiskFailed as error:
+            # An operator has probably deleted the file. If the disk is failing instead, the next write will show that.
             raise damaged(path, 0, f"a file that can be opened ({error})") from error
         if reader.ref != snapshot:
             reader.close()
@@ -216,7 +217,8 @@ class SnapshotStore:
         """Return the snapshots that another program has deleted, and no longer list them."""
         try:
             names = self._disk.listdir(self._directory)
-        except DiskFailed:  # Checking for the directory first would race with its deletion.
+        except DiskFailed:
+            # If the whole directory was deleted, create it again. Checking for it first would race with its deletion.
             if self._directory.name in self._disk.listdir(self._directory.parent):
                 raise
             self._disk.mkdir(self._directory)
@@ -274,7 +276,8 @@ class SnapshotStore:
         self._damaged = [other for other in self._damaged if other.name != name]  # it has been replaced
         self._delete_older()
         positions = map(log_position_in, self._disk.listdir(self._directory))
-        if max(position for position in positions if position is not None) == _log_position(snapshot):
+        newest_on_disk = max(position for position in positions if position is not None)
+        if newest_on_disk == _log_position(snapshot):
             self._delete_history()
 
     def _delete_older(self) -> None:
@@ -297,8 +300,8 @@ class SnapshotStore:
         """Delete the history files that no snapshot lists, counting one that is being received.
 
         Call this only after publishing a snapshot that is newer than all others in the directory, including damaged
-        ones. Otherwise this node's state may be ahead of a snapshot from the leader,
-        and need more files than that lists.
+        ones. A snapshot from the leader may be older than this node's own state, which then still needs history files
+        that the leader's snapshot does not list.
         """
         listed = [stored.files for stored in self._snapshots]
         if self._receiving is not None and self._receiving.is_open:

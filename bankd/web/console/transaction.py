@@ -29,8 +29,10 @@ from bankd.web.console.payment import chains_of, stopped_leg, sums, total_text
 from bankd.web.console.payment_list import find_payments
 from bankd.web.console.pictures import flow
 
-LEGS_PER_PAGE: Final = 25  # on one page: each may take a further call
-FOLLOWERS_MAX: Final = 50  # Each takes a call. The legs and the holds link to all of them.
+# Both lists are limited, because each item may need a call to the bank. The user can reach further follow-ups through
+# the links of the legs and the holds.
+LEGS_PER_PAGE: Final = 25
+FOLLOWERS_MAX: Final = 50
 
 
 async def transaction(visit: Visit) -> Values:
@@ -48,12 +50,12 @@ async def transaction(visit: Visit) -> Values:
     holds = [payment.holds.get(hold_id) or await bank.get_hold(hold_id) for hold_id in hold_ids if hold_id]
     open_holds = [hold for hold in payment.holds.values() if hold.state is HoldState.OPEN]
     follow_ups, has_more = await _follow_ups(bank, payment)
-    refusals = await _refused_follow_ups(bank, payment, visit.text("refusals"))
-    refused = [*map(_with_all_legs, refusals.rows)]
-    chains = chains_of(recorded.legs)
+    refusals_page = await _refused_follow_ups(bank, payment, start=visit.text("refusals"))
+    refused_follow_ups = [*map(_with_all_legs, refusals_page.rows)]
+    chains = chains_of(recorded.legs)  # A chain is a run of legs that pay one amount together.
     if refused_leg is not None and refused_leg.tx_id in chains and chains[refused_leg.tx_id].is_waterfall:
-        # A waterfall pays one amount to several targets in order. Its last leg lacks `to_ceiling`. Without it, the
-        # refusal would be explained as if the payment had several sources.
+        # A waterfall pays one amount to several targets in order. The explanation of a refusal recognizes it by
+        # `to_ceiling`, which the last leg lacks. Set it, or the text would describe a payment from several sources.
         refused_leg = attrs.evolve(refused_leg, to_ceiling=True)
     return {
         "payment": payment,
@@ -67,9 +69,9 @@ async def transaction(visit: Visit) -> Values:
         "stopped": refused_leg,
         "known": await _refusal_details(bank, refused_leg) if refused_leg else NOTHING_KNOWN,
         "holds": [*filter(None, holds)],
-        "followers": sorted([*follow_ups, *refused], key=lambda one: one.index),
+        "followers": sorted([*follow_ups, *refused_follow_ups], key=lambda one: one.index),
         "has_more_followers": has_more,
-        "refusals": refusals,
+        "refusals": refusals_page,
         "previews": [shell_command("bankctl reverse --dry-run", tx_id) for tx_id in _ids_to_refund(payment)],
         "commands": [shell_command("bankctl reverse", tx_id) for tx_id in _ids_to_refund(payment)],
         "release_commands": [shell_command("bankctl hold release", hold.id) for hold in open_holds],
@@ -121,7 +123,8 @@ async def _refund_ids(bank: BankClient, leg: Transfer) -> Sequence[str]:
 async def _refused_follow_ups(bank: BankClient, payment: Payment, start: str) -> Found[Payment]:
     """Find the refused follow-ups. This takes a search, because the ledger links only those that took effect.
 
-    A refund or a capture has the accounts of its leg. So if all legs share an account, its rows are enough.
+    A refund or a capture involves the same accounts as the original leg. So if all legs share an account, only that
+    account's history is searched. `start` says where to continue an earlier search.
     """
     if not payment.legs:
         return Found([], "", timed_out=False)
@@ -164,7 +167,8 @@ def _part_commands(recorded: Transaction, shown: Sequence[Transfer]) -> dict[str
     commands = {}
     for payee in dict.fromkeys(leg.target for leg in shown if is_charge(leg) and leg.reversed < leg.amount):
         with suppress(InvalidArgument):
-            if select(recorded, Refund(account=payee)).party != WHOLE_BANK:
+            part = select(recorded, Refund(account=payee))  # raises if the part cannot be refunded alone
+            if part.party != WHOLE_BANK:  # WHOLE_BANK would mean that the part is the whole payment.
                 separator = "=" if payee.startswith("-") else " "  # Otherwise the id would be taken for a flag.
                 commands[payee] = shell_command(
                     f"bankctl reverse --dry-run --account{separator}{shell_word(payee)}", recorded.tx_id
@@ -177,9 +181,8 @@ async def _refusal_details(bank: BankClient, row: Transfer) -> Background:
     if row.reason is Reason.HOLD_NOT_OPEN:
         hold = await bank.get_hold(row.hold)
         return Background(hold=hold, has_no_hold=hold is None)
-    accounts = await _readable_accounts(
-        bank, filter(None, (row.source, row.target)) if row.reason in BY_SETTINGS else ()
-    )
+    depends_on_settings = row.reason in BY_SETTINGS
+    accounts = await _readable_accounts(bank, filter(None, (row.source, row.target)) if depends_on_settings else ())
     return Background.of_accounts(row, accounts.values())
 
 

@@ -185,9 +185,10 @@ class Holds:
         if hold.expires_ns:
             self._by_expiry.remove(_EXPIRY_KEY.pack(hold.expires_ns, hold.number))
         self.count -= 1
-        # Decrement the caller's count, and keep no entry for a count of 0.
-        if hold.caller and (left := self.of_caller.pop(hold.caller) - 1):
-            self.of_caller[hold.caller] = left
+        if hold.caller:
+            holds_left = self.of_caller.pop(hold.caller) - 1
+            if holds_left:  # Keep no entry for a count of 0.
+                self.of_caller[hold.caller] = holds_left
         self._accounts.reserve(hold.source, hold.target, -hold.held)
 
     @property
@@ -201,11 +202,14 @@ class Holds:
 
         Every hold's number is below `placed`, so the search key sorts after all holds that expire exactly at `time_ns`.
         """
-        return self._by_expiry.count_before(_EXPIRY_KEY.pack(min(max(time_ns, 0), TIME_NS_MAX), self.placed))
+        clamped_ns = min(max(time_ns, 0), TIME_NS_MAX)
+        return self._by_expiry.count_before(_EXPIRY_KEY.pack(clamped_ns, self.placed))
 
     def due(self, time_ns: int, limit: int) -> list[OpenHold]:
         """Return the first holds that are due at this time, in the order in which they expire."""
-        return list(map(_unpack, islice(self._by_expiry.starting_at(b""), min(self.count_due(time_ns), limit))))
+        earliest_first = self._by_expiry.starting_at(b"")
+        count = min(self.count_due(time_ns), limit)
+        return list(map(_unpack, islice(earliest_first, count)))
 
     def index_some(self) -> bool:
         """Add the next STEP_HOLDS holds to the index by account. Return whether the index is complete."""
@@ -260,7 +264,11 @@ def _target_of(record: bytes) -> int:
 
 
 def _pack(hold: OpenHold) -> bytes:
-    """Return the record of a hold. Each of its last two bytes has a count in 7 bits, and a flag in the lowest bit."""
+    """Return the record of a hold.
+
+    Each of its last two bytes has a count in 7 bits, and a flag in the lowest bit. `parts` counts the captures and
+    releases so far. The flags say whether the velocity limits of the source and of the target apply to the hold.
+    """
     fields = _FIELDS.pack(
         hold.expires_ns, hold.number, hold.source, hold.target, hold.amount, hold.held, hold.captured,
         hold.created_ns, 2 * hold.parts + hold.counts_out, 2 * hold.extensions + hold.counts_in,
@@ -272,8 +280,8 @@ def _unpack(record: bytes) -> OpenHold:
     hold_id, caller = record[:_FIELDS_AT].decode().split("\0")
     fields = _FIELDS.unpack_from(record, _FIELDS_AT)
     expires_ns, number, source, target, amount, held, captured, created_ns, parts_byte, extensions_byte = fields
-    parts, counts_out = parts_byte >> 1, parts_byte & 1 == 1
-    extensions, counts_in = extensions_byte >> 1, extensions_byte & 1 == 1
+    parts, counts_out = parts_byte >> 1, (parts_byte & 1) == 1
+    extensions, counts_in = extensions_byte >> 1, (extensions_byte & 1) == 1
     return OpenHold(
         TxId(hold_id), caller, expires_ns, number, source, target, amount, held, captured, created_ns, parts,
         counts_out, counts_in, extensions,

@@ -48,8 +48,9 @@ def _configurations_in(entries: Iterable[Entry], before: LoggedConfiguration) ->
 
 def is_quorum(configuration: Configuration, nodes: Collection[NodeId]) -> bool:
     """Whether `nodes` are a majority of the voters and, during a change, also of the outgoing voters."""
-    halves = [configuration.voters, *([configuration.voters_outgoing] if configuration.voters_outgoing else [])]
-    return all(2 * len(half.intersection(nodes)) > len(half) for half in halves)
+    voters, outgoing = configuration.voters, configuration.voters_outgoing
+    voter_sets = [voters, outgoing] if outgoing else [voters]
+    return all(2 * len(voter_set.intersection(nodes)) > len(voter_set) for voter_set in voter_sets)
 
 
 def name(entry: Entry) -> str:
@@ -88,7 +89,7 @@ class Chain(list[Entry]):
 
 
 class Log:
-    """The entries of one node after its base index.
+    """The entries of one node after its base index. A snapshot has replaced the earlier ones.
 
     Up to the base, the log equals the committed chain; `logs` and `disks` check that.
     """
@@ -135,14 +136,15 @@ class Log:
         return self._configurations[-1] if self._configurations else self._chain.configuration_at(self.base_index)
 
     def configurations_since(self, index: LogIndex) -> list[LoggedConfiguration]:
-        """The configuration at `index`, and those after it."""
+        """The configurations that were logged at `index` or later. Of those up to the base, only the last counts."""
         configurations = (self._chain.configuration_at(self.base_index), *self._configurations)
         return [logged for logged in configurations if logged.index >= index]
 
     def version_at(self, index: LogIndex) -> int:
         """The cluster version of an entry at `index`, which is in this log."""
         before = (logged for logged in reversed(self._configurations) if logged.index <= index)
-        return next(before, self._chain.configuration_at(min(index, self.base_index))).members.version
+        from_chain = self._chain.configuration_at(min(index, self.base_index))
+        return next(before, from_chain).members.version
 
     def write(self, persist: Persist) -> None:
         """Apply a write: its first entry replaces everything from there on, and a base replaces the whole log."""

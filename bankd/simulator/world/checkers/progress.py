@@ -35,7 +35,7 @@ class Progress:
         tampered = {fault.node for fault in plan.faults if isinstance(fault, Rot | OlderCopy | Wipe)}
         self._may_be_down = tampered | plan.stays_down
         self._limit_ns = ELECTION_TIMEOUTS_MAX * plan.product.election_timeout_ns
-        self._need_snapshots = frozenset[NodeId]()  # the nodes that needed one at the time of the repair
+        self._needed_snapshot_at_repair = frozenset[NodeId]()  # emptied when the deadline is first extended
         self._is_repaired = False
         self.calls: dict[tuple[int, int], Request] = {}  # in progress, by client and operation
         self._has_written = self._has_read = False  # since the repair; only linearizable reads count
@@ -44,7 +44,7 @@ class Progress:
 
     def repaired(self) -> None:
         self._is_repaired = True
-        self._need_snapshots = self._nodes_needing_snapshot()
+        self._needed_snapshot_at_repair = self._nodes_needing_snapshot()
         self._has_written = self._has_read = False
         if any(isinstance(request, Open | Move | Submit) for request in self.calls.values()):
             self.due_ns = self._cluster.now_ns + self._limit_ns
@@ -76,8 +76,10 @@ class Progress:
         healthy = self._cluster.healthy
         if self._has_written or not self._cluster.can_decide(healthy):
             return
-        if not self._cluster.can_decide(healthy - self._need_snapshots - self._nodes_needing_snapshot()):
-            self._need_snapshots = frozenset()
+        ready = healthy - self._needed_snapshot_at_repair - self._nodes_needing_snapshot()
+        quorum_waits_for_snapshot = not self._cluster.can_decide(ready)
+        if quorum_waits_for_snapshot:
+            self._needed_snapshot_at_repair = frozenset()
             sizes = [snapshot.size_bytes for node in self._cluster.running for snapshot in node.snapshots]
             chunks = max(sizes, default=0) // self._chunk_bytes + 1
             chunks_ns = chunks * HEARTBEATS_PER_CHUNK * self._product.heartbeat_ns
