@@ -58,7 +58,8 @@ def check_files(data_dir: Path, listed: Collection[str]) -> tuple[list[FileLine]
             except SnapshotDamaged as error:
                 damage = Finding(file, error.offset, f"expected {error.expected}")
         lines.append(FileLine(file, path.stat().st_size, SOUND if damage is None else DAMAGED))
-        damages += [] if damage is None else [damage]
+        if damage is not None:
+            damages.append(damage)
     missing = sorted(set(listed) - {line.file for line in lines})
     damages += [
         Finding(file, None, "expected this file, which a snapshot lists, but it is missing") for file in missing
@@ -74,11 +75,9 @@ def with_ids_checked(snapshot: SnapshotCheck) -> SnapshotCheck:
         repeated = find_repeated_id(*snapshot.load())
     except SnapshotDamaged as error:
         repeated = Finding(snapshot.file, error.offset, f"expected {error.expected}")
-    return (
-        snapshot
-        if repeated is None
-        else attrs.evolve(snapshot, content=None, damage=attrs.evolve(repeated, file=snapshot.file))
-    )
+    if repeated is None:
+        return snapshot
+    return attrs.evolve(snapshot, content=None, damage=attrs.evolve(repeated, file=snapshot.file))
 
 
 def find_repeated_id(ledger: Ledger, files: HistoryFiles) -> Finding | None:
@@ -91,16 +90,17 @@ def find_repeated_id(ledger: Ledger, files: HistoryFiles) -> Finding | None:
     def recent(kind: type[TransferRows | RequestRows]) -> Iterable[Sequence[str]]:
         return (block.ids for block in state.blocks(spilled) if isinstance(block, kind))
 
+    def transfer_id_in(row: int) -> str:
+        return files.transfer(row).record.tx_id
+
+    def request_id_in(row: int) -> str:
+        request_id, _ = files.requests([row])[0]
+        return request_id
+
     try:
-        expected = _repeated(
-            "transfer", spilled.ids, spilled.rows, lambda row: files.transfer(row).record.tx_id, recent(TransferRows)
-        ) or _repeated(
-            "request",
-            spilled.request_ids,
-            spilled.requests,
-            lambda row: files.requests([row])[0][0],
-            recent(RequestRows),
-        )
+        expected = _repeated("transfer", spilled.ids, spilled.rows, transfer_id_in, recent(TransferRows))
+        if expected is None:
+            expected = _repeated("request", spilled.request_ids, spilled.requests, request_id_in, recent(RequestRows))
     except (NodeError, SegmentUnusable) as error:
         expected = f"transfers that can be read, not {error}"
     return None if expected is None else Finding(HISTORY, None, f"expected {expected}")
@@ -160,7 +160,8 @@ def _check_held(ledger: Ledger, state: FrozenState) -> None:
         incoming[ids[hold.target]] += hold.held
     page = AccountsPage((), more=True)
     while page.more:
-        listing = ledger.read(ListAccounts(page.records[-1].account if page.records else "", PAGE_RECORDS_MAX))
+        after = page.records[-1].account if page.records else ""
+        listing = ledger.read(ListAccounts(after, PAGE_RECORDS_MAX))
         assert isinstance(listing, AccountsPage), f"{listing!r} for a list of the present accounts"
         page = listing
         for record in page.records:

@@ -70,9 +70,10 @@ class FolderNotes(ProcessNotes):
         self._stem = self._find_stem()
         # The hint files stay open. If another folder is moved to this path, our hints must not be written into it.
         self._hints: dict[str, BinaryIO] = {}
-        # If the file is damaged, assume the time 0, so that the restore is not allowed to discard any archived write.
+        # `restored` is the state that the bank was restored to, and `restore` below is the note of a restore from this
+        # archive. If the file is damaged, assume the time 0, so that the restore may not discard any archived write.
         if os.path.lexists(folder / RESTORE_TIME):
-            self.restored = _read(Point, folder / RESTORE_TIME) or Point(0, EMPTY_DIGEST)
+            self.restored = _read_note(Point, folder / RESTORE_TIME) or Point(0, EMPTY_DIGEST)
         self._note = self._read(ArchiveNote, ".archive")
         if self._note is None:
             self.has_shipped = os.path.exists(self.lock_path)
@@ -82,16 +83,17 @@ class FolderNotes(ProcessNotes):
             self.restore = self._note.restore
 
     def _find_stem(self) -> Path:
-        """Return the path of the note files without their suffix. Avoid I/O on the archive's disk, which may hang.
+        """Return the path of the note files without their suffix.
 
-        Version 0.5 named them after the archive's path without symbolic links.
+        That is normally `lock_path`. But version 0.5 named the files after the archive's path with its symbolic links
+        resolved. Resolving them could hang on the archive's disk, so this finds such files by the location in them.
         """
         stems = [stem for stem, note in self._archive_notes().items() if note.location == _printable(self._location)]
         return stems[0] if stems and self.lock_path not in stems else self.lock_path
 
     def _archive_notes(self) -> dict[Path, ArchiveNote]:
         notes = {
-            path.with_suffix(""): _read(ArchiveNote, path)
+            path.with_suffix(""): _read_note(ArchiveNote, path)
             for path in files.shipper_files(self._folder)
             if path.suffix == ".archive"
         }
@@ -129,11 +131,15 @@ class FolderNotes(ProcessNotes):
             return
         name_in_0_5 = _file_name(os.path.realpath(self._location)) if _is_folder(self._location) else None
         for stem, note in self._archive_notes().items():
-            if note.restore is not None and (stem.name == name_in_0_5 or set(origins) & set(note.restore.origins)):
-                self.restore = note.restore
-            elif note.restore is not None and note.restore.is_of_last_moment and (start := note.restore.start):
+            restore = note.restore
+            if restore is None:
+                continue
+            is_from_this_archive = stem.name == name_in_0_5 or set(origins) & set(restore.origins)
+            if is_from_this_archive:
+                self.restore = restore
+            elif restore.is_of_last_moment and restore.start:
                 # A restore of another archive's last moment was not meant to give up any write of this archive.
-                self.restored = attrs.evolve(start, seen_ns=start.time_ns)
+                self.restored = attrs.evolve(restore.start, seen_ns=restore.start.time_ns)
 
     def is_running(self) -> bool:
         return files.is_locked(self.run_path)
@@ -157,8 +163,8 @@ class FolderNotes(ProcessNotes):
     def note_position(self, position: Position) -> None:
         before = self._position or self.position()
         super().note_position(position)
-        # Sync when the timeline changes. Otherwise a power loss could bring back the old timeline number, and if `keep`
-        # has replaced that timeline, the real bank would be refused.
+        # Sync when the bank moves to another timeline (a branch of the archive's history). Otherwise a power loss could
+        # bring back the old number. If an operator's `keep` has replaced that timeline, the real bank would be refused.
         self._write_hint(".position", position, must_sync=before is not None and before.timeline != position.timeline)
 
     def progress(self) -> Progress | None:
@@ -175,7 +181,7 @@ class FolderNotes(ProcessNotes):
             self._hints.popitem()[1].close()
 
     def _read(self, kind: type[Framed], suffix: str) -> Framed | None:
-        return _read(kind, self._stem.with_suffix(suffix))
+        return _read_note(kind, self._stem.with_suffix(suffix))
 
     def _write_hint(self, suffix: str, hint: Position | Progress, *, must_sync: bool = False) -> None:
         with suppress(OSError):
@@ -186,7 +192,7 @@ class FolderNotes(ProcessNotes):
                 sync_file(self._hints[suffix].fileno())
 
 
-def _read(kind: type[Framed], path: Path) -> Framed | None:
+def _read_note(kind: type[Framed], path: Path) -> Framed | None:
     with suppress(OSError, ArchiveDamaged), open(path, "rb") as file:
         data = file.read(min(os.fstat(file.fileno()).st_size, files.NOTE_BYTES_MAX))
         return objects.decode(kind, path.name, data[: framed_bytes(data)])

@@ -121,8 +121,13 @@ def features_of(version_max: int) -> int:
     """Return the features of a release that reads cluster versions up to this one."""
     if version_max < MEMOS_SINCE:
         return 0
-    features = Feature.UPGRADE | Feature.CLOCK | (Feature.HISTORY if version_max >= REVERSALS_SINCE else 0)
-    features |= Feature.TURNOVER | Feature.SEARCH if version_max >= PERIODS_SINCE else 0
-    features |= Feature.WILDCARDS | Feature.READ_LOG if version_max >= SPENDING_SINCE else 0
-    features |= Feature.EXPIRES_BEFORE if version_max >= CARDS_SINCE else 0
+    features = Feature.UPGRADE | Feature.CLOCK
+    if version_max >= REVERSALS_SINCE:
+        features |= Feature.HISTORY
+    if version_max >= PERIODS_SINCE:
+        features |= Feature.TURNOVER | Feature.SEARCH
+    if version_max >= SPENDING_SINCE:
+        features |= Feature.WILDCARDS | Feature.READ_LOG
+    if version_max >= CARDS_SINCE:
+        features |= Feature.EXPIRES_BEFORE
     return features | sum(feature for since, feature in COLUMN_FEATURES.items() if since <= version_max)

@@ -93,9 +93,8 @@ class History:
             rows = self._rows(batch, slice(row - first, self._accounts.head.transfers - first))
             indexes = rows["log_index"].to_numpy()
             opening_range = slice(opening, self.openings_until(indexes[-1]))
-            yield from self._merged(
-                rows, opening_range, row + np.searchsorted(indexes, self._opening_indexes[opening_range])
-            )
+            rows_before = row + np.searchsorted(indexes, self._opening_indexes[opening_range])
+            yield from self._merged(rows, opening_range, rows_before)
             row = row + len(rows)
             opening = opening_range.stop
         # Finish with the openings that come after the last ledger row.
@@ -111,15 +110,17 @@ class History:
         seqs: Ints = np.arange(opening_range.start, opening_range.stop, dtype=np.int64)
         seqs += rows_before
         if not len(seqs):
-            yield from [rows] if len(rows) else []
+            if len(rows):
+                yield rows
             return
         account_numbers = self._funded[opening_range]
         row_seqs = rows["seq"].to_numpy()
         count = len(rows) + len(seqs)
-        first = min([seqs[0], *row_seqs[:1]])
+        first_seq = min(seqs[0], row_seqs[0]) if len(rows) else seqs[0]
         # Split the range of `seq` evenly. For each part, take the openings and the rows in it, and sort them by `seq`.
         parts = max(count // BATCH_ROWS, 1)
-        for bounds in pairwise(first + count * part // parts for part in range(parts + 1)):
+        cuts = (first_seq + count * part // parts for part in range(parts + 1))
+        for bounds in pairwise(cuts):
             openings = slice(*np.searchsorted(seqs, bounds))
             row_range = slice(*np.searchsorted(row_seqs, bounds))
             merged = pa.concat_tables([self._openings(account_numbers[openings], seqs[openings]), rows[row_range]])
@@ -128,7 +129,7 @@ class History:
     def _openings(self, numbers: Ints, seqs: Ints) -> pa.Table:
         """Return the rows for the opening balances of the accounts with these numbers."""
         accounts = self._accounts
-        default = self._currencies.slice(0, 1)
+        default = self._currencies.slice(0, 1)  # An opening is always in the default currency, which comes first.
         constants = {"kind": OPENING, "source": OPENING_ACCOUNT, "ok": True, "status": Reason.OK.name}
         columns = {name: pa.repeat(value, len(numbers)) for name, value in constants.items()} | {
             "seq": seqs,
@@ -154,6 +155,7 @@ class History:
         tx_ids = arrays.ids([block.ids for block in blocks])
         kinds = columns["kind"].fill_null(LegKind.TRANSFER.value)
         is_payment = pc.is_in(kinds, _PAYMENTS).to_numpy(zero_copy_only=False)
+        # A block stores `available` only for the rows whose status has one. `arrays.spread` puts nulls between them.
         available = pa.array(arrays.numbers([block.available for block in blocks]))
         sources = arrays.numbers([block.sources for block in blocks])
         targets = arrays.numbers([block.targets for block in blocks])
@@ -162,8 +164,9 @@ class History:
         # Some refused rows store account ids as text (see `_names`). In `names`, sources and targets alternate.
         named = np.array([block.first_row - first + row for block in blocks for row in block.named], np.int64)
         names = arrays.texts([block.unknown for block in blocks])
+        openings_before = np.searchsorted(self._opening_indexes, indexes, "right")
         columns |= self._currency_columns(columns, kinds, sources) | {
-            "seq": np.arange(first, first + count) + np.searchsorted(self._opening_indexes, indexes, "right"),
+            "seq": np.arange(first, first + count) + openings_before,
             "log_index": indexes,
             "time": arrays.times(np.repeat(arrays.numbers([block.times for block in blocks]), rows_per_entry)),
             "kind": kinds,
@@ -226,4 +229,5 @@ def _transaction_ids(tx_ids: pa.Array, leg: pa.Array, legs: pa.Array) -> pa.Arra
         return pa.nulls(len(legs), pa.string())
     has_suffix = pc.and_kleene(leg.is_valid(), pc.greater(legs, 1))
     halves = pc.split_pattern(tx_ids, "#", max_splits=1, reverse=True)
-    return pc.if_else(legs.is_valid(), pc.if_else(has_suffix, pc.list_element(halves, 0), tx_ids), None)
+    without_suffix = pc.if_else(has_suffix, pc.list_element(halves, 0), tx_ids)
+    return pc.if_else(legs.is_valid(), without_suffix, None)

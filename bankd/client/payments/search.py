@@ -1,10 +1,9 @@
 """Fill the pages of `list_payments`, and find the payments for `plan_undo`.
 
-A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
-several legs. `Transfer` represents all of these. A *line* is a `Payment`: a transaction as `list_payments` shows it,
-with one amount and one state. *Hints* are conditions with which a node may prefilter its rows.
-
-The listed rows (row_source.py) only name candidates. Each candidate is read whole, and compared with the selection.
+A node lists only *rows*, the records of the ledger's history: transfers, legs, and the headers of transactions.
+`Transfer` represents all of these. This module takes each listed row (row_source.py) as a candidate, reads its whole
+transaction, and turns that into *lines*: `Payment` objects, each with one amount and one state. It keeps the lines that
+meet the caller's conditions. Some conditions are also sent to the node as *hints*, so that it can leave out rows.
 
 In a search by text, several matches may lead to the same payment: its own rows, its holds, and the payments that it
 refunded. The first of these is its *lead*. A payment is listed only for its lead, so that it comes exactly once.
@@ -32,8 +31,10 @@ from bankd.client.toolkit.argument_types import TextLike
 from bankd.client.toolkit.arguments import page_start, whole
 from bankd.types import LEGS_MAX, LINEARIZABLE
 
-STEP_PAYMENTS: Final = 100  # A filtered list reads this many candidates between two checks of its deadline.
-STEP_PAYMENTS_MIN: Final = 4  # Some candidates are captured holds, and a further call costs more than a few rows.
+# Candidates are read in steps, and the deadline is checked between two steps.
+STEP_PAYMENTS: Final = 100  # the least number of candidates in a step, if the list is filtered
+# The same without a filter. Some candidates give no line, such as captured holds, and a few spare ones save a call.
+STEP_PAYMENTS_MIN: Final = 4
 STEP_LEGS_MAX: Final = 2 * LEGS_MAX  # A thousand payments of a thousand legs each would take minutes.
 
 
@@ -76,8 +77,9 @@ class Search:
     ) -> Self:
         """Begin a list, or resume it at a page token. `left_s` returns the timeout of the next call."""
         selection = Selection.of(account, conditions)
+        page_token = page_start(page_token)
         # Resume with a linearizable read, because a stale node may lack rows that earlier pages have covered.
-        if page_token := page_start(page_token):
+        if page_token:
             node = NodeReads(client, LINEARIZABLE, left_s)
             cursor = Cursor.decode(page_token, selection)
         else:
@@ -88,7 +90,7 @@ class Search:
         source = RowSource(node, selection, cursor, with_refunds=not for_undo)
         if not page_token:
             await source.choose_method()
-        return cls(node, selection, source, for_undo, bool(page_token))
+        return cls(node, selection, source, for_undo, may_have_listed=bool(page_token))
 
     @property
     def is_done(self) -> bool:
@@ -107,16 +109,20 @@ class Search:
         rows_read = 0
         timed_out = False
         while not source.is_done and len(payments) < limit:
-            if (page := await source.list_rows(1 if timed_out else rows_wanted, with_hints=not timed_out)) is not None:
+            page = await source.list_rows(1 if timed_out else rows_wanted, with_hints=not timed_out)
+            if page is not None:  # None means that the source is still choosing which list to read.
                 rows_read += max(len(page.transfers) - source.cursor.rows_done, 0)
                 # Even if the call has used up the deadline, allow some time to process its rows.
-                if await self._consume_page(page, payments, limit, max(deadline_s, now() + search_s / 3)):
+                page_deadline_s = max(deadline_s, now() + search_s / 3)
+                is_consumed = await self._consume_page(page, payments, limit, page_deadline_s)
+                if is_consumed:
                     source.advance_past_page(page)
                 else:
                     source.stay_on_page(page)
             # A page that was filtered by hints does not show how far the node has scanned. So after the deadline, fetch
             # one more row without hints, whose time becomes `reached_ns`.
-            if (timed_out := now() >= deadline_s) and not source.has_sent_hints:
+            timed_out = now() >= deadline_s
+            if timed_out and not source.has_sent_hints:
                 break
             # Size the next request by how many rows each payment has needed so far.
             rows_per_payment = rows_read // max(len(payments), 1) + 1
@@ -145,7 +151,7 @@ class Search:
             if number == candidates_read:  # The related rows of this candidate have not been fetched yet.
                 if number > 0 and self.node.client._driver.now() >= deadline_s:
                     return False
-                candidates_read += await self._read_some(reader, candidates[number:], limit - len(payments))
+                candidates_read += await self._read_next_candidates(reader, candidates[number:], limit - len(payments))
             lines = self._lines_for(reader, row, balances[offset])
             if cursor.payments_done:
                 self._convert_old_cursor(reader, lines)
@@ -184,6 +190,7 @@ class Search:
         skips_captured = source.is_scan and not self._for_undo
         captured = {row.hold for row in rows if row.held == 0 and row.amount} if skips_captured else set()
         previous_id = source.cursor.last_id
+        # A row with the searched text is needed even if it does not fit, because its captures or refunds may.
         leads_to_others = source.lists_matches
         for offset in range(source.cursor.rows_done, len(rows)):
             row = rows[offset]
@@ -192,7 +199,7 @@ class Search:
                 if tx_id not in captured and (leads_to_others or self.selection.may_fit(row)):
                     yield Candidate(row, offset)
 
-    async def _read_some(self, reader: PaymentReader, candidates: Sequence[Candidate], missing: int) -> int:
+    async def _read_next_candidates(self, reader: PaymentReader, candidates: Sequence[Candidate], missing: int) -> int:
         """Read the first candidates together, about enough for the `missing` payments. Return how many."""
         count = max(missing, STEP_PAYMENTS if self.selection.is_filtered else STEP_PAYMENTS_MIN)
         rows = next(in_batches([row for row, _ in candidates[:count]], lambda row: row.legs, STEP_LEGS_MAX))
@@ -218,14 +225,19 @@ class Search:
         if source.is_scan:
             yield row
         elif source.lists_matches:
+            # The row has the searched text. Its *followers* are the captures and refunds that inherit the text.
             yield row
             for follower in reader.followers(row):
                 lead = texts.lead_of(reader.linked(follower))
                 is_led_by_row = lead is not None and transaction_id(lead) == transaction_id(row)
                 if is_led_by_row and follower.index <= source.index:
                     yield follower
-        elif (lead := texts.lead_of(reader.linked(row))) is not None and lead.time_ns < self.selection.since_ns:
-            yield row  # If the lead were in the period, the stage BY_TEXT would have listed this row already.
+        else:
+            # The row is a capture or a refund in the period that begins at `since_ns`. If its lead is in the period
+            # too, the branch above has already listed it as a follower.
+            lead = texts.lead_of(reader.linked(row))
+            if lead is not None and lead.time_ns < self.selection.since_ns:
+                yield row
 
     def _fits(self, reader: PaymentReader, payment: Payment) -> bool:
         """Whether a line belongs in the list."""

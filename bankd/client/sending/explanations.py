@@ -64,7 +64,8 @@ async def explain(
     """
     if done.reason not in (*_BY_STATE, *_BY_AMOUNT, Reason.CURRENCY_MISMATCH) or left_s <= 0:
         return
-    legs, leg = (done.legs, done.legs[done.leg - 1]) if isinstance(done, Transaction) else ((done,), done)
+    legs = done.legs if isinstance(done, Transaction) else (done,)
+    leg = done.legs[done.leg - 1] if isinstance(done, Transaction) else done  # the refused one
     chain = chain_of(leg, legs)
     earlier = [one for one in legs if one.leg < chain[0].leg]
     reader = PastAccounts(client, leg, earlier, applied or leg.index, countdown(client, min(left_s, LOOK_S_MAX)))
@@ -76,14 +77,14 @@ async def explain(
             await _name_currency(reader, done)
         elif done.reason is Reason.VELOCITY_EXCEEDED:
             if is_waterfall and not leg.up_to:
-                await _correct_use(reader, done, chain)
+                await _correct_limit_use(reader, done, chain)
         elif leg.continues and not is_waterfall:  # INSUFFICIENT_FUNDS with several sources
             await _name_limit(reader, done, chain, limited)
             await _add_overdraft_of_last(reader, done, chain)
         else:
             # This is INSUFFICIENT_FUNDS with a single source.
             if chain[-1].to_ceiling:
-                await _correct_needed(reader, done, chain)
+                await _correct_needed_amount(reader, done, chain)
             if leg.available == 0:
                 await _add_overdraft(reader, done)
 
@@ -92,6 +93,7 @@ async def _name_account(reader: PastAccounts, done: Transfer | Transaction) -> N
     """Say which of the two accounts was closed or frozen."""
     source, target = reader.leg.source, reader.leg.target
     if done.reason is Reason.ACCOUNT_CLOSED:
+        # The ledger skips a closed source in a chain, so there only the target can be the cause.
         names = (target,) if may_be_in_chain(reader.leg) else (target, source)
         suspects = [(name, _CLOSED, "was closed") for name in names]
     else:
@@ -136,13 +138,18 @@ async def _name_limit(
             return
 
 
-async def _correct_needed(reader: PastAccounts, done: Transfer | Transaction, waterfall: Sequence[Transfer]) -> None:
-    """Say what the targets would have taken. The row has only the amount that was offered to them."""
+async def _correct_needed_amount(
+    reader: PastAccounts, done: Transfer | Transaction, waterfall: Sequence[Transfer]
+) -> None:
+    """Report what the targets would have taken as the amount needed.
+
+    If 100 was offered to targets that have room for 60, the row records 100, but the source needed only 60.
+    """
     if (parts := await _waterfall_amounts(reader, waterfall)) is not None:
         _replace_error(done, recorded_error(as_plain_payment(reader.leg, sum(parts)), Reason.INSUFFICIENT_FUNDS))
 
 
-async def _correct_use(reader: PastAccounts, done: Transfer | Transaction, waterfall: Sequence[Transfer]) -> None:
+async def _correct_limit_use(reader: PastAccounts, done: Transfer | Transaction, waterfall: Sequence[Transfer]) -> None:
     """Say what was used of a limit before the waterfall. The row also counts the waterfall's own earlier legs."""
     leg, use = reader.leg, reader.leg.exceeded
     if use is None or (parts := await _waterfall_amounts(reader, waterfall)) is None:
@@ -161,7 +168,9 @@ async def _correct_use(reader: PastAccounts, done: Transfer | Transaction, water
 
 async def _add_overdraft(reader: PastAccounts, done: Transfer | Transaction) -> None:
     """Add to the shortfall how far the source was below its floor. The row says only that nothing was available."""
-    source = await reader.unchanged(reader.leg.source) if _shortfall(done) else None
+    if not _shortfall(done):
+        return
+    source = await reader.unchanged(reader.leg.source)
     if source is None:
         return
     funds = await _funds(reader, source, may_have_changed=done.repeated or source.available != 0)
@@ -191,7 +200,10 @@ async def _add_overdraft_of_last(reader: PastAccounts, done: Transfer | Transact
 
 
 async def _funds(reader: PastAccounts, source: Account, *, may_have_changed: bool) -> int | None:
-    """Return what a source had above its floor and its holds, which may be negative, or None if that is not known."""
+    """Return what a source had above its floor and its holds, which may be negative, or None if that is not known.
+
+    `may_have_changed` says that the balance is likely to have changed since the refusal, so the old one must be read.
+    """
     balance_min = source.floor + source.held
     if source.balance >= balance_min and not may_have_changed:
         return source.balance - balance_min  # That is the usual case, and not worth a second read.
@@ -224,7 +236,10 @@ async def _waterfall_amounts(reader: PastAccounts, waterfall: Sequence[Transfer]
         part = min(remaining, _cap(leg))
         if part and leg.to_ceiling:
             if leg.target not in rooms:
-                if len(rooms) == ACCOUNTS_READ_MAX or (room := await _room(reader, leg.target)) is None:
+                if len(rooms) == ACCOUNTS_READ_MAX:
+                    return None
+                room = await _room(reader, leg.target)
+                if room is None:
                     return None
                 rooms[leg.target] = room
             part = min(part, rooms[leg.target])
@@ -247,6 +262,7 @@ async def _room(reader: PastAccounts, name: str) -> int | None:
 
 
 def _cap(leg: Transfer) -> int:
+    """Return the most that a leg of a chain may pay."""
     return leg.asked if leg.at_most is None else min(leg.at_most, leg.asked)
 
 

@@ -16,8 +16,9 @@ from bankd.core.gossip.ready import GossipMessageIgnored, Member, MeshEvent
 from bankd.types import ClusterId, DirectoryId, NodeId
 
 NEVER: Final = 2**63  # the due time when nothing is due
-# How many messages may carry broadcasts in one period; two are usual. Without this limit a burst of messages to few
-# members would use up all transmits of a broadcast.
+# A *broadcast* is a new claim that is piggybacked on a fixed number of messages. At most this many messages carry
+# broadcasts in one probe period; two are usual. Otherwise a burst of messages to a few members would use that number
+# up, and the other members would not get the claim.
 MESSAGES_WITH_BROADCASTS_MAX: Final = 6
 _ALIVE = MemberState.ALIVE
 
@@ -44,14 +45,14 @@ class State:
     local: Record  # this node
     members: dict[NodeId, Record]  # including `local`
     now_ns: int  # the time that the caller of `Mesh` passed in last
-    # The same without the time in which this node was paused; the deadlines of probes and suspicions use it.
+    # `now_ns` minus the time in which this node was paused; the deadlines of probes and suspicions use it.
     awake_ns: int
     live_count: int = 0
     new_members: list[NodeId] = attrs.field(factory=list)  # not yet in the order of probes
     sender: NodeId = NodeId("")  # of the message that is being handled
     sequence: int  # the sequence number of the last ping
     messages_with_broadcasts: int = 0  # sent in this period
-    awareness: Awareness = attrs.field(factory=Awareness)
+    awareness: Awareness = attrs.field(factory=Awareness)  # stretches the timeouts while this node itself seems slow
     broadcasts: Broadcasts = attrs.field(factory=Broadcasts)
     outbox: list[Envelope] = attrs.field(factory=list)
     events: list[MeshEvent] = attrs.field(factory=list)
@@ -107,6 +108,7 @@ class State:
         if self.broadcasts and self.messages_with_broadcasts < MESSAGES_WITH_BROADCASTS_MAX:
             self.messages_with_broadcasts += 1
             excluded = {claim.node_id for claim in claims} | {to}
+            # As in SWIM, the number of transmissions grows with the logarithm of the number of members.
             transmits_max = self.options.retransmit_mult * (self.live_count + 1).bit_length()
             claims += self.broadcasts.take(self.options.letter_bytes_max, transmits_max, excluded)
         self.outbox.append(Envelope(address, to, GossipMessage(self.cluster_id, self.node_id, tuple(claims), body)))

@@ -17,10 +17,10 @@ The *driver* is the code that runs this state machine. It passes in events, call
 says (see `ready`). Only one thread may call `Raft`. Nothing here blocks, reads a clock or does I/O, so the same calls
 and the same random numbers give the same run. No message from a peer can make a method raise.
 
-Appends and read heartbeats are created by `ready()`, so that everything that arrived before it shares them. An empty
-`Ready` is one shared object, so calling `ready()` often is cheap.
+Appends and read heartbeats are created by `ready()`, so that all proposals and reads since its last call are batched.
+An empty `Ready` is one shared object, so calling `ready()` often is cheap.
 
-Limits: the log after its base index is in memory.
+Limits: all entries that have not been compacted are kept in memory.
 
 See tests/FAULTS.md for R13.
 """
@@ -105,16 +105,17 @@ class Raft(RaftStatus):
     ) -> None:
         """Start from what is on disk: everything passed in here is durable.
 
-        `entries`: the log. Entries up to `commit_index` must be committed and applied; `ready()` does not return them
-        again.
-        `snapshot`: the newest durable snapshot, which the caller has restored. The entries then follow it, or start
-        earlier and reach it, so that followers can still be sent the earlier ones.
-        `configuration`: the body of the CONFIG entry in effect at the snapshot or, without one, before the first
-        entry. Empty: this node knows no configuration and waits until a leader adds it. Newer configurations are found
-        in `entries`.
-        `joined_with`: the id of the data directory, unless the node began as one of the first members.
-        `refilling`: a nonce if this disk has lost entries that it once held, else 0 (see `refill`). `copied`: the data
-        directory is an older copy, so its term and vote may be out of date as well.
+        Args:
+          configuration: the body of the CONFIG entry in effect at the snapshot or, without one, before the first entry.
+            Newer configurations are found in `entries`. A node that knows none passes b"", and waits to be added.
+          entries: the log. Entries up to `commit_index` must be committed and applied, because `ready()` does not
+            return them again.
+          snapshot: the newest durable snapshot, which the caller has restored. The entries must continue it without a
+            gap. They may also begin before it, so that a follower can still be sent the earlier ones.
+          joined_with: the id of the data directory, or None for a founding member. It tells this node apart from an
+            earlier member with the same name.
+          refilling: a nonce if this disk has lost entries that it once held, else 0 (see `refill`).
+          copied: whether the data directory is an older copy, so that its term and vote may be out of date as well.
         """
         log = log_after(snapshot, entries, commit_index)
         known = _newest_known(hard_state, snapshot)
@@ -149,17 +150,18 @@ class Raft(RaftStatus):
         if not self._state.leads:
             self._election.tick_follower()
             return
-        if self._membership.tick():
+        must_step_down = self._membership.tick()
+        if must_step_down:
             self._election.step_down()
             return
         self._election.tick_leader()
         self._transfer.tick()
-        if self._state.leads:
+        if self._state.leads:  # The quorum check may just have made it step down.
             self._replication.tick(self._reads.newest_round)
 
     @property
     def ticks_until_due(self) -> int:
-        """The number of ticks, at least 1, until a tick may do more than count, if no other event comes first."""
+        """The number of ticks, at least 1, until a timer may fire, if no other event comes first."""
         if self._state.leads:
             return 1
         due = self._election.ticks_until_due
@@ -180,7 +182,8 @@ class Raft(RaftStatus):
     def step(self, message: Message) -> None:
         """Handle a message from a peer."""
         if message.term > self._state.term:
-            if not self._election.handle_newer_term(message):
+            must_handle = self._election.handle_newer_term(message)
+            if not must_handle:
                 return
         elif message.term < self._state.term:
             self._election.reply_to_older_term(message)
@@ -207,7 +210,7 @@ class Raft(RaftStatus):
     def change_members(self, wanted: Configuration, addresses: Addresses) -> LogIndex:
         """Start to change the members to those of `wanted`, which is not joint.
 
-        Return the index of the first entry of the change. The cluster version stays.
+        Return the index of the first entry of the change. The cluster version does not change.
 
         `addresses`: the addresses of new members. The change is complete when `configuration` is `wanted` and
         committed. A change of voters takes a second entry, which this leader or a later one appends by itself. Until
@@ -269,7 +272,7 @@ class Raft(RaftStatus):
     def persisted(self, write_seq: int) -> bool:
         """Note that every write up to `write_seq` is durable. Late and repeated calls are harmless.
 
-        Return whether something follows that should not wait for the next event.
+        Return whether the driver should call `ready()` now, because entries were committed or an election may be won.
         """
         if not self._state.persisted(write_seq):
             return False
@@ -281,10 +284,10 @@ class Raft(RaftStatus):
         return True
 
     def set_takes_commands(self, takes_commands: bool, *, catches_up: bool = True) -> None:
-        """Say whether this node has room for entries with commands.
+        """Say whether this node has room for entries with client commands.
 
-        Without room, a follower ignores such entries, except those that a new leader needs if it `catches_up` (see
-        `follower`).
+        A follower without room ignores such entries. With `catches_up` it makes an exception, so that a new leader can
+        begin to serve: it stores everything until it has an entry of that leader's term (see `follower`).
         """
         self._state.takes_commands, self._state.catches_up = takes_commands, catches_up
 

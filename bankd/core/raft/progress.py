@@ -4,9 +4,9 @@
     REPLICATE  the logs match: the leader sends appends without waiting, up to the size of the in-flight window
     SNAPSHOT   the leader has dropped entries that the follower needs: it sends a snapshot, one chunk at a time
 
-Every answer can change the state. So can the answer to a heartbeat while an append stays unanswered for too long
-(`is_response_overdue`), so replication to a follower never stops. The window limits the memory that a stuck follower
-can occupy. Each follower has its own window.
+The follower's answers change the state. If an append stays unanswered for too long (`is_response_overdue`), the answer
+to a heartbeat restarts replication, so a lost message cannot stop it for good. Each follower has its own window, which
+limits the memory that a stuck follower can occupy.
 
 A *refilling* follower has lost entries from its disk. It identifies that loss by a random nonce, and counts in no
 quorum until its log reaches the *barrier*, an index that the leader sets (refill.py).
@@ -69,7 +69,7 @@ class Progress:
 
     Invariant: match_index < next_index.
     Invariant: match_index never decreases within a term, because the follower has acknowledged it as durable.
-    Invariant: everything here was learned under one nonce, `refilling`. With another nonce the follower starts over.
+    Invariant: all fields date from after the follower's last data loss. A new `refilling` nonce resets them.
     Invariant: the window is empty except in REPLICATE, and `snapshot` is None except in SNAPSHOT.
     """
 
@@ -123,7 +123,7 @@ class Progress:
     def record_accepted(self, match_index: LogIndex, base_index: LogIndex, now_tick: int) -> bool:
         """Record an accepted append. Return whether the follower's match index increased.
 
-        `base_index`: the leader's log has every later entry, so from there on the follower needs no snapshot.
+        The leader's log is compacted up to `base_index`. A follower that has reached it needs no snapshot.
         """
         has_advanced = match_index > self.match_index
         if has_advanced:
@@ -132,7 +132,7 @@ class Progress:
         match self.state:
             case ProgressState.REPLICATE:
                 self.window.free_to(match_index)
-            case ProgressState.PROBE if match_index == self.match_index:
+            case ProgressState.PROBE if match_index == self.match_index:  # A lower one is an outdated answer.
                 self._become_replicate()
             case ProgressState.SNAPSHOT if match_index >= base_index:
                 self._become_replicate()
@@ -146,17 +146,18 @@ class Progress:
     def record_rejected(self, prev_index: LogIndex, agree_index: LogIndex) -> None:
         """Record the rejection of the append after `prev_index`. The logs cannot match after `agree_index`.
 
-        Late rejections are ignored: those of another append than the last probe, and those of entries that the follower
-        has acknowledged. The latter mean that its disk lost them. Probing again immediately would never end,
-        so the next probe waits for a heartbeat.
+        A late rejection, of another append than the last probe, is ignored. So is the rejection of entries that the
+        follower has acknowledged: it is late too, or the follower's disk has lost them. In that case every probe would
+        be rejected, so the next one waits for a heartbeat.
         """
         if prev_index <= self.match_index:
             return
         if self.state is ProgressState.REPLICATE:
             self.become_probe()
         elif self.state is ProgressState.PROBE and prev_index == self.next_index - 1:
-            # Go back by at least one entry, or as far as the hint says, but never to an acknowledged entry.
-            self.next_index = LogIndex(max(min(prev_index, agree_index + 1), self.match_index + 1))
+            # Go back by at least one entry, or as far as `agree_index` says, but never to an acknowledged entry.
+            next_index = min(prev_index, agree_index + 1)
+            self.next_index = LogIndex(max(next_index, self.match_index + 1))
             self.probe_sent = False
 
     def measure_catch_up_round(self, last_index: LogIndex, now_tick: int, ticks_max: int) -> None:

@@ -33,7 +33,8 @@ from bankd.types import TimeNs
 QUICK_COMMIT_NS: Final = 2_000_000
 QUICK_FOR_NS: Final = 1_000_000_000
 LATE_COMMIT_NS: Final = 20_000_000  # Writes no longer wait for an entry of this age.
-SMALL_WRITE_BYTES: Final = 512  # A larger write is mostly a batch, whose client sends the next one meanwhile.
+# Larger writes are not gathered. Most of them are batches, whose client sends the next one without waiting.
+SMALL_WRITE_BYTES: Final = 512
 GATHERED_WRITES_MAX: Final = 16  # More would save little, and leave the followers idle.
 
 
@@ -77,13 +78,14 @@ class Proposer:
     def propose_queued(
         self, time_ns: TimeNs, last_time_ns: TimeNs, now_ns: int, version: int, answer: AnswerCall
     ) -> None:
-        """Propose all queued writes as entries of this cluster version, dated `time_ns` if the log allows it.
+        """Propose all queued writes as entries of this cluster version, with the timestamp `time_ns` or later.
 
         If there are none, propose one entry without commands. `last_time_ns` is the time of the last applied entry, and
         `now_ns` the monotonic clock.
         """
         queued = self._writes.take_queued()
-        for calls in (queued,) if len(queued) <= 1 else split_into_entries(queued, self._entry_bytes_max):
+        calls_by_entry = (queued,) if len(queued) <= 1 else split_into_entries(queued, self._entry_bytes_max)
+        for calls in calls_by_entry:
             stamp = TimeNs(max(time_ns, self._last_stamp + 1, last_time_ns + 1))
             self._propose(calls, stamp, now_ns, version, answer)
 

@@ -52,9 +52,11 @@ from bankd.types import (
     TransferStatus,
 )
 
-Name = tuple[str, str]  # ("account", ...), ("transfer", ...), ("request", ...), ("currency", ...), ("period", "")
+# A kind and a value, such as ("account", "ann"). The other kinds are "transfer", "request", "currency" and "period".
+Name = tuple[str, str]
 
-_IDS: Final = ("transfer", "request")
+_ID_KINDS: Final = ("transfer", "request")
+# What an id conflict calls the source, the target and the amount. The source of an opening never differs.
 _TRANSFER_FIELDS: Final = ("from", "to", "amount")
 _OPENING_FIELDS: Final = ("", "account", "initial_balance")
 
@@ -184,10 +186,11 @@ def _call(number: int, record: Record, all_reads: bool) -> HistoryCall | None:
     operation, result = record.operation, record.result
     if isinstance(result, Refused):
         return None
-    if isinstance(operation, Balance | OutcomeOf) and (
-        result is None or not (all_reads or isinstance(operation.mode, Linearizable | Lease))
-    ):
-        return None
+    if isinstance(operation, Balance | OutcomeOf):
+        if result is None:
+            return None
+        if not all_reads and not isinstance(operation.mode, Linearizable | Lease):
+            return None
     if isinstance(operation, Move) and isinstance(result, Moved) and ROW_MALFORMED in result.statuses:
         well_formed = [row for row, status in enumerate(result.statuses) if status != ROW_MALFORMED]
         operation, result = _some_rows(operation, result, well_formed)
@@ -205,7 +208,9 @@ def _some_rows(operation: Move, result: Moved, rows: Sequence[int]) -> tuple[Mov
     columns = attrs.astuple(operation, recurse=False)
     move = Move(*[tuple([column[row] for row in rows]) if column else () for column in columns])
     statuses = bytes([result.statuses[row] for row in rows])
-    return move, Moved(statuses, *map(picked, (result.decided, result.available, result.differs, result.reasons)))
+    return move, Moved(
+        statuses, picked(result.decided), picked(result.available), picked(result.differs), picked(result.reasons)
+    )
 
 
 def rows_of(call: HistoryCall, rows: Sequence[int]) -> HistoryCall:
@@ -240,7 +245,8 @@ def _names(operation: Operation) -> Iterable[Name]:
                 )
                 yield from (name for name in named if name[1])
                 if leg.kind is LegKind.CURRENCY:
-                    yield "currency", ""  # the default currency gets one code only, and there is a limit for all
+                    # All new currencies compete: only one can be the default, and their number is limited.
+                    yield "currency", ""
                 if leg.kind is LegKind.CLOSE_PERIOD or leg.value_date:
                     yield "period", ""
         case Balance(account, _):
@@ -274,17 +280,21 @@ def _asked_again(calls: Iterable[HistoryCall]) -> list[HistoryCall]:
     """Set `asked_again` on each call that shares an id with another call."""
     calls_by_name = Counter(name for call in calls for name in call.names)
     return [
-        attrs.evolve(call, asked_again=any(kind in _IDS and calls_by_name[kind, id_] > 1 for kind, id_ in call.names))
+        attrs.evolve(
+            call, asked_again=any(kind in _ID_KINDS and calls_by_name[kind, id_] > 1 for kind, id_ in call.names)
+        )
         for call in calls
     ]
 
 
 def connected(names: Iterable[Collection[object]]) -> list[list[int]]:
     """Group the positions of items that share a name, directly or through others. This is a union-find by size."""
-    parts: dict[object, list[int]] = {}
+    parts: dict[object, list[int]] = {}  # the part of each name; names of one part share the list
     names_of: dict[int, set[object]] = {}  # the names of each part, by the part's id()
     for call_number, item_names in enumerate(names):
-        touched = sorted({id(parts[name]): parts[name] for name in item_names if name in parts}.values(), key=len)
+        touched_by_id = {id(parts[name]): parts[name] for name in item_names if name in parts}
+        # Merge all parts that this item touches into the largest of them.
+        touched = sorted(touched_by_id.values(), key=len)
         part = touched.pop() if touched else []
         known = names_of.setdefault(id(part), set())
         for smaller in touched:
@@ -295,7 +305,8 @@ def connected(names: Iterable[Collection[object]]) -> list[list[int]]:
         part.append(call_number)
         known.update(item_names)
         parts.update(dict.fromkeys(item_names, part))
-    return [sorted(part) for part in {id(part): part for part in parts.values()}.values()]
+    distinct_parts = {id(part): part for part in parts.values()}
+    return [sorted(part) for part in distinct_parts.values()]
 
 
 def agrees(operation: Operation, result: Result, answer: Answer) -> bool:
@@ -346,11 +357,12 @@ def _outcome_agrees(outcome: Outcome, result: Transacted) -> bool:
 def _fact_agrees(fact: Fact, answered: Fact, reason: Reason | None) -> bool:
     if reason is not None and reason != (fact.reason if isinstance(fact, Outcome) else fact.status):
         return False
-    available = answered.available in (None, fact.available)
-    return fact.asked == answered.asked and fact.status == answered.status and available
+    available_agrees = answered.available in (None, fact.available)
+    return fact.asked == answered.asked and fact.status == answered.status and available_agrees
 
 
 def _conflicts(fact: Fact, asked: tuple[str, str, int], differs: tuple[str, ...], fields: tuple[str, ...]) -> bool:
+    """Whether the model bank also finds an id conflict, in exactly the fields that the answer names in `differs`."""
     if isinstance(fact, Outcome):  # what is recorded may be any kind of row, so the fields are not compared
         return fact.status == ROW_ID_CONFLICT
     differing = {field for field, recorded, other in zip(fields, fact.asked, asked, strict=True) if recorded != other}

@@ -53,7 +53,10 @@ def _test_transaction(transaction: Transaction) -> Tests:
     for before, leg in zip((None, *legs), legs, strict=False):
         yield "K23", leg.kind in FIELDS
         yield from _test_values(leg.values, FIELDS[leg.kind])
-        yield "K5", not leg.source if leg.kind in (LegKind.CURRENCY, LegKind.CLOSE_PERIOD) else is_customer(leg.source)
+        if leg.kind in (LegKind.CURRENCY, LegKind.CLOSE_PERIOD):
+            yield "K5", not leg.source
+        else:
+            yield "K5", is_customer(leg.source)
         is_payment = leg.kind in (LegKind.TRANSFER, LegKind.HOLD, LegKind.EXTEND, LegKind.CAPTURE, LegKind.RELEASE)
         yield from _test_payment(leg) if is_payment else _test_other_leg(leg)
         if "continues" in leg.values:
@@ -82,7 +85,7 @@ def _asks_for(leg: Leg) -> tuple[object, ...]:
 
 def _test_values(values: Mapping[str, Any], allowed: set[str]) -> Tests:
     for name, value in values.items():
-        rule, is_valid = VALUES.get(name, ("K23", bool))
+        rule, is_valid = VALUES.get(name, ("K23", bool))  # Any other field is a flag, which is present only if true.
         yield rule, (name in allowed or name in TEXTS) and is_valid(value)
 
 
@@ -93,11 +96,16 @@ def _test_payment(leg: Leg) -> Tests:
     if leg.kind is LegKind.EXTEND:
         yield "K61", "hold" in fields_set and 0 <= leg.amount <= INT64_MAX
         yield "K61", leg.amount or not fields_set.isdisjoint({"expires_in_ms", "never_expires"})
+    elif "rest" in fields_set:  # The leg takes all that is left of its hold, so it names no amount.
+        yield "K39", leg.amount == 0
     else:
-        yield ("K39", leg.amount == 0) if "rest" in fields_set else ("K1", 1 <= leg.amount <= INT64_MAX)
+        yield "K1", 1 <= leg.amount <= INT64_MAX
     # `not fields_set >= {a, b}` says that the two fields exclude each other.
     yield "K62", not fields_set >= {"rest", "beyond_hold"}
-    yield "K29", fields_set.isdisjoint({"force", "reverses"}) if "up_to" in fields_set else "sweep" not in fields_set
+    if "up_to" in fields_set:
+        yield "K29", fields_set.isdisjoint({"force", "reverses"})
+    else:
+        yield "K29", "sweep" not in fields_set
     yield "K56", fields_set.isdisjoint({"force", "reverses"}) or fields_set.isdisjoint({"to_ceiling", "at_most"})
     if leg.kind in (LegKind.CAPTURE, LegKind.RELEASE):
         yield "K39", "hold" in fields_set and not fields_set >= {"rest", "keep_open"}
@@ -134,7 +142,7 @@ def _is_limit(limit: Limit) -> bool:
     figures = [figure for figure in (limit.amount, limit.count) if figure is not None]
     if limit.direction not in ("out", "in") or limit.period not in ("day", "week", "month") or not figures:
         return False
-    return 0 <= min(figures) <= max(figures) <= INT64_MAX and -720 <= limit.utc_offset_minutes <= 840
+    return 0 <= min(figures) <= max(figures) <= INT64_MAX and -12 * 60 <= limit.utc_offset_minutes <= 14 * 60
 
 
 def _are_labels(packed: str) -> bool:
@@ -176,7 +184,7 @@ VALUES: Final[Mapping[str, tuple[str, Callable[[Any], object]]]] = {
     "account_labels": ("K32", _are_labels),
     "value_date": ("K33", _is_day),
     "hold": ("K39", is_id),
-    "expires_in_ms": ("K40", lambda lifetime_ms: 1 <= lifetime_ms <= 3_660 * 86_400_000),
+    "expires_in_ms": ("K40", lambda lifetime_ms: 1 <= lifetime_ms <= 3_660 * 86_400_000),  # about ten years
     "velocity": ("K43", _are_limits),
     "last_day": ("K45", lambda day: _is_day(day) and day >= "1970-01-01"),
     "spend_until": ("K54", lambda time_ns: 365 * DAY_NS <= time_ns <= INT64_MAX),  # from 1971 on

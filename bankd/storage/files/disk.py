@@ -9,8 +9,8 @@ Rules:
   time (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
 - A name is durable only after `fsync_dir` on its directory, bytes only after `sync` on their file.
 - A person or a tool may delete, move or overwrite what a running node has open, and the kernel lets its writes go on.
-  So in a directory that it has locked, `OsDisk` changes nothing once the lock is lost (lock.py). It also refuses to
-  continue a file whose last write is gone, and a sync fails if the file no longer has its name.
+  So in a directory that it has locked, `OsDisk` changes nothing once the lock is lost (lock.py). A write also fails
+  if the previous one was overwritten, and a sync fails if the file was moved or deleted.
 """
 
 import errno
@@ -33,6 +33,7 @@ from bankd.storage.files.lock import OsLock, changed_meanwhile, require_same_fil
 # overwritten the file. This is one sector, the last of a log batch.
 LAST_BYTES: Final = 512
 SETTLED_S: Final = 0.05  # several ticks of the kernel clock that sets a directory's ctime
+_NO_STAMP: Final[tuple[int, int, int]] = (0, 0, 0)  # stands for an unknown stamp of a folder (see `LockedFile`)
 
 
 class Readable(Protocol):
@@ -237,21 +238,23 @@ class LockedFile(OsFile):
         self._lock = lock
         self._folder, self._name = os.path.split(os.fsencode(path.absolute()))
         self._opened = os.fstat(descriptor)
-        self._last: bytes | bytearray = b""  # the end of the last write
-        self._last_offset = 0
-        self._folder_stamp = (0, 0, 0)  # the folder's device, inode and ctime; zeros if unknown
-        self._stamp_since_s = 0.0  # when this stamp was first seen
+        self._written_tail: bytes | bytearray = b""  # the end of the last write
+        self._written_tail_offset = 0
+        # Looking for the file's name at every sync would be slow. So `sync` looks only if the folder may have changed,
+        # which it tells by the folder's *stamp*: its device, inode and ctime.
+        self._folder_stamp = _NO_STAMP
+        self._stamp_first_seen_s = 0.0
         self._is_stamp_checked = False  # whether the name was verified after the stamp had been stable for SETTLED_S
 
     def pwrite(self, data: bytes | bytearray, offset: int) -> None:
         """Write, unless the directory's lock is lost or another program has overwritten the previous write."""
         self._lock.check()
-        if self._last and self.pread(len(self._last), self._last_offset) != self._last:
+        if self._written_tail and self.pread(len(self._written_tail), self._written_tail_offset) != self._written_tail:
             raise changed_meanwhile(self.path, "overwritten")
-        self._last = b""
+        self._written_tail = b""
         super().pwrite(data, offset)
-        self._last = data[-LAST_BYTES:]
-        self._last_offset = offset + len(data) - len(self._last)
+        self._written_tail = data[-LAST_BYTES:]
+        self._written_tail_offset = offset + len(data) - len(self._written_tail)
 
     def sync(self) -> None:
         """Sync, and raise DiskFailed if the file was deleted or moved, because a restart would not find the data."""
@@ -260,7 +263,7 @@ class LockedFile(OsFile):
             folder = os.stat(self._folder)
             stamp = (folder.st_dev, folder.st_ino, changed_ns(folder))
         except OSError:
-            stamp = (0, 0, 0)
+            stamp = _NO_STAMP
         if not (self._is_stamp_checked and stamp == self._folder_stamp):
             self._check_name(stamp)
 
@@ -272,20 +275,21 @@ class LockedFile(OsFile):
         """
         now_s = time.monotonic()
         if stamp != self._folder_stamp:
-            self._folder_stamp, self._stamp_since_s = stamp, now_s
+            self._folder_stamp, self._stamp_first_seen_s = stamp, now_s
         self._is_stamp_checked = False
         if not self._is_listed():
             require_same_file(os.fsencode(self.path), self._opened)
         # FAT and HFS+ count time in steps of 10 ms to 2 s, too coarse to reveal every change. So a ctime that is a
         # multiple of 10 ms is not trusted.
-        has_fine_clock = stamp[-1] % 10**7 != 0
-        self._is_stamp_checked = has_fine_clock and now_s - self._stamp_since_s >= SETTLED_S
+        _, _, ctime_ns = stamp
+        has_fine_clock = ctime_ns % 10**7 != 0
+        self._is_stamp_checked = has_fine_clock and now_s - self._stamp_first_seen_s >= SETTLED_S
 
     def _is_listed(self) -> bool:
         """Whether the folder still lists the file that is open.
 
-        On some file systems, such as overlays, only `stat` can tell. Elsewhere `stat` is avoided: since Linux 6.13 it
-        makes the file's next write update the inode, which slows every sync down.
+        False proves nothing on some file systems, such as overlays, so the caller then checks with `stat`. It does not
+        begin with `stat`, because since Linux 6.13 that makes the next write update the inode, which slows every sync.
         """
         with suppress(OSError), os.scandir(self._folder) as entries:
             for entry in entries:
@@ -295,7 +299,7 @@ class LockedFile(OsFile):
 
     def truncate(self, size: int) -> None:
         self._lock.check()
-        self._last = b""
+        self._written_tail = b""
         super().truncate(size)
 
 

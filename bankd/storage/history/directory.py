@@ -21,7 +21,7 @@ from bankd.storage.history.columns import ColumnReader, Numbers, encode_numbers
 FORMATS: Final = (1, 2)  # a new format needs a new cluster version, because all nodes must write the same files
 MAGICS: Final[Mapping[RowKind, bytes]] = {RowKind.TRANSFERS: b"BANKHIS\n", RowKind.REQUESTS: b"BANKREQ\n"}
 BLOCK_BYTES_MAX: Final = 1792 << 10  # a block with the longest values in all columns has 1.6 MB
-DIRECTORY_BYTES_MAX: Final = 1 << 20  # 262,144 transfers: 40 KB
+DIRECTORY_BYTES_MAX: Final = 1 << 20  # the directory of a file with 262,144 transfers takes 40 KB
 PARTS_MAX: Final = 1 << 14  # 262,144 transfers have 512 blocks and as many pages
 _END_MAGIC: Final = b"HISTEND\n"
 _HEAD: Final = Struct("<8sIIQ")  # magic, format, number of rows, first row
@@ -140,7 +140,7 @@ def directory_bytes(footer: bytes) -> int | None:
 def decode_directory(head: bytes, directory: bytes, footer: bytes, size_bytes: int) -> Directory:
     """Return what a file of `size_bytes` holds, and where.
 
-    Raises ValueError: it is damaged, or of a format that this program does not know.
+    Raises ValueError if the file is damaged or has an unknown format. The message says what was expected instead.
     """
     _, crc, _ = _FOOTER.unpack(footer)
     if len(head) != HEAD_BYTES or crc32c(directory, crc32c(head)) != crc:
@@ -152,12 +152,17 @@ def decode_directory(head: bytes, directory: bytes, footer: bytes, size_bytes: i
     reader = ColumnReader(directory, PARTS_MAX)
     blocks = _parts(reader, HEAD_BYTES)
     pages = _parts(reader, blocks.begins[-1])
-    zeros = Numbers(len(blocks), 0, None)
-    dates = ValueDates(reader.numbers(), reader.numbers()) if format_ > 1 else ValueDates(zeros, zeros)
+    if format_ > 1:
+        dates = ValueDates(earliest=reader.numbers(), latest=reader.numbers())
+    else:  # Format 1 has no value dates.
+        zeros = Numbers(count=len(blocks), least=0, steps=None)
+        dates = ValueDates(earliest=zeros, latest=zeros)
     reader.end()
     if not len(blocks) == len(dates.earliest) == len(dates.latest):
         raise ValueError("a directory with the value dates of each block")
-    if pages.begins[-1] + len(directory) + FOOTER_BYTES != size_bytes or len(blocks) != -(-rows // ROWS_MAX):
+    expected_bytes = pages.begins[-1] + len(directory) + FOOTER_BYTES
+    expected_blocks = (rows + ROWS_MAX - 1) // ROWS_MAX
+    if size_bytes != expected_bytes or len(blocks) != expected_blocks:
         raise ValueError("a directory that fits its file")
     return Directory(kind, format_, first_row, rows, blocks, pages, dates)
 

@@ -91,9 +91,9 @@ def _operation(route: str, answer: type, places: Places | None = None) -> Callab
                 method,
                 path,
                 function,
-                hints["given"],
-                answer,
-                places,
+                given=hints["given"],
+                answer=answer,
+                places=places,
                 writes="key" in hints,
                 takes_chart="chart" in hints,
             )
@@ -113,8 +113,10 @@ def _arguments(given: Mapping[str, Any]) -> dict[str, Any]:
             arguments[name] = [_with_cap(part) for part in arguments[name]]
     if "expires_in_ms" in arguments:
         arguments["expires_in"] = arguments.pop("expires_in_ms")
-    if arguments.pop("never_expires", False) and arguments.setdefault("expires_in", NEVER) is not NEVER:
-        raise ValueError("give expires_in_ms or never_expires, but not both")
+    if arguments.pop("never_expires", False):
+        if arguments.get("expires_in", NEVER) is not NEVER:
+            raise ValueError("give expires_in_ms or never_expires, but not both")
+        arguments["expires_in"] = NEVER
     return arguments
 
 
@@ -159,7 +161,8 @@ async def _refund_arguments(bank: BankClient, given: bodies.NewReversal) -> tupl
     arguments: dict[str, Any] = dict(given)
     if isinstance(payer := given.get("payer"), dict):
         arguments["payer"] = Prefix(payer["prefix"])
-    if is_one_transfer := not selects_legs and await _is_one_transfer(bank, given["original"]):
+    is_one_transfer = not selects_legs and await _is_one_transfer(bank, given["original"])
+    if is_one_transfer:
         arguments.pop("pro_rata", None)
     return arguments, is_one_transfer
 
@@ -330,7 +333,8 @@ async def plan_refund(bank: BankClient, given: bodies.NewRefundPlan) -> object:
     except NotAllowed as denial:
         # A token may be restricted to ids with a prefix, which only the denial reveals. If the denied id was generated
         # and not chosen by the caller, retry with an id that has this prefix.
-        if "tx_id" in given or not (prefix := denial.metadata.get("id_prefix")):
+        prefix = denial.metadata.get("id_prefix")
+        if "tx_id" in given or not prefix:
             raise
     arguments["tx_id"] = f"{prefix}{uuid4()}"
     return await plan()
@@ -358,7 +362,8 @@ async def create_reversal(bank: BankClient, given: bodies.NewReversal, key: str)
             reversal = await bank.reverse_transaction(**arguments, tx_id=key)
         row, parts = header_of(reversal), list(reversal.legs)
     answer: Json = {**row.to_dict(), "parts": [part.to_dict() for part in parts]}
-    if len(sums := add_up(parts)) == 1:  # A total exists only if all parts have one currency.
+    sums = add_up(parts)
+    if len(sums) == 1:  # A total exists only if all parts have one currency.
         answer["total"] = str(sums[0].total)
     return answer
 
@@ -479,10 +484,11 @@ async def get_trial_balance(bank: BankClient, given: queries.TrialBalanceQuery) 
     The answer has no pages, so the bank, or the `prefix`, may have at most 200,000 accounts. For more, list the
     accounts with `at`, or read the turnover. `by` is `time` by default.
     """
-    # Accounts are never deleted, so no past moment has more accounts than now. By value date, all accounts are read
-    # before the labels select among them.
+    # Accounts are never deleted, so no past moment has more accounts than now. The count ignores the labels of the
+    # query, because a trial balance by value date reads all accounts before it filters them by label.
     now = await bank.sum_balances(prefix=given.get("prefix", ""), system=True, timeout_s=HISTORY_S)
-    if (count := sum(one.accounts for one in now.sums)) > TRIAL_BALANCE_ACCOUNTS_MAX:
+    count = sum(one.accounts for one in now.sums)
+    if count > TRIAL_BALANCE_ACCOUNTS_MAX:
         message = (
             f"a trial balance reads at most {TRIAL_BALANCE_ACCOUNTS_MAX:,} accounts, and there are {count:,} (give a "
             "prefix, or read the pages of /v1/accounts with at)"

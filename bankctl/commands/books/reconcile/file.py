@@ -63,7 +63,13 @@ class FileRow:
 
 
 def layout_with(fees: Fees) -> Layout:
-    return Layout((*COLUMNS, *fees.columns), ("reference",), (*MONEY, *fees.columns), "a row", is_foreign=True)
+    return Layout(
+        columns=(*COLUMNS, *fees.columns),
+        required=("reference",),
+        amounts=(*MONEY, *fees.columns),
+        item="a row",
+        is_foreign=True,
+    )
 
 
 @attrs.define
@@ -83,7 +89,9 @@ class FileReader:
 
     def read(self, source: Source) -> list[FileRow]:
         """Return the payments of the file, and then its fees. Raises BatchInvalid."""
-        fee_reference = self.fees.reference  # It comes from a flag, so the encoding of the file cannot spoil it.
+        # A file in an unknown encoding is accepted if its references are ASCII. The reference of the fees is exempt,
+        # because it comes from a flag.
+        fee_reference = self.fees.reference
         return source.read(self._read_table, lambda row: row.reference.isascii() or row.reference == fee_reference)
 
     def _read_table(self, table: Table) -> list[FileRow]:
@@ -96,19 +104,23 @@ class FileReader:
             raise BatchInvalid([Fault(1, problem)])
         if isinstance(rows, CsvRows) and (lines := rows.repaired_lines):
             self.warnings.append(f"quotes inside a cell are not doubled in {line_list(lines)}, and are read as text")
+
         notices = Notices((*MONEY, *self.fees.columns), self.currency.code, self.booked)
         amounts = Amounts(lambda: self._amount_texts(rows, notices), stated=source.mark, compared_in=self.currency)
         evidence = attrs.evolve(self.evidence, figure_of=lambda cell: self._figure_or_none(cell, source, amounts))
         entries, skipped = self._entries(rows, source, notices, amounts)
-        if "direction" not in source.naming.renamed.values():
+
+        if "direction" not in source.naming.renamed.values():  # The user has not chosen it with --column.
             self._forget_unknown_directions(entries)
         is_unsigned = not any(entry.amount < 0 or entry.debit or entry.marked for entry in entries)
         has_directions = any(entry.direction for entry in entries)
         if is_unsigned and not has_directions:
             self._warn_of_direction_column(rows)
         self.advise_on_signs = resolve_signs(entries, evidence, self.warnings.append)
+
         # If the signs come from a direction column, the file's total may be unsigned, and cannot be checked.
-        entries = self._without_totals(entries, is_checked=not skipped and not (is_unsigned and has_directions))
+        total_may_be_unsigned = is_unsigned and has_directions
+        entries = self._without_totals(entries, is_checked=not skipped and not total_may_be_unsigned)
         self.warnings += [*self._left_out.warnings(), *dict.fromkeys(rows.warnings)]
         self.warnings += self._column_warnings(rows, source)
         if fee_lines := [entry.line for entry in entries if entry.is_only_fee]:
@@ -117,6 +129,7 @@ class FileReader:
         if not payments:
             self.warnings.append("the file has no payments to compare")
         self._warn_of_possible_total(payments)
+
         if has_unsigned_fees(entries) and not any(entry.fee_direction for entry in entries):
             self._warn_of_fee_direction_column(rows, has_directions=has_directions)
         fees = signed_fees(entries, self.fees, evidence, self.warnings.append)
@@ -124,7 +137,8 @@ class FileReader:
 
     def _column_warnings(self, rows: CsvRows | JsonRows, source: Source) -> Iterator[str]:
         for heading, name in source.naming.renamed.items():
-            if name in COLUMNS and name in rows.names and heading not in rows.headings:  # Another heading means it too.
+            # The file lacks the heading that the user named, but has the column under another heading.
+            if name in COLUMNS and name in rows.names and heading not in rows.headings:
                 yield f"--column {heading}={name} has no effect: the file has no such column"
         for name, meaning in self.evidence.minus.items():
             if name not in rows.names or name in source.naming.ignored:
@@ -144,14 +158,14 @@ class FileReader:
         faults: list[Fault] = []
         short: list[int] = []  # the lines with fewer cells than the header
         skipped = 0
-        suspect: Row | None = None  # the first row that has no amount, and is not just a line of prose
+        first_without_amount: Row | None = None  # Lines of prose do not count.
         for row in rows:
             if isinstance(row, Fault):
                 faults.append(row)
             elif reason := notices.reason(row):
                 self._left_out.add(reason, row.line, " ".join(row.texts))
                 if reason is Reason.NO_AMOUNT and not (source.is_csv and is_prose(row)):
-                    suspect = suspect or row
+                    first_without_amount = first_without_amount or row
             elif problem := source.cell_faults.get(row.line) or row.misfit:
                 faults.append(Fault(row.line, problem))
             else:
@@ -160,13 +174,16 @@ class FileReader:
                         skipped += 1
                     else:
                         entries.append(self._entry(row, source, reading, amounts))
-                        entries[-1].unread = row.unread if len(entries) <= BALANCE_ROWS else ()
-                        short += [row.line] if row.is_short else []
+                        if len(entries) <= BALANCE_ROWS:  # These rows are searched for a running balance.
+                            entries[-1].unread = row.unread
+                        if row.is_short:
+                            short += [row.line]
                 except ValueError as error:
                     faults.append(Fault(row.line, str(error)))
-        if suspect and not (entries or skipped or faults):  # Otherwise every payment would seem to be missing.
+        # If no row has an amount, fail. Otherwise every payment of the ledger would seem to be missing from the file.
+        if first_without_amount and not (entries or skipped or faults):
             advice = "map the heading of the amounts with --column HEADING=amount"
-            faults.append(Fault(suspect.line, f"amount: is empty, here and in every row ({advice})"))
+            faults.append(Fault(first_without_amount.line, f"amount: is empty, here and in every row ({advice})"))
         if faults:
             raise BatchInvalid(faults)
         if skipped:
@@ -211,7 +228,7 @@ class FileReader:
         return entry
 
     def _figure(self, column: str, cell: object, source: Source, amounts: Amounts) -> tuple[int, bool]:
-        """Return a cell in minor units, and whether it has a mark such as DR. Raises ValueError."""
+        """Return a cell in minor units, and whether it has a mark such as DR (debit). Raises ValueError."""
         try:
             cell = in_units(cell, is_minor=source.units == "minor") if source.units else cell
             text, is_marked = with_leading_minus(str(cell), self.currency.code)
@@ -230,6 +247,7 @@ class FileReader:
             return None
 
     def _amount_texts(self, rows: CsvRows | JsonRows, notices: Notices) -> Iterator[str]:
+        """Yield all amounts as text, from which `Amounts` infers the file's decimal mark."""
         for row in rows:
             if isinstance(row, Row) and not notices.reason(row):
                 cells = (str(row.cells[name]) for name in notices.amounts if name in row.cells)
@@ -249,7 +267,9 @@ class FileReader:
 
         It is not read automatically, because "debit" and "credit" may also be kinds of cards.
         """
-        for column in direction_columns(rows) if "amount" in rows.names else ():
+        if "amount" not in rows.names:
+            return
+        for column in direction_columns(rows):
             if word := next((text for text in column if side_of(text) == DEBIT), None):
                 advice = "if that is the direction, add --column HEADING=direction"
                 self.warnings.append(f"no amount has a minus, but a column says {word!r} ({advice})")
@@ -282,7 +302,8 @@ class FileReader:
                 raise BatchInvalid([Fault(entry.line, message)])
             self._left_out.add(Reason.TOTAL, entry.line, f"{entry.reference} {stated}")
             subtotal = 0
-        if len(kept) == len(entries) > 2:  # The word "Total" may stand in a column that is not read.
+        # Even if no reference says "Total", the last row may be one, with that word in a column that is not read.
+        if len(kept) == len(entries) and len(kept) > 2:
             last = kept[-1]
             # A row that equals the sum of all other rows is half of the grand total.
             is_sum = not last.is_only_fee and last.amount * 2 == grand_total
@@ -297,8 +318,10 @@ class FileReader:
         The row is still compared, because it could be a payment.
         """
         grand_total = sum(row.amount for row in payments)
+        if grand_total == 0:
+            return
         possible_totals = [
-            row for row in payments if row.amount * 2 == grand_total != 0 and row.reference not in self.booked
+            row for row in payments if row.amount * 2 == grand_total and row.reference not in self.booked
         ]
         if possible_totals and len(possible_totals) < len(payments):
             row = possible_totals[-1]
@@ -309,12 +332,13 @@ class FileReader:
 def direction_columns(rows: CsvRows | JsonRows) -> list[list[str]]:
     """Find the columns whose first rows have only words such as debit or credit. Return the distinct words of each."""
     sample = [row for row in islice(rows, SAMPLE_ROWS) if isinstance(row, Row) and row.cells.keys() & MONEY]
-    columns = zip_longest(*(row.written for row in sample), fillvalue="")
-    texts = (
-        [text for text in dict.fromkeys(map(str, one)) if text.strip() not in ("", *ZERO_DASHES)] for one in columns
-    )
-    values = ([text for text in column if not is_placeholder(text)] for column in texts)
-    return [column for column in values if column and all(map(side_of, column))]
+    found: list[list[str]] = []
+    for column in zip_longest(*(row.written for row in sample), fillvalue=""):
+        distinct = dict.fromkeys(map(str, column))
+        texts = [text for text in distinct if text.strip() not in ("", *ZERO_DASHES) and not is_placeholder(text)]
+        if texts and all(map(side_of, texts)):
+            found.append(texts)
+    return found
 
 
 def find_wrong_columns(names: Collection[str], ignored: Collection[str], fees: Fees) -> str | None:

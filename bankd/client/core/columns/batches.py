@@ -63,7 +63,10 @@ class DatedBatch:
 
 
 def dated_batches(part: SubmitTransfers, days: Sequence[str], first_row: int) -> Iterator[DatedBatch]:
-    """Yield the requests for valid transfers and their value dates, which may be empty. Raises InvalidArgument."""
+    """Yield the requests for valid transfers and their value dates. Raises InvalidArgument.
+
+    `days` has "" for a row without a date. `first_row` is the position of `part` in the caller's columns, for errors.
+    """
     rows = [_transaction(part, row, day, first_row) for row, day in enumerate(days)]
     dates = [date.fromisoformat(day) if day else None for day in days]
     part = attrs.evolve(part, optional={**part.optional, "value_date": dates})
@@ -77,7 +80,10 @@ def dated_batches(part: SubmitTransfers, days: Sequence[str], first_row: int) ->
 def _transaction(part: SubmitTransfers, row: int, day: str, first_row: int) -> TransactionRow:
     tx_id, source, target, amount, values = part.row(row)
     try:
-        return transaction_row([legs.transfer(source, target, amount, **values)], tx_id, "", "", day, None)
+        leg = legs.transfer(source, target, amount, **values)
+        memo = reference = ""  # The leg has the row's texts, so the transaction needs none.
+        labels = None
+        return transaction_row([leg], tx_id, memo, reference, day, labels)
     except InvalidArgument as error:
         raise with_row_number(error, first_row + row) from None
 
@@ -133,13 +139,14 @@ def _with_column(refusal: Refusal, columns: SubmitTransfers) -> Refusal:
     row = int(refusal.metadata["row"])
     # Any reason that is not listed below is about an account, and does not say which of the two.
     is_source_valid = validation.are_customers([columns.sources[row]])
-    name = {
+    argument_by_reason = {
         validation.CLIENT_TX_ID_MISSING: "tx_ids",
         validation.CLIENT_TX_ID_INVALID: "tx_ids",
         validation.AMOUNT_NOT_POSITIVE: "amounts",
         validation.AMOUNT_OUT_OF_RANGE: "amounts",
         "VALUE_DATE_INVALID": "value_dates",
         **{f"{column.name.upper()}_INVALID": column.plural for column in OPTIONAL},
-    }.get(refusal.reason, "targets" if is_source_valid else "sources")
+    }
+    name = argument_by_reason.get(refusal.reason, "targets" if is_source_valid else "sources")
     message = f"row {row} of {name}: {refusal.message.removeprefix(f'row {row}: ')}"
     return attrs.evolve(refusal, message=message, metadata={**refusal.metadata, "column": name})

@@ -4,7 +4,8 @@ A *row* is one recorded transfer, one leg of a transaction, or the *header* that
 rows whose source or target is one of its accounts. But it must not learn the balance or the limits of another account,
 and a row can leak those in two ways:
 
-- A refused row records the figure that caused the refusal, in `available` or `exceeded`.
+- A refused row records *figures* that explain the refusal: how much was `available`, or the velocity limit that was
+  `exceeded` and how much of it was used.
 - Some legs move only as much as they can: with `up_to` what the source has, and with `to_ceiling` what fits below the
   target's ceiling. The flag and the amount together reveal that balance. In a *chain*, each leg with `continues` pays
   what the legs before it left unpaid, so it reveals their balances, too. A *waterfall* is a chain from one source to
@@ -66,7 +67,8 @@ _REVEALING_COLUMNS: Final = LOWERING_FLAGS | {"sweep", "asked", "at_most", "left
 # Which account the `available` of a refused row describes, by the reason for the refusal.
 _ABOUT_SOURCE: Final = {Reason.INSUFFICIENT_FUNDS, Reason.CHECK_FAILED}
 _ABOUT_TARGET: Final = {Reason.CEILING_EXCEEDED}
-_ABOUT_BOTH: Final = {Reason.INVALID_REVERSAL, Reason.HOLD_EXCEEDED}  # The figure follows from rows between the two.
+# Here `available` is what was left of a payment or a hold between the two accounts, which both sides know.
+_ABOUT_BOTH: Final = {Reason.INVALID_REVERSAL, Reason.HOLD_EXCEEDED}
 
 
 def sees(within: Within, source: str, target: str) -> bool:
@@ -123,15 +125,18 @@ def row_as_seen(within: Within, record: TransferRecord, own_legs: Container[TxId
         values.pop("exceeded", None)
     available = record.available if sees_available(within, record.reason, source, target) else None
     depends_on_chain = "continues" in values or ("to_ceiling" in values and "leg" in values)
-    is_own = (
-        record.tx_id in own_legs if depends_on_chain else _owns(within, record, in_waterfall="to_ceiling" in values)
-    )
+    if depends_on_chain:
+        is_own = record.tx_id in own_legs
+    else:
+        is_own = _owns(within, record, in_waterfall="to_ceiling" in values)
     if not is_own and ("at_most" in values or not LOWERING_FLAGS.isdisjoint(values)):
         for name in _REVEALING_COLUMNS:
             values.pop(name, None)
         # A plain hold stores its requested amount in `asked`. Show it as if it had requested what it got.
-        if record.kind is LegKind.HOLD and (asked := values.get("held", record.optional["asked"])):
-            values["asked"] = asked
+        if record.kind is LegKind.HOLD:
+            shown_amount = values.get("held", record.optional["asked"])
+            if shown_amount:
+                values["asked"] = shown_amount
         # In a chain, even a figure of the tenant's own account reveals what the other accounts paid or received.
         if "continues" in record.optional or "to_ceiling" in record.optional:
             available = None
@@ -159,7 +164,8 @@ def _own_legs(within: Within, rows: Iterable[TransferRecord]) -> set[TxId]:
     """Return the ids of the legs for which `_owns` is true of both the leg and every earlier leg of its chain."""
     own, with_ceiling = set[TxId](), set[TxId]()
     for row in sorted([row for row in rows if "leg" in row.optional], key=lambda row: row.optional["leg"]):
-        previous_id = f"{row.tx_id.rpartition('#')[0]}#{row.optional['leg'] - 1}"
+        transaction_id, _, _ = row.tx_id.rpartition("#")  # A leg has an id such as "order-7#2".
+        previous_id = f"{transaction_id}#{row.optional['leg'] - 1}"
         continues = "continues" in row.optional
         if "to_ceiling" in row.optional:
             with_ceiling.add(row.tx_id)
@@ -176,8 +182,10 @@ def rows_as_seen(within: Within, rows: Sequence[TransferRecord]) -> tuple[Transf
     if not legs or len(rows) == 1:
         return tuple(legs)
     header = row_as_seen(within, rows[0])
-    # If all visible legs override a text of the header, that text is meant for the hidden legs.
-    if len(legs) < len(rows) - 1:
+    # Legs inherit texts, such as the memo, from the header. A text that no visible leg has is meant for the hidden
+    # legs, so it is removed.
+    has_hidden_legs = len(legs) < len(rows) - 1
+    if has_hidden_legs:
         shared = header.optional.items() & {item for leg in legs for item in leg.optional.items()}
         values = {name: value for name, value in header.optional.items() if name == "kind" or (name, value) in shared}
         header = attrs.evolve(header, optional=values)
@@ -192,7 +200,9 @@ def retried_rows(within: Within, excerpt: Excerpt, commands: Iterable[Write]) ->
     """
     retried: list[TransferRecord] = []
     for command in commands:
-        for transaction in command.transactions if isinstance(command, SubmitTransactions) else ():
+        if not isinstance(command, SubmitTransactions):
+            continue
+        for transaction in command.transactions:
             records = [excerpt.rows[id_].record for id_ in transaction.row_ids if id_ in excerpt.rows]
             if records and is_retry(transaction, records, excerpt.currencies[0].code):
                 retried += [_redact_refusal(within, record) for record in records]
@@ -203,13 +213,14 @@ def hide_records(within: Within, excerpt: Excerpt, commands: Iterable[Write]) ->
     """Remove other tenants' rows, requests and holds from `excerpt`, the copy of the ledger that a dry run works on.
 
     If the commands reuse the id of a hidden row or request, a placeholder remains, which reveals only that the id is
-    taken. Call this before adding the values that the client carries over from its earlier requests.
+    taken. A long dry run takes several requests: call this before adding the state that the earlier ones have left.
     """
     rows = excerpt.rows
     used = _used_ids(commands)
     seen = {id_: row for id_, row in rows.items() if _sees_whole(within, row.record, rows)}
     own_legs = _own_legs(within, [row.record for row in seen.values()])
-    excerpt.rows = {id_: _placeholder_row(id_) for id_ in rows if id_ in used and id_ not in seen} | {
+    placeholders = {id_: _placeholder_row(id_) for id_ in rows if id_ in used and id_ not in seen}
+    excerpt.rows = placeholders | {
         id_: RecordedRow(row_as_seen(within, row.record, own_legs), row.returned, row.reversals)
         for id_, row in seen.items()
     }

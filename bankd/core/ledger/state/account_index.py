@@ -29,7 +29,7 @@ import attrs
 from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.transfers import Transfers
 
-STEP_ROWS: Final = 2_000  # 3 to 7 ms
+STEP_ROWS: Final = 2_000  # the rows of one step, which takes 3 to 7 ms
 BALANCE_EVERY: Final = 64  # the number of an account's rows between two checkpoints
 
 
@@ -46,13 +46,17 @@ class AccountIndex:
 
     def catch_up(self, number: int) -> bool:
         """Do one step to bring the index up to date for this account. Return whether nothing is left to do."""
-        stores_max = STEP_ROWS // BALANCE_EVERY
-        return self.index_rows() and self._store_balances(number, stores_max) <= stores_max
+        if not self.index_rows():
+            return False
+        checkpoints_max = STEP_ROWS // BALANCE_EVERY
+        were_missing = self._add_checkpoints(number, checkpoints_max)
+        return were_missing <= checkpoints_max
 
     def index_rows(self) -> bool:
         """Index some of the new rows, which is all that `rows_between` needs. Return whether none is left."""
         goal = len(self._transfers)
-        if self.rows == goal and len(self._rows_of) == len(self._accounts.ids):  # Each page asks several times.
+        # Return early if nothing is new, because each page of a statement calls this several times.
+        if self.rows == goal and len(self._rows_of) == len(self._accounts.ids):
             return True
         self.rows = max(self.rows, self._transfers.first_row)
         end = max(self.rows, min(self.rows + STEP_ROWS, goal))
@@ -68,15 +72,15 @@ class AccountIndex:
         rows = self._rows_of[number] = array("I")
         return rows
 
-    def _store_balances(self, number: int, stores_max: int) -> int:
-        """Add at most `stores_max` of an account's missing checkpoints. Return how many were missing before."""
+    def _add_checkpoints(self, number: int, checkpoints_max: int) -> int:
+        """Add at most `checkpoints_max` of an account's missing checkpoints. Return how many were missing before."""
         rows, first = self._rows(number), self._first.get(number, 0)
         wanted = (len(rows) - first) // BALANCE_EVERY + 1
         if wanted == 1:  # The only checkpoint would be `first_balance`, which `Transfers` already has.
             return 0
         checkpoints = self._checkpoints.setdefault(number, array("q", [self._transfers.first_balance(number)]))
         missing = wanted - len(checkpoints)
-        for slot in range(len(checkpoints), min(wanted, len(checkpoints) + stores_max)):
+        for slot in range(len(checkpoints), min(wanted, len(checkpoints) + checkpoints_max)):
             end = first + slot * BALANCE_EVERY
             before = rows[end - BALANCE_EVERY : end]
             checkpoints.append(checkpoints[-1] + self._transfers.change(before, number))
@@ -100,7 +104,9 @@ class AccountIndex:
         """Return up to `limit` of an account's rows in `range(begin, end)`, oldest first or newest first."""
         rows = self._rows(number)
         first, stop = bisect_left(rows, begin), bisect_left(rows, end)
-        return rows[max(first, stop - limit) : stop][::-1] if newest_first else rows[first : min(stop, first + limit)]
+        if newest_first:
+            return rows[max(first, stop - limit) : stop][::-1]
+        return rows[first : min(stop, first + limit)]
 
     def balance_before(self, number: int, row: int) -> int:
         """Return an account's balance before this row, which need not involve the account."""
@@ -109,16 +115,19 @@ class AccountIndex:
     def balances_after(self, number: int, rows: Sequence[int]) -> list[int]:
         """Return an account's balance after each of these rows, which must involve the account and ascend."""
         account_rows = self._rows(number)
-        result = list[int]()
-        first, stop = (bisect_left(account_rows, rows[0]), bisect_left(account_rows, rows[-1]) + 1) if rows else (0, 0)
+        if not rows:
+            return []
+        first, stop = bisect_left(account_rows, rows[0]), bisect_left(account_rows, rows[-1]) + 1
         if stop - first < 4 * len(rows):  # Few rows lie between them, so one running sum is quicker.
-            changes = self._transfers.changes(run := account_rows[first:stop], number)
+            run = account_rows[first:stop]
+            changes = self._transfers.changes(run, number)
             changes[0] += self._balance_at(number, first)
             balances = dict(zip(run, accumulate(changes), strict=True))
             return [balances[row] for row in rows]
         # Continue from the previous result if it is near, and otherwise from a checkpoint. The initial position is so
         # far away that the first row uses a checkpoint.
         position, balance = -BALANCE_EVERY, 0
+        result = list[int]()
         for row in rows:
             end = bisect_left(account_rows, row, max(position, 0)) + 1
             if end - position > BALANCE_EVERY:

@@ -60,7 +60,7 @@ class _Decided(NamedTuple):
 
 
 class _TooLate(Exception):
-    """The time of a transaction has passed for one of its accounts, so it cannot come here in any order (K15)."""
+    """A transaction cannot come next, because the clock of one of its accounts is already past its time (K15)."""
 
 
 @attrs.define
@@ -95,10 +95,11 @@ class FullBank:
         match operation:
             case Balance(name, _):
                 account = self._timed.books.accounts.get(name)
-                return None if account is None else BalanceFound(account.balance, account.held, account.incoming), self
+                found = None if account is None else BalanceFound(account.balance, account.held, account.incoming)
+                return found, self
             case OutcomeOf(tx_id, _):
                 row = self._decided.get(tx_id)
-                return None if row is None else _transfer_in(row), self
+                return (None if row is None else _transfer_in(row)), self
         trail = (self.trail, operation)
         after = FullBank(self._times, self.doubt, self._timed.copy(), copy(self._decided), self._requests, trail)
         if isinstance(operation, Open):
@@ -109,7 +110,8 @@ class FullBank:
             except _TooLate:
                 # No recorded answer has this status, so an answered call cannot be ordered here.
                 return (Fact(_NOTHING_ASKED, TransferStatus.UNKNOWN),), self
-        return facts, self if after._size() == self._size() else after
+        is_unchanged = after._size() == self._size()
+        return facts, (self if is_unchanged else after)
 
     def _size(self) -> int:
         """Count the ids and accounts. Every change adds one, so an equal size means an unchanged bank."""
@@ -122,10 +124,14 @@ class FullBank:
         writes with an earlier time.
         """
         timed = self._timed
-        while (now := timed.books.accounts.get(name)) and (now.held > answer.held or now.incoming > answer.incoming):
-            if (due := timed.clock(name).due) is None or due.due_ns > latest_ns:
+        while account := timed.books.accounts.get(name):
+            if account.held <= answer.held and account.incoming <= answer.incoming:
                 break
-            timed = timed.copy() if timed is self._timed else timed
+            due = timed.clock(name).due  # the account's next expiry
+            if due is None or due.due_ns > latest_ns:
+                break
+            if timed is self._timed:
+                timed = timed.copy()
             timed.advance(name, due.due_ns)
         return self if timed is self._timed else attrs.evolve(self, timed=timed)
 
@@ -153,7 +159,7 @@ class FullBank:
 
     def _decide(self, transaction: Transact) -> Outcome:
         legs = transaction.legs
-        ids = ids_of(transaction)
+        ids = ids_of(transaction)  # the transaction's own id, and then those of its legs
         recorded: _Decided | None = self._decided.get(ids[0])
         if recorded is not None and recorded.leg_number == 0 and self._are_same(recorded.legs, legs):
             return recorded.outcome
@@ -171,8 +177,10 @@ class FullBank:
 
     def _are_same(self, recorded: Sequence[Leg], legs: Sequence[Leg]) -> bool:
         """Whether a retry has the recorded legs. Two codes that mean the same currency count as equal (K25)."""
-        if recorded == legs or len(recorded) != len(legs):
-            return recorded == legs
+        if recorded == legs:
+            return True
+        if len(recorded) != len(legs):
+            return False
         meant_by = self._timed.books.currencies.meant_by
         meant = [attrs.evolve(leg, currency=meant_by(leg.currency)) for leg in (*recorded, *legs)]
         return meant[: len(legs)] == meant[len(legs) :]
@@ -195,13 +203,12 @@ class FullBank:
             # The time is only assumed. The outcome may differ if the real time was past one of these deadlines.
             ends = [day_over_ns(leg.last_day) for leg in transaction.legs if leg.last_day]
             ends += [leg.spend_until for leg in transaction.legs if leg.spend_until]
-            self.doubt.add(
-                *map(timed.next_change_ns, names), *[end_ns for end_ns in ends if time_ns < end_ns < TIME_NS_MAX]
-            )
+            future_ends = [end_ns for end_ns in ends if time_ns < end_ns < TIME_NS_MAX]
+            self.doubt.add(*map(timed.next_change_ns, names), *future_ends)
         effects = timed.books.transact(legs, Place(time_ns=time_ns))
         for hold_id in dict.fromkeys([leg.hold or leg_id for leg_id, leg in legs.items()]):
             timed.schedule(hold_id, before=self._timed.books.holds.get(hold_id))
-        if known_ns is None:
+        if known_ns is None:  # The transaction may have added deadlines, such as the expiry of a new hold.
             self.doubt.add(*map(timed.next_change_ns, names))
         self._timed = timed
         return effects
@@ -214,8 +221,10 @@ def _transfer_in(row: _Decided) -> Outcome:
     leg = row.legs[number - 1]
     amount = outcome.amounts[number - 1] if outcome.amounts else leg.amount
     # A lookup finds no transfer under the id of a transaction with several legs, or for a leg that succeeded but moved
-    # nothing. `outcome.leg` is 0 unless the transaction was refused.
-    is_transfer = leg.kind in PAYMENT_KINDS and (row.leg_number or len(row.legs) == 1) and (amount or outcome.leg)
+    # nothing.
+    names_one_leg = row.leg_number != 0 or len(row.legs) == 1
+    was_refused = outcome.leg != 0
+    is_transfer = leg.kind in PAYMENT_KINDS and names_one_leg and (amount != 0 or was_refused)
     asked: Asked = (leg.source, leg.target, amount) if is_transfer else _NOTHING_ASKED
     if outcome.leg in (0, number):
         return Outcome(asked, outcome.status, outcome.available, outcome.reason)

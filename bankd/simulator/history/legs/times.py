@@ -56,7 +56,7 @@ class Times:
     def of(cls, records: Sequence[Record]) -> "Times":
         legs = (leg for record in records if isinstance(record.operation, Transact) for leg in record.operation.legs)
         kinds = (LegKind.HOLD, LegKind.CLOSE_PERIOD)
-        times = cls(any(leg.kind in kinds or leg.velocity or leg.spend_until for leg in legs))
+        times = cls(matter=any(leg.kind in kinds or leg.velocity or leg.spend_until for leg in legs))
         if times.matter:
             times._gather_entries(records)
             times._gather_ids(records)
@@ -70,7 +70,9 @@ class Times:
     def at_index(self, index: int) -> tuple[int, int]:
         """Return the earliest and the latest time that the entry at this index can have. The latest may be NEVER."""
         before, after = bisect_right(self._indexes, index), bisect_left(self._indexes, index)
-        return self._times[before - 1] if before else 0, self._times[after] if after < len(self._times) else NEVER
+        earliest = self._times[before - 1] if before else 0
+        latest = self._times[after] if after < len(self._times) else NEVER
+        return earliest, latest
 
     def latest_at_return(self, return_ns: int) -> int:
         """Return the latest time that the log can have had at this moment of the history's clock, or NEVER.
@@ -81,18 +83,17 @@ class Times:
         return min(later, default=NEVER)
 
     def _gather_entries(self, records: Sequence[Record]) -> None:
+        """Collect the known timestamps, and add a finding wherever they do not strictly increase along the log."""
         reported_by = {
             (index, time): number for number, record in enumerate(records) for index, time in record.times.items()
         }
         entries = sorted(reported_by)
         self._indexes, self._times = [index for index, _ in entries], [time for _, time in entries]
-        for earlier, other in pairwise(entries):
-            if earlier[0] == other[0] or earlier[1] >= other[1]:
-                text = (
-                    f"the entry at index {earlier[0]} has the time {earlier[1]}, "
-                    f"and that at index {other[0]} has {other[1]}"
-                )
-                self.findings.append(Finding("K15", text, (reported_by[earlier], reported_by[other])))
+        for (index, time), (next_index, next_time) in pairwise(entries):
+            if index == next_index or time >= next_time:
+                text = f"the entry at index {index} has the time {time}, and that at index {next_index} has {next_time}"
+                record_numbers = (reported_by[index, time], reported_by[next_index, next_time])
+                self.findings.append(Finding("K15", text, record_numbers))
 
     def _gather_ids(self, records: Sequence[Record]) -> None:
         for record in records:
@@ -108,14 +109,16 @@ class Times:
         # `latest[n]` is the highest timestamp in the first n answers. An id that is sent after them cannot get an
         # earlier timestamp.
         latest = [0, *accumulate([time for _, time in answers], max)]
-        self.earliest = {id_: latest[bisect_left(answers, (called, 0))] for id_, called in self._first_calls.items()}
+        for tx_id, call_ns in self._first_calls.items():
+            answers_before = bisect_left(answers, (call_ns, 0))
+            self.earliest[tx_id] = latest[answers_before]
 
     def _overload_from(self, records: Sequence[Record]) -> int:
         """Return `overload_ns`, by counting the holds that can become due between two known entries.
 
         A hold whose time is unknown counts in every interval. An extended one counts at each of its expiries.
         """
-        holds = set[tuple[str, int | None]]()
+        holds = set[tuple[str, int | None]]()  # the id and the expiry of each, or None for an unknown expiry
         ended = set[str]()
         is_full = False
         for record in records:
@@ -135,9 +138,8 @@ class Times:
         # Each interval reaches from just after one known timestamp to the next. -1 begins the interval before them all.
         interval_starts = [-1, *sorted(self._times)]
         expiries = [due for id_, due in holds if id_ not in ended and due != NEVER]
-        due_in_interval = Counter(
-            [interval_starts[max(bisect_left(interval_starts, due) - 1, 0)] for due in expiries if due is not None]
-        )
+        intervals = [max(bisect_left(interval_starts, due) - 1, 0) for due in expiries if due is not None]
+        due_in_interval = Counter([interval_starts[interval] for interval in intervals])
         due_max = EXPIRIES_MAX - expiries.count(None)
         return next((start_ns + 1 for start_ns in interval_starts if due_in_interval[start_ns] > due_max), NEVER)
 
