@@ -2,9 +2,9 @@
 
 The async client uses these coroutines as they are, and the blocking client wraps them (operations.py).
 
-A membership change takes long, but a node soon answers with its progress. So the client asks again until the change is
-done (core/replica/membership_changes.py). The next request may go to another leader, and an interrupted change
-continues when it is requested again.
+A membership change can take minutes, so a node answers each request early, with the progress so far. The client asks
+again until the change is done (core/replica/membership_changes.py). The next request may go to another leader, and an
+interrupted change continues when it is requested again.
 
 A node that lost its disk comes back under its old name in two steps: the old member is removed, and the node is added
 with its new disk. The node may be started only after the first step, so the client waits for it.
@@ -117,7 +117,8 @@ class ClusterOperations(Client, Protocol):
         A node that is a learner by its own configuration stays among the report's `learners`. The arguments and errors
         are those of `add_node`.
         """
-        return await _change_members(self, [Step(add=(Newcomer(NodeId(node)),))], False, watch, timeout_s)
+        steps = [Step(add=(Newcomer(NodeId(node)),))]
+        return await _change_members(self, steps, dry_run=False, watch=watch, timeout_s=timeout_s)
 
     async def remove_node(
         self, node: str, *, dry_run: bool = False, watch: Watch | None = None, timeout_s: float | None = None
@@ -171,8 +172,8 @@ class ClusterOperations(Client, Protocol):
         def left_s() -> float:
             return max(give_up_at - self._driver.now(), LAST_CALL_S_MIN)
 
-        # A minimal linearizable read waits for a leader, so the statuses that follow are those of a working cluster.
-        index = (await self._driver.run(calls.list_accounts("", 1, False, LINEARIZABLE), limit_s)).index
+        # This waits for a leader, so the statuses that follow are those of a working cluster.
+        index = await _read_index(self, limit_s)
         answers = await _statuses(self, min(left_s() / 2, STATUS_S_MAX))
         statuses = [answer for _, answer in answers if isinstance(answer, NodeStatus)]
         statuses = statuses or [await _run(self, cluster_calls.node_status(), None, left_s())]
@@ -197,8 +198,7 @@ class ClusterOperations(Client, Protocol):
         limit_s = self._options.limit_s(timeout_s)
         if at_least is None:
             give_up_at = self._driver.now() + limit_s
-            # A minimal linearizable read returns a log index that covers all acknowledged writes.
-            at_least = (await self._driver.run(calls.list_accounts("", 1, False, LINEARIZABLE), limit_s)).index
+            at_least = await _read_index(self, limit_s)
             limit_s = max(give_up_at - self._driver.now(), LAST_CALL_S_MIN)
         return await _run(self, cluster_calls.trigger_snapshot(at_least), endpoint, limit_s)
 
@@ -225,7 +225,7 @@ class ClusterOperations(Client, Protocol):
         """
         limit_s = self._options.limit_s(timeout_s)
         end = snapshot.size_bytes if end is None else end
-        await fetch_parts(self, endpoint, snapshot, offset, end, write, lambda: (limit_s, None))
+        await fetch_parts(self, endpoint, snapshot, offset, end, write, time_for_part=lambda: (limit_s, None))
 
     async def statuses(self, *, timeout_s: float | None = None) -> list[tuple[str, NodeStatus | BankError]]:
         """Ask all members in parallel, and return each one's address with its own view, or with its error.
@@ -257,6 +257,12 @@ async def fetch_parts(
             part = await driver.run(cluster_calls.read_snapshot(snapshot, offset, extension), timeout_s)
             await write(part.data)
             offset += len(part.data)
+
+
+async def _read_index(client: Client, limit_s: float) -> int:
+    """Return a log index that covers all acknowledged writes, by a linearizable read that lists one account."""
+    page = await client._driver.run(calls.list_accounts("", 1, False, LINEARIZABLE), limit_s)
+    return page.index
 
 
 async def _statuses(client: Client, limit_s: float) -> Answers:
@@ -320,7 +326,7 @@ async def _take_step(
             report = await client._driver.run(call, min(left_s, STEP_S))
         except BankError as error:
             if absent_error is not None and isinstance(error, DeadlineExceeded):
-                continue
+                continue  # If the time is up, the loop raises `absent_error`, which says more than a timeout.
             # Keep waiting only in the second step of a replacement, while the removed node has not restarted yet.
             if error.reason not in ("NODE_NOT_SEEN", "FORMER_MEMBER") or report is None or len(step.add) != 1:
                 raise
@@ -371,12 +377,13 @@ def one_answer_each(answers: Answers, addresses: Iterable[str]) -> Answers:
     statuses = [(address, answer) for address, answer in answers if isinstance(answer, NodeStatus)]
     node_at = {member.address: member.node_id for _, status in statuses for member in status.members}
     answering_address = {status.node_id: address for address, status in statuses}
-    listed_addresses = [
-        address
-        if isinstance(answer_at[address], NodeStatus)
-        else answering_address.get(node_at.get(address, NodeId("")), address)
-        for address in addresses
-    ]
+    listed_addresses = []
+    for address in addresses:
+        if isinstance(answer_at[address], NodeStatus):
+            listed_addresses.append(address)
+        else:
+            silent_node = node_at.get(address, NodeId(""))
+            listed_addresses.append(answering_address.get(silent_node, address))
     return [(listed, answer_at[listed]) for listed in dict.fromkeys(listed_addresses)]
 
 

@@ -63,7 +63,7 @@ def add_node(context: CommandContext, *, node: str, address: str, learner: bool,
 
 
 def promote(context: CommandContext, *, node: str) -> Exit:
-    node_named(ask_nodes(context), node)
+    node_named(ask_nodes(context), node)  # This raises if there is no such node.
     admin = context.bank.cluster
 
     def change(watch: Watch, timeout_s: float) -> MembershipReport:
@@ -88,8 +88,11 @@ def replace_node(context: CommandContext, *, old: str, new: str | None, address:
     """Replace `old` by `new`. Without `new`, the same node joins again with an empty disk."""
     view = ask_nodes(context)
     new = new or old
-    add_hint = f"if it was removed already, run: {shell_command('bankctl cluster add-node', old)}" if old == new else ""
-    old_node = node_named(view, old, or_else=add_hint and f"; {add_hint}")
+    # A node that replaces itself is first removed, and then added. An interrupted command may have only removed it.
+    add_hint = ""
+    if old == new:
+        add_hint = f"; if it was removed already, run: {shell_command('bankctl cluster add-node', old)}"
+    old_node = node_named(view, old, or_else=add_hint)
     settled_voters = {node.name for node in view.nodes if node.voter and not node.changing}
     refuse_most_complete_node(view, old_node)
     if old == new and (old_node.counts_for_quorum or old_node.reached_by_others):
@@ -112,14 +115,7 @@ def replace_node(context: CommandContext, *, old: str, new: str | None, address:
         if old != new:
             wait_until_seen(context, new)
     change = partial(context.bank.cluster.replace_node, old, new, address=address, dry_run=dry_run)
-    return run_change(
-        context,
-        f"replacing {old}",
-        new,
-        change,
-        dry_run=dry_run,
-        resume_hint="; ".join(filter(None, (RESUME_HINT, add_hint))),
-    )
+    return run_change(context, f"replacing {old}", new, change, dry_run=dry_run, resume_hint=RESUME_HINT + add_hint)
 
 
 def warn_of_address(context: CommandContext, member: NodeView | None, address: str) -> None:
@@ -130,7 +126,7 @@ def warn_of_address(context: CommandContext, member: NodeView | None, address: s
 def wait_until_seen(context: CommandContext, node: str) -> None:
     """Wait until gossip has announced a starting node.
 
-    After NEW_NODE_WAIT_S the change itself fails, and says what to do.
+    After NEW_NODE_WAIT_S, return anyway. The change that follows then fails, with an error that says what to do.
     """
     give_up_at = monotonic() + NEW_NODE_WAIT_S
     has_printed_note = False
@@ -167,7 +163,7 @@ def run_change(
     def watch(report: MembershipReport) -> None:
         if not dry_run:
             done = f"{what} has begun, and the last known members are {members_of(report)}"
-            context.reached = Reached(done, hint, metadata)
+            context.reached = Reached(done, hint, metadata)  # The error of an interrupted command shows this.
         progress.show(report)
 
     with nullcontext() if dry_run else context.writing(what, resume_hint=hint, metadata=metadata):

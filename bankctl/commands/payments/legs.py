@@ -45,7 +45,8 @@ from bankd.types import (
 SEE_HELP: Final = "see bankctl submit --help"
 SUGGESTED_MAX: Final = 3  # ids of holds in one hint
 NO_BOUNDS: Final = {"floor": NO_FLOOR, "ceiling": NO_CEILING}
-BALANCES: Final = (*NO_BOUNDS, "balance_min", "balance_max", "available_min", "available_max")
+# The arguments whose value is a balance, and so may be negative.
+BALANCES: Final = ("floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max")
 
 Parties = tuple[str, str, Currency]  # the source and the target of a hold, and their currency
 MadeLeg = tuple[Leg, Currency | None]  # with the currency of its amounts, if it has any
@@ -81,9 +82,10 @@ def make_legs(context: CommandContext, command: str, typed: Sequence[TypedLeg], 
     `tx_id` is the id that the user gave the transaction. Raises CommandFailed or BankError.
     """
     currencies = Currencies(context)
-    currencies.prepare({leg.values.get("source") or leg.values.get("account") or "" for leg in typed} - {""})
+    accounts = {leg.values.get("source") or leg.values.get("account") or "" for leg in typed}
+    currencies.prepare(accounts - {""})
     maker = LegMaker(context, currencies, command, tx_id)
-    if command != "submit":
+    if command != "submit":  # Only `submit` has --leg, so only its errors name a leg by number.
         warn_of_value_dates(context.printer, (leg.values.get("value_date") for leg in typed))
         return [maker.make(leg) for leg in typed]
     made = []
@@ -148,7 +150,7 @@ class LegMaker:
             case LegKind.UPDATE:
                 self._need_one(
                     values,
-                    (*NO_BOUNDS, "state", "velocity", "spend_until", "labels"),
+                    ("floor", "ceiling", "state", "velocity", "spend_until", "labels"),
                     "--floor, --ceiling, --state, --velocity, --spend-until or --label",
                 )
                 return self._leg_on_account(legs.update, values)
@@ -166,7 +168,7 @@ class LegMaker:
         return make(source, target, minor_units, currency=resolved.code, **rest), resolved
 
     def _hold(self, *, expires_in: timedelta | str, **rest: Any) -> MadeLeg:
-        lifetime = expires_in if isinstance(expires_in, timedelta) else NEVER
+        lifetime = expires_in if isinstance(expires_in, timedelta) else NEVER  # The only text is "never".
         leg, currency = self._payment(legs.hold, expires_in=lifetime, **rest)
         # A later leg may name this hold as TX_ID#LEG, before the ledger knows it.
         if self._tx_id:
@@ -203,14 +205,14 @@ class LegMaker:
 
     def _find_hold(self, hold: str) -> Parties:
         """Return a hold's accounts and currency. They never change, so a read without a quorum is tried first."""
+        if hold in self._holds:
+            return self._holds[hold]
         for read in READS:
-            if hold not in self._holds and (
-                found := self._context.bank.get_hold(hold, read=read, timeout_s=self._context.left_s())
-            ):
+            found = self._context.bank.get_hold(hold, read=read, timeout_s=self._context.left_s())
+            if found:
                 self._holds[hold] = found.source, found.target, Currency(found.currency, found.exponent)
-        if hold not in self._holds:
-            raise hold_not_found(self._context, hold, LINEARIZABLE, "nothing was sent")
-        return self._holds[hold]
+                return self._holds[hold]
+        raise hold_not_found(self._context, hold, LINEARIZABLE, "nothing was sent")
 
     def _currency(self, *, code: str, exponent: int | None, default: bool, **rest: Any) -> Leg:
         if default and exponent not in (None, DEFAULT_CURRENCY.exponent):
@@ -266,7 +268,9 @@ class LegMaker:
     @cached_property
     def _recorded(self) -> Sequence[Transfer]:
         """The legs that are recorded under the user's id."""
-        found = self._tx_id and self._context.bank.get_transaction(self._tx_id, timeout_s=self._context.left_s())
+        if not self._tx_id:
+            return ()
+        found = self._context.bank.get_transaction(self._tx_id, timeout_s=self._context.left_s())
         return found.legs if found else ()
 
     @property
@@ -286,7 +290,9 @@ def hold_not_found(context: CommandContext, hold: str, read: ReadMode, *first_hi
         found = context.bank.get_transaction(hold, read=read, timeout_s=context.left_s())
         rows = found.legs if found else ()
         placed = [leg.tx_id for leg in rows if leg.kind is LegKind.HOLD]
-        if meant := placed or list(dict.fromkeys(leg.hold for leg in rows if leg.hold)):
+        # Suggest the holds that the transaction placed, or else those that it changed.
+        meant = placed or list(dict.fromkeys(leg.hold for leg in rows if leg.hold))
+        if meant:
             later = " or a later leg" if len(meant) > SUGGESTED_MAX else ""
             hint = f"did you mean {' or '.join(meant[:SUGGESTED_MAX])}{later}?"
     message, hints = f"no hold has the id {hold}", "; ".join([*first_hints, hint])
@@ -299,14 +305,18 @@ def read_end(context: CommandContext, account: str, end: datetime | str | None, 
     """Return the value of --spend-until for the client, or None if it was not given. Raises CommandFailed (usage)."""
     if end is None:
         return None
-    warn_of_end(context.printer, account, time_ns := end_ns(end, zone))
+    time_ns = end_ns(end, zone)
+    warn_of_end(context.printer, account, time_ns)
     return time_ns
 
 
 def read_limits(
     changes: LimitChanges, present: Sequence[Limit], find: Callable[[], Currency], *, command: str
 ) -> list[Limit]:
-    """Return all limits of an account after these changes. `find` is asked for its currency only for an amount."""
+    """Return all limits of an account after these changes.
+
+    `find` looks up the account's currency. It is called only if a change has an amount to parse.
+    """
     limits = changes.applied_to(
         present, lambda text: read_amount("--velocity", text, parse_money, find(), command=command)
     )
@@ -320,7 +330,10 @@ def read_limits(
 def read_balances(
     typed: Mapping[str, Any], find: Callable[[], Currency], *, command: str
 ) -> tuple[dict[str, int], Currency | None]:
-    """Return the minor units of the typed bounds. `find` is asked for their currency only if one is a number."""
+    """Return the typed BALANCES in minor units, and their currency.
+
+    `find` looks up the currency. If there is no number to parse, it is not called, and the currency is None.
+    """
     texts = {name: text for name in BALANCES if (text := typed.get(name)) is not None}
     amounts = {name: NO_BOUNDS[name] for name, text in texts.items() if text == NO_BOUND}
     if len(amounts) == len(texts):

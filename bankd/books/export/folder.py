@@ -96,11 +96,10 @@ class ExportFolder:
     def _list(self) -> list[Path]:
         """Return the files of the history in order."""
         expected_names = re.compile("|".join(map(re.escape, (_HISTORY, ACCOUNTS_FILE, CURRENCIES_FILE, _LOCK, _DRAFT))))
-        months = (
-            self._entries(self.path / _HISTORY, _MONTH)
-            if self.path / _HISTORY in self._entries(self.path, expected_names)
-            else []
-        )
+        history = self.path / _HISTORY
+        if history not in self._entries(self.path, expected_names):
+            return []
+        months = self._entries(history, _MONTH)
         return [path for month in months for path in self._entries(month, _FILE)]
 
     def _entries(self, folder: Path, expected: re.Pattern[str]) -> list[Path]:
@@ -192,7 +191,9 @@ class ExportFolder:
         """Cut tables where a file ends. Yield each part with the path of its file."""
         # `path` is the file being filled, and `rows` its row count. `last_index` is the log index at the previous cut.
         # Without a last file, `path` is a placeholder in no month's folder, so the first row starts a new file.
-        path, rows, last_index = (last.path, last.rows, 0) if last else (self.path / _HISTORY, 0, 0)
+        path = last.path if last else self.path / _HISTORY
+        rows = last.rows if last else 0
+        last_index = 0
         for table in tables:
             while len(table):
                 months = table["time"].to_numpy().astype("datetime64[M]")
@@ -203,8 +204,11 @@ class ExportFolder:
                     path = folder / f"{table['seq'][0].as_py():012}.parquet"
                     rows = 0
                 # Cut at the end of the month, or at the end of the log entry that fills the file, whichever is first.
-                last_index = indexes[min(max(FILE_ROWS - rows, 1), len(table)) - 1]
-                count = min(np.searchsorted(months, months[0], "right"), np.searchsorted(indexes, last_index, "right"))
+                room = max(FILE_ROWS - rows, 1)  # Even a full file takes the rest of its last log entry.
+                last_index = indexes[min(room, len(table)) - 1]
+                month_end = np.searchsorted(months, months[0], "right")
+                entry_end = np.searchsorted(indexes, last_index, "right")
+                count = min(month_end, entry_end)
                 yield path, table[:count]
                 table = table[count:]
                 rows = rows + int(count)
@@ -222,6 +226,7 @@ class ExportFolder:
             with open(draft, "wb") as stream:
                 with closing(_writer(stream, schema)) as writer:
                     for table in tables:
+                        # A table may have somewhat more than BATCH_ROWS rows, and should still be one row group.
                         writer.write_table(table, 2 * BATCH_ROWS)
                         rows += len(table)
                 stream.flush()

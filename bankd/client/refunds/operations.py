@@ -57,8 +57,9 @@ class RefundOperations(Client, Protocol):
         If `original` is a transaction of several legs and there is no `amount`, this does what `reverse_transaction`
         does. It then returns the row with the id `tx_id`, which is of the kind "transaction" if several legs paid back.
 
-        A line of an account or a prefix stands for its whole payment only if no other account paid on balance, or if
-        every leg that moved money touches its accounts. Any other line is a part, such as that of one seller of two.
+        `original` may also be a line that `list_payments` has returned for an account or a prefix. Such a line stands
+        for its whole payment if no other account paid more than it got, or if every leg that moved money touches the
+        line's accounts. Any other line is only a part, such as one seller's line of an order from two sellers.
 
         Raises:
           InvalidArgument: `original` is such a part (reason "PART_OF_PAYMENT"), and nothing was sent. To refund the
@@ -110,22 +111,26 @@ class RefundOperations(Client, Protocol):
         prefix: str | None = None,
         payer: PayerLike | None = None,
     ) -> Transaction:
-        """Pay back what is left of each transfer and capture of the transaction `original`, last first, or a part.
+        """Pay back the transaction `original`, in whole or in part, and return the reversal.
 
-        `original` is a result or its id. An id alone means the whole payment. A line that `is_part` needs `account` or
-        `prefix`. With an `amount`, name the `payer`. `plan_refund` shows the result first.
+        By default, this pays back what is left of each transfer and capture, the last one first. To refund less, give
+        an `amount`, and name the `payer` who gets it. `plan_refund` shows the result without moving money.
 
-        The reversal, which is returned, is one transaction with the id `tx_id`. Legs of other kinds, such as `open` or
-        `hold`, are not undone, and no hold reopens. `force` works as in `legs.transfer`, and `value_date` and `labels`
-        as in `submit`. The reversal inherits neither the original's value date nor its labels. If the `payer` got more
-        in the payment than it paid, the reversal gets the label `bankd.refund`, so that lines count it as a refund.
+        `original` is a result or its id. An id alone means the whole payment. A line of `list_payments` that `is_part`
+        needs `account` or `prefix`.
+
+        The reversal is one transaction with the id `tx_id`. Legs of other kinds, such as `open` or `hold`, are not
+        undone, and no hold reopens. `force` works as in `legs.transfer`, and `value_date` and `labels` as in `submit`.
+        The reversal inherits neither the original's value date nor its labels. If the `payer` got more in the payment
+        than it paid, the reversal gets the label `bankd.refund`, so that lines count it as a refund.
 
         A retry gets the recorded outcome, also after later refunds. If two partial refunds run at the same time, one
         may be refused although enough is left. Send that refund again with a new id.
 
         Args:
-          amount: the minor units that the payer gets back. Without `pro_rata`, all payments must have one target, and
-            the payer's last source gets its money first. Or they are one waterfall, whose last target pays first.
+          amount: the minor units that the payer gets back. Without `pro_rata`, this works in two cases. If all legs
+            have one target, the payer's last source gets its money first. If the legs are one waterfall, its last
+            target pays back first.
           payer: an account, a list of at most 1,000 accounts, or a `Prefix`. They get exactly `amount` together, or
             nothing moves. A top-up or a bonus that they got in this transaction stays, and so does a refund of an
             earlier payment. Their own money that came back, such as a cashback, lowers the price. Without `payer`, all
@@ -168,7 +173,9 @@ class RefundOperations(Client, Protocol):
             return await TransactionOperations.try_submit(self, request.legs, timeout_s=left_s(), **sent)
 
         done = await send()
-        if isinstance(done.error, IdConflict):  # An earlier try may have been recorded since this one looked for it.
+        # An earlier attempt with this id may have been committed just after `refund_request` looked for it. Building
+        # the request again finds that attempt, and repeats its legs.
+        if isinstance(done.error, IdConflict):
             done = await send()
         if done.error is not None:
             raise done.error

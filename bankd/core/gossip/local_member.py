@@ -34,19 +34,21 @@ from bankd.core.gossip.messages import LIVE_STATES, Claim, MemberState
 from bankd.core.gossip.ready import NameTaken, Refuted, StateChanged
 from bankd.core.gossip.state import State
 
-# The highest incarnation that a member accepts second-hand: one refutation a second for half a year.
+# Incarnations are bounded, so that a made-up claim cannot be too high to refute. This is the highest one that a member
+# accepts second-hand. It allows for one refutation a second for half a year.
 INCARNATION_FROM_OTHERS_MAX: Final = 2**24
 REFUTATIONS_MISSED_MAX: Final = 2**16  # refutations that a member may have missed: one a second for a day
-# A new process believes what others remember of it. It then takes an incarnation that they still believe.
+# A restarted node learns its last incarnation from the others, and accepts up to this one. It then adds 1, which must
+# not exceed what the others accept from it: the sum of the two limits above.
 INCARNATION_AT_START_MAX: Final = INCARNATION_FROM_OTHERS_MAX + REFUTATIONS_MISSED_MAX - 1
 
 
 class LocalMember:
-    __slots__ = ("_believed_max", "_incarnation_elsewhere", "_is_name_taken", "_state", "has_joined")
+    __slots__ = ("_incarnation_elsewhere", "_is_name_taken", "_plausible_incarnation_max", "_state", "has_joined")
 
     def __init__(self, state: State) -> None:
         self._state = state
-        self._believed_max = INCARNATION_AT_START_MAX  # the highest incarnation that others may attribute to this node
+        self._plausible_incarnation_max = INCARNATION_AT_START_MAX  # in the claims of others about this node
         self._is_name_taken = False  # by another live node, in the table that is being read
         # This node's incarnation after it last saw its own directory id at another address.
         self._incarnation_elsewhere = 0
@@ -82,7 +84,7 @@ class LocalMember:
     def merge(self, claim: Claim) -> None:
         """Handle the claim of another member about this node, or about another node with its name."""
         mine = self._state.local.claim
-        if claim.incarnation > max(mine.incarnation, self._believed_max):
+        if claim.incarnation > max(mine.incarnation, self._plausible_incarnation_max):
             self._state.report_ignored("incarnation_made_up")
         elif claim.directory_id != mine.directory_id:
             self._merge_other_node(claim)
@@ -90,10 +92,12 @@ class LocalMember:
             if claim.address != mine.address:
                 self._check_copied_directory(claim)
             self._refute(claim)
-            if self._state.local.rival_directory_id != mine.directory_id:  # copies refute each other without end
+            # Two copies of one data directory refute each other without end, which would flood the log with events.
+            has_running_copy = self._state.local.rival_directory_id == mine.directory_id
+            if not has_running_copy:
                 self._state.events.append(Refuted(claim.state, claim.incarnation + 1))
             if claim.state is not MemberState.ALIVE:
-                self._state.awareness.adjust(+1)
+                self._state.awareness.adjust(+1)  # This node may be the slow one, so it lengthens its own timeouts.
 
     def handle_name_conflict(self, claim: Claim) -> None:
         """Report another node that sent a message under this node's name. `claim`: what that node says about itself."""
@@ -105,7 +109,7 @@ class LocalMember:
         mine = self._state.local.claim
         if not self.has_joined and not self._is_name_taken:
             self.has_joined = True
-            self._believed_max = INCARNATION_FROM_OTHERS_MAX
+            self._plausible_incarnation_max = INCARNATION_FROM_OTHERS_MAX
             self.set_claim(attrs.evolve(mine, incarnation=max(mine.incarnation, 1)))
         self._is_name_taken = False
 
@@ -120,7 +124,7 @@ class LocalMember:
             self._report_conflict(claim, keeper=claim, other=mine)
         elif claim.incarnation > mine.incarnation:
             # The other node may have taken over the name because members called this one dead.
-            # The next table will show it.
+            # So join again: the next member table that arrives shows who has the name.
             self.has_joined = False
 
     def _check_copied_directory(self, claim: Claim) -> None:

@@ -94,16 +94,20 @@ class LedgerBuilder:
             case StateHead():
                 self._add_head(block)
             case AccountRows():
-                self._add_accounts(block, self._count(block, block.ids))
-            case RequestRows():
-                self._add_requests(block, self._count(block, block.ids))
-            case EntryRows():
-                self._add_entries(block, self._count(block, block.first_rows))
+                head = self._count_rows(block, block.ids)
+                self._add_accounts(block, head)
+            case RequestRows():  # the recorded requests to open an account
+                head = self._count_rows(block, block.ids)
+                self._add_requests(block, head)
+            case EntryRows():  # the log index and the time of each entry that recorded transfers
+                head = self._count_rows(block, block.first_rows)
+                self._add_entries(block, head)
             case TransferRows():
-                self._count(block, block.ids)
+                self._count_rows(block, block.ids)
                 self._add_transfers(block)
             case HoldRows():
-                self._add_holds(block, self._count(block, block.holds))
+                head = self._count_rows(block, block.holds)
+                self._add_holds(block, head)
 
     @property
     def rows(self) -> tuple[int, int]:
@@ -140,13 +144,15 @@ class LedgerBuilder:
 
     def _find_write_index(self, head: StateHead) -> int:
         """Return the log index of the last client write. If only a history file could show it, use the last entry."""
-        of_rows, of_requests = self._transfers.find_write_index(), self._openings.find_write_index()
-        if of_rows is None or of_requests is None:
+        last_transfer_index = self._transfers.find_write_index()
+        last_request_index = self._openings.find_write_index()
+        if last_transfer_index is None or last_request_index is None:
             return head.applied_index
-        of_accounts, _ = self._accounts.created(len(self._accounts.ids) - 1)
-        return max(of_rows, of_requests, of_accounts)
+        newest_account = len(self._accounts.ids) - 1
+        last_opening_index, _ = self._accounts.created(newest_account)
+        return max(last_transfer_index, last_request_index, last_opening_index)
 
-    def _count(self, block: Block, rows: Sized) -> StateHead:
+    def _count_rows(self, block: Block, rows: Sized) -> StateHead:
         """Check that these rows come at the right place, and subtract them from the missing ones. Return the head."""
         if self._head is None:
             raise StateInvalid("rows before the head")
@@ -194,7 +200,7 @@ class LedgerBuilder:
         self._last_request_index = rows.indexes[-1]
 
     def _derive_first_balances(self) -> None:
-        """Derive from balances and rows in memory what each account held after the rows in history files."""
+        """Compute each account's balance at the end of the history files, by undoing the transfers in memory."""
         balances = self._accounts.balances.tolist()  # a list, because intermediate values may exceed 64 bits
         balances[OPENING_NUMBER] = 0  # no transfer names it
         self._transfers.undo(balances)

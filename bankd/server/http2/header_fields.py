@@ -65,13 +65,14 @@ class FieldDecoder:
         self._checked = [MALFORMED] * INDEXED + self._table
         self._table_bytes = 0
         self._table_bytes_max = TABLE_BYTES_MAX
-        self._saw_malformed = False
+        self._saw_malformed = False  # Until a field of this connection is malformed, `decode` need not look for one.
 
     def decode(self, block: bytes) -> Fields | None:
         """Decode a header block. Return None if a name or a value is malformed (RFC 9113, 8.2). Raises Broken."""
         # Fast path: look up the leading run of indexed fields without a Python loop. Iterating over the bytes gives
         # their positions in `_checked`, unless there is a two-byte index, whose bytes must be added.
-        indexed = match[0] if (match := ALL_FROM_TABLE.match(block)) else b""
+        match = ALL_FROM_TABLE.match(block)
+        indexed = match[0] if match else b""
         codes = map(sum, FROM_TABLE.findall(indexed)) if LONG_INDEX in indexed else indexed
         try:
             fields = tuple(map(self._checked.__getitem__, codes))
@@ -92,7 +93,8 @@ class FieldDecoder:
                     raise _broken("a field with index 0")
                 field, checked = self._table[index], self._checked[INDEXED + index]
             elif first & NEW_ENTRY or not first & TABLE_SIZE:  # a literal field
-                field, at = self._read_literal(block, at, first & NEW_ENTRY or NEVER_INDEXED)
+                flag = NEW_ENTRY if first & NEW_ENTRY else NEVER_INDEXED
+                field, at = self._read_literal(block, at, flag)
                 checked = self._check(field)
                 if first & NEW_ENTRY:
                     self._add(field, checked)
@@ -141,9 +143,10 @@ def _size(field: Field) -> int:
 
 def _read_integer(block: bytes, at: int, flag: int) -> tuple[int, int]:
     """Return the number that begins in the bits below `flag`, and where it ends (5.1). Raises IndexError and Broken."""
-    # `flag - 1` masks the bits below the flag. If all of them are set, the number continues with 7 bits per byte.
-    number = block[at] & flag - 1
-    if number < flag - 1:
+    # If all bits below the flag are set, the number continues with 7 bits per byte.
+    mask = flag - 1
+    number = block[at] & mask
+    if number < mask:
         return number, at + 1
     for shift in range(0, _NUMBER_BITS_MAX, 7):
         at += 1
@@ -162,7 +165,8 @@ def _read_string(block: bytes, at: int) -> tuple[bytes, int]:
     if not block[at] & HUFFMAN:
         return text, begin + size
     try:
-        return _decode_short(text) if size <= _SHORT_BYTES_MAX else decode_huffman(text), begin + size
+        decoded = _decode_short(text) if size <= _SHORT_BYTES_MAX else decode_huffman(text)
+        return decoded, begin + size
     except HPACKError as error:
         raise _broken(str(error)) from None
 

@@ -49,8 +49,8 @@ def run_drawn(seed: Seed, options: RunOptions) -> int:
     Raises FileUnusable if a file cannot be written, and nothing was run.
     """
     if seed.mesh:
-        return run(GOSSIP, GOSSIP.draw(seed), seed.command, seed.command, options)
-    return run(CLUSTERS, CLUSTERS.draw(seed), seed.command, seed.command, options)
+        return run(GOSSIP, GOSSIP.draw(seed), command=seed.command, origin=seed.command, options=options)
+    return run(CLUSTERS, CLUSTERS.draw(seed), command=seed.command, origin=seed.command, options=options)
 
 
 def run_file(simulator: Simulator[P], file: Path, options: RunOptions) -> int:
@@ -65,12 +65,12 @@ def run_file(simulator: Simulator[P], file: Path, options: RunOptions) -> int:
     except UnicodeDecodeError as error:
         raise FileUnusable(f"{file} cannot be read: byte {error.start} of it is not UTF-8") from None
     command = shell_command(simulator.command, file)
+    origin = command
     # If the transcript overwrites this file, keep the file's "from" line, so that it does not refer to itself.
-    is_replaced = options.transcript is not None and options.transcript.resolve() == file.resolve()
-    origins = (
-        line.removeprefix(ORIGIN_PREFIX) for line in text.splitlines() if is_replaced and line.startswith(ORIGIN_PREFIX)
-    )
-    return run(simulator, simulator.loads(text), command, next(origins, command), options)
+    if options.transcript is not None and options.transcript.resolve() == file.resolve():
+        origins = (line.removeprefix(ORIGIN_PREFIX) for line in text.splitlines() if line.startswith(ORIGIN_PREFIX))
+        origin = next(origins, command)
+    return run(simulator, simulator.loads(text), command, origin, options)
 
 
 def run(simulator: Simulator[P], plan: P, command: str, origin: str, options: RunOptions) -> int:
@@ -81,7 +81,7 @@ def run(simulator: Simulator[P], plan: P, command: str, origin: str, options: Ru
     for file in (options.transcript, options.history):
         if file is not None:
             require_writable(file)
-    output = Output()
+    output = Output()  # `output.attempt` reports a write that fails, and lets the run go on.
     ran = simulator.run(plan, trace=options.trace)
     result, broken = ran.result, ran.result.broken
     if options.history is not None and isinstance(plan, Plan):
@@ -95,7 +95,9 @@ def run(simulator: Simulator[P], plan: P, command: str, origin: str, options: Ru
         search.run()
         plan, broken = search.best, search.broken
     text = transcript(simulator.dumps(plan), broken, origin, search)
-    is_saved = options.transcript is not None and output.attempt(save_plan, options.transcript, text, simulator.command)
+    is_saved = False
+    if options.transcript is not None:
+        is_saved = output.attempt(save_plan, options.transcript, text, simulator.command)
     if options.json:
         shrunk = {} if search is None else {"shrunk": text, "minimal": not search.unfinished}
         output.attempt(show, json.dumps(summary(result, command) | shrunk))
@@ -187,8 +189,8 @@ class Search(Generic[P]):
         """Run a smaller plan, and return whether it has the same kind of violation. Raises RunsSpent."""
         if self.runs >= SHRINK_RUNS_MAX:
             raise RunsSpent
-        if _clear_line():
-            tell(f"{_clear_line()}{counted(self.runs, 'run')}: {self._sizes()} are left", verbatim=True)
+        if sys.stderr.isatty():
+            tell(f"{CLEAR_LINE}{counted(self.runs, 'run')}: {self._sizes()} are left", verbatim=True)
         broken = self._simulator.run_fast(candidate).broken
         self.runs += 1
         if broken is None or broken.kind != self.broken.kind:

@@ -58,7 +58,9 @@ def results(
                 done, _ = wait(running, return_when=FIRST_COMPLETED)
                 if any(isinstance(future.exception(), BrokenProcessPool) for future in done):
                     # A dead worker breaks the whole pool. Run each pending call alone, to find the one that killed it.
-                    pending, running, pool = list(running.values()), {}, _make_pool(jobs)
+                    pending = list(running.values())
+                    running = {}
+                    pool = _make_pool(jobs)
                     for item in pending:
                         yield item, _call_alone(call, item, cpu_s_max)
                 # If the pool broke, `running` is empty now, and these items were yielded above.

@@ -1,4 +1,4 @@
-"""The network between simulated nodes knows which of them are connected, and loses and delays their messages.
+"""Simulate the network between nodes: track which of them are connected, and lose and delay their messages.
 
 Each direction of each pair is a link of its own (`links`). Several faults may concern a link at the same time, so the
 network counts them.
@@ -47,7 +47,7 @@ class ClientCall:
     method: Method
     body: bytes
     timeout_ns: int
-    # Its repr has an address, which would differ from run to run.
+    # The repr of a function has a memory address, which would differ from run to run.
     answer: Callable[[Result], None] = attrs.field(repr=False)
     forwarded: bool = False
     origin: bytes = b""  # This is the encoded Origin that the node adds when it has checked the caller's rights.
@@ -82,7 +82,7 @@ class Link:
     refused: bool = False  # One of the two nodes has refused or closed the connection.
     accepted: Hello | None = None  # The receiver accepted the connection with this Hello of the sender.
     answered: Hello | None = None  # This Hello of the receiver tells the sender which versions it reads.
-    directories: tuple[DirectoryId, DirectoryId] | None = None  # These are the directories at both ends.
+    directories: tuple[DirectoryId, DirectoryId] | None = None  # The sender's and the receiver's data directory.
     clogs: int = 0  # This counts the active clogs, which hold messages back until they end.
     storms: list[Storm] = attrs.field(factory=list)  # A storm adds loss, duplication and delay. The latest applies.
     held: list[tuple[Action, tuple[object, ...]]] = attrs.field(factory=list)  # A clog holds these messages back.
@@ -92,6 +92,10 @@ class Link:
     @property
     def closed(self) -> bool:
         return self.cuts > 0 or self.refused
+
+    def close(self) -> None:
+        self.refused = True
+        self.accepted = self.answered = None
 
 
 class Network:
@@ -122,6 +126,7 @@ class Network:
                 self._connect(node, other)
                 self._connect(other, node)
             elif incoming.directories is not None and incoming.directories[1] != directory_id:
+                # The node has a new data directory. Drop what the stopped peer has sent to the old one.
                 incoming.refused = True
 
     def disconnect(self, node: NodeId, *, power: bool = False) -> None:
@@ -169,7 +174,7 @@ class Network:
         link = self._links[dialer][acceptor]
         dialer_peers = self._endpoints[dialer].peers
         acceptor_peers = self._endpoints[acceptor].peers
-        link.refused, link.accepted, link.answered = True, None, None
+        link.close()
         if not dialer_peers.wants(acceptor):
             return
         hello, answer = dialer_peers.hello(), acceptor_peers.hello()
@@ -180,7 +185,10 @@ class Network:
             directories = hello.directory_id, answer.directory_id
             if link.directories not in (None, directories):
                 link = self._replace(link)  # One end has a new data directory.
-            link.refused, link.accepted, link.answered, link.directories = False, hello, answer, directories
+            link.refused = False
+            link.accepted = hello
+            link.answered = answer
+            link.directories = directories
 
     def _replace(self, old: Link) -> Link:
         """Replace a link by a new one with the same faults. Messages that are in transit on the old one are lost."""
@@ -194,12 +202,12 @@ class Network:
         for other, link in self._links[node].items():
             incoming = self._links[other][node]
             if link.accepted is not None and not peers.wants(other):
-                link.refused, link.accepted, link.answered = True, None, None
+                link.close()
             elif link.answered is not None and peers.is_too_old(link.answered):
-                link.refused, link.accepted, link.answered = True, None, None
+                link.close()
                 self._queue.after(0, self._endpoints[node].lose_peer, other)
             if incoming.accepted is not None and not peers.keeps(other, incoming.accepted):
-                incoming.refused, incoming.accepted, incoming.answered = True, None, None
+                incoming.close()
                 self._queue.after(0, self._endpoints[other].lose_peer, node)
 
     def _dial(self, node: NodeId) -> None:
@@ -227,7 +235,8 @@ class Network:
         """Send a message that calls `action` at the other end of a link. It may be lost, but is never duplicated."""
         link = self._links[sender][receiver]
         path = link.path
-        if not link.closed and not path.stream.chance(link.storms[-1].loss_ppm if link.storms else path.loss_ppm):
+        loss_ppm = link.storms[-1].loss_ppm if link.storms else path.loss_ppm
+        if not link.closed and not path.stream.chance(loss_ppm):
             arrival_ns = self._queue.now_ns + drawn_delay_ns(path.typical_ns, path.stream)
             self._launch(link, arrival_ns, action, arguments)
 

@@ -28,6 +28,8 @@ class Peers:
     """The peers of one process.
 
     `believed_starts` has the number of this node's starts that each peer has reported. It outlives the process.
+    `ended` is called with a peer whose new start shows that its previous process has ended. With `tells_clock`, the
+    node takes part in the comparison of wall clocks.
     """
 
     def __init__(
@@ -40,7 +42,7 @@ class Peers:
         *,
         tells_clock: bool,
     ) -> None:
-        self.known = KnownPeers(opened.peers, believed_starts, lambda words: None, ended)
+        self.known = KnownPeers(opened.peers, believed_starts, warn=lambda _: None, ended=ended)
         self._name = name
         self._features = Feature.CLOCK if tells_clock else NO_FEATURES
         self._replica = replica
@@ -100,7 +102,7 @@ class Peers:
         return check_program(self.hello(), theirs) is not None
 
     def keeps(self, peer: NodeId, theirs: Hello) -> bool:
-        """Whether a connected peer may stay. A leader that was removed transfers its leadership first."""
+        """Whether a connected peer may stay. A removed leader may, so that it can transfer its leadership."""
         refusal = self._book.check_hello(self.hello(), theirs)
         is_leader = peer == self._replica.raft.leader_id
         return refusal is None or (is_leader and refusal.reason != PROGRAM_TOO_OLD)

@@ -43,8 +43,9 @@ class OutboxBase(Generic[S]):
         transaction that records the outcome, so its changes commit exactly once. It may run again after a rollback or
         a crash, so it must change only the database. It must not commit or roll back. It may `add` entries.
 
-        If the handler raises an error, the entry stays pending and is retried. Later entries of its keys wait. But a
-        refund without a handler and without these keys goes ahead, so check `reversed` of the legs before you deliver.
+        If the handler raises an error, the entry stays pending and is retried. Later entries of its keys wait. A refund
+        that has neither a handler nor one of these keys does not wait, so the payment may be refunded before the retry.
+        Check `reversed` of the legs before you deliver the goods.
         """
         return self._decorator(name, State.DONE)
 
@@ -61,14 +62,16 @@ class OutboxBase(Generic[S]):
         Only `repair` calls it, for a payment that a restored database has lost. It gets the `Transaction`, and no
         session. It may run more than once, so it must change nothing. In an `AsyncOutbox`, it may be async.
 
-        The function for the name None gets each lost payment that names no handler, and returns that name, or None.
-        Payments of release 0.8.0 or older name none, and neither do those whose labels are full.
+        A payment records its handler's name in a label, except in release 0.8.0 or older, or if its labels are full.
+        The function of `on_lost(None)` gets each lost payment without that label, and returns the name of its handler,
+        or None if it has none.
         """
         name = None if name is None else identifier("the name of a handler", name)
 
         def register(function: H) -> H:
             self._check_awaitable(name, function)
-            if self._handlers.on_lost.setdefault(name, function) is not function:
+            registered = self._handlers.on_lost.setdefault(name, function)
+            if registered is not function:
                 raise ValueError(f"{name!r} already has an on_lost function")
             return function
 
@@ -83,7 +86,9 @@ class OutboxBase(Generic[S]):
 
         def register(handler: H) -> H:
             self._check_awaitable(name, handler)
-            if self._handlers.by_name.setdefault(name, {}).setdefault(state, handler) is not handler:
+            by_state = self._handlers.by_name.setdefault(name, {})
+            registered = by_state.setdefault(state, handler)
+            if registered is not handler:
                 raise ValueError(f"{name!r} already has an on_{state} handler")
             return handler
 
@@ -111,7 +116,8 @@ class OutboxBase(Generic[S]):
     def _id_for_add(self, session: S, tx_id: TextLike | None) -> str:
         if tx_id is None:
             return self._handlers.derive_id(session)
-        self._handlers.warn_of_unrelated_id(session, checked := identifier("tx_id", tx_id))
+        checked = identifier("tx_id", tx_id)
+        self._handlers.warn_of_unrelated_id(session, checked)
         return checked
 
     async def _note_follow_up(self, session: S, tx_id: str) -> None:
@@ -140,8 +146,8 @@ class OutboxBase(Generic[S]):
     async def _repeats_adopted(self, session: S, content: Content, adopted_digest: str) -> bool:
         """Return whether an `add` repeats a payment that `adopt` has recorded without its original arguments."""
         digest = requests.digest_if_adopted(content.request)
-        # A call (sql/calls.py) has no legs to compare yet. If a handler adds it, assume that the handler added the same
-        # call in its first run.
+        # A deferred call (sql/calls.py) gets its legs only when it is sent, so it has no digest to compare. If a
+        # handler adds it, assume that the handler added the same call in its first run.
         is_call_of_handler = not digest and session in self._handlers.running
         if digest == adopted_digest or is_call_of_handler:
             return True
@@ -150,9 +156,13 @@ class OutboxBase(Generic[S]):
     async def _lock_for_add(self, session: S, key: TextLike | Sequence[TextLike] | None) -> frozenset[str]:
         """Return the keys of a new entry, once the session has them to itself."""
         locked_by_begin = self._block_keys.get(session, frozenset())
-        keys = key_set([] if key is None else key if isinstance(key, list | tuple) else [key])
+        if key is None:
+            keys = key_set([])
+        else:
+            keys = key_set(key if isinstance(key, list | tuple) else [key])
         open_session = self._database.open_session()
-        # In another session, the entry would lack the keys of the block, or wait forever for their locks.
+        # Refuse an `add` that is inside a block, but was given another session than the block's. Without keys, its
+        # entry would not inherit those of the block. With one of the block's keys, it would wait forever for the lock.
         if (
             open_session is not session
             and open_session in self._block_keys
@@ -169,7 +179,8 @@ class OutboxBase(Generic[S]):
             raise ValueError(f"begin has not locked the key {min(keys - locked_by_begin)!r}: pass all keys to begin")
         # A handler needs no lock for the keys of its own entry, since every `begin` waits for that entry. Such a
         # `begin` may hold the lock while it waits, so asking for the lock could deadlock.
-        await self._entries.lock(session, keys - (locked_by_begin if handling is None else handling.entry.key_set))
+        already_owned = locked_by_begin if handling is None else handling.entry.key_set
+        await self._entries.lock(session, keys - already_owned)
         return keys
 
     async def _run(self, prefix: str, stop: threading.Event | None) -> None:

@@ -132,8 +132,10 @@ class LogRead:
 class LogReader:
     """Reads segments one by one, and holds the state of the log so far.
 
-    If `owner` is None, the owner of the first segment is expected in all others. `damaged` and `foreign` raise errors.
-    A subclass may record the damage instead; later records are then still read, but no longer applied.
+    If `owner` is None, the owner of the first segment is expected in all others.
+
+    The methods `damaged` and `foreign` raise, so here a call of them never returns. The subclass for `bankd verify`
+    records the damage and returns instead. Later records are then still read, but no longer applied.
     """
 
     def __init__(self, owner: Owner | None, first_needed: LogIndex = FIRST_INDEX) -> None:
@@ -174,8 +176,10 @@ class LogReader:
         self.check_name(path)
         header = self._read_header(path, data)
         if self.end is not None and not self.end.is_sealed:
-            if is_last and header is not None and is_zero(data, SECTOR_BYTES):
-                self.unused = path  # a roll makes the next segment first, and seals second
+            # A roll creates the next segment before it seals the previous one. A crash in between leaves a last
+            # segment with only zeros after its header.
+            if is_last and header is not None and is_zero(data, start=SECTOR_BYTES):
+                self.unused = path
                 return
             self.damaged(self.end.path, self.end.position.offset, f"a seal: {path.name} follows")
         if header is not None and self.is_readable:
@@ -185,10 +189,14 @@ class LogReader:
 
     def read_batch(self, path: Path, scanned: Sound) -> None:
         for record in scanned.batch.records:
-            if self.is_readable and (expected := self._apply(record)) is not None:
+            if not self.is_readable:
+                return
+            expected = self._apply(record)
+            if expected is not None:
                 self.damaged(path, scanned.position.offset, expected)
 
     def check_name(self, path: Path) -> None:
+        """Check that a segment has the next sequence number. The first segment's name says where the log begins."""
         sequence = sequence_in(path.name)
         assert sequence is not None, f"{path.name} is not a segment"
         if self.last_sequence and sequence != self.last_sequence + 1:
@@ -220,17 +228,15 @@ class LogReader:
 
     def _check_continues(self, path: Path, header: SegmentHeader) -> None:
         """Report damage unless the segment begins at the index, batch and checksum at which the log ends so far."""
-        number, running_crc = 1, 0
+        batch, running_crc = 1, 0
         if self.end is not None:
-            number, running_crc = self.end.position.number, self.end.position.running_crc
+            batch, running_crc = self.end.position.number, self.end.position.running_crc
         elif header.sequence > 1:  # the earlier segments were deleted
-            number, running_crc = header.first_batch, header.running_crc
-        actual = (header.first_index, header.first_batch, header.running_crc)
-        if actual != (self.next_index, number, running_crc):
-            expected = (
-                f"a segment that continues at index {self.next_index}, batch {number}, checksum {running_crc:08x}"
-            )
-            self.damaged(path, 0, f"{expected}, not at {actual[0]}, {actual[1]}, {actual[2]:08x}")
+            batch, running_crc = header.first_batch, header.running_crc
+        if (header.first_index, header.first_batch, header.running_crc) != (self.next_index, batch, running_crc):
+            expected = f"a segment that continues at index {self.next_index}, batch {batch}, checksum {running_crc:08x}"
+            actual = f"{header.first_index}, {header.first_batch}, {header.running_crc:08x}"
+            self.damaged(path, 0, f"{expected}, not at {actual}")
 
     def _read_batches(
         self, path: Path, data: bytes, header: SegmentHeader | None, first: BatchPosition
@@ -268,7 +274,7 @@ class LogReader:
                 if record.term < self.hard_state.term:
                     return f"a term of {self.hard_state.term} or more, not {record.term}"
                 self.hard_state = record
-            case Base():
+            case Base():  # A snapshot replaces the log so far.
                 self._begin_after(record.index, record.term)
             case Seal():
                 if record.next_index != self.next_index:

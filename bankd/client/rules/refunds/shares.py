@@ -1,7 +1,8 @@
 """Compute a pro rata refund: scale the legs of a payment by one fraction, and round them to minor units.
 
-If each leg were rounded alone, the payers would get a cent too much or too little, and a clearing account would not
-return to 0. So the legs are rounded together, as a flow in a graph:
+Suppose that a buyer paid 2 cents to a clearing account, which paid 1 cent to each of two sellers. In a refund of half,
+each seller owes half a cent. If each leg were rounded alone, the sellers would return 0 or 2 cents while the buyer gets
+1, and the clearing account would not return to 0. So the legs are rounded together, as a flow in a graph:
 
 - Each leg is an edge from its source to its target, and carries its exact share.
 - One more edge leads from each account to PAYERS or to OTHERS, and carries the account's balance of these shares.
@@ -59,10 +60,10 @@ def _edges(legs: Sequence[Transfer], payers: Collection[str], amount: int) -> li
     for leg in legs:
         flow = (leg.amount - leg.reversed) * amount
         for account, sign in (leg.source, -1), (leg.target, 1):
-            if last_signs.setdefault(account, sign) != sign:
-                balance_edges.append(
-                    Edge((account, phases[account]), (account, phases[account] + 1), balances[account])
-                )
+            last_sign = last_signs.setdefault(account, sign)
+            if sign != last_sign:  # A new phase begins, and takes over the balance.
+                phase = phases[account]
+                balance_edges.append(Edge((account, phase), (account, phase + 1), balances[account]))
                 phases[account] += 1
                 last_signs[account] = sign
             balances[account] += sign * flow
@@ -75,10 +76,12 @@ def _edges(legs: Sequence[Transfer], payers: Collection[str], amount: int) -> li
 def _round(edges: Sequence[Edge], unit: int, rounded_up: int | None) -> list[int]:
     """Return the flow of each edge as a multiple of `unit`. The edge with the number `rounded_up` does not shrink."""
     flows = [edge.flow for edge in edges]
-    fractional = defaultdict[Node, dict[int, int]](dict)  # the steps that lead away from each node
+    # For each node, its edges that are not whole yet. Each edge's number maps to the sign of a `Step` from that node.
+    fractional = defaultdict[Node, dict[int, int]](dict)
     for number, edge in enumerate(edges):
         if edge.flow % unit:
-            fractional[edge.tail][number], fractional[edge.head][number] = 1, -1
+            fractional[edge.tail][number] = 1
+            fractional[edge.head][number] = -1
     for start, steps in fractional.items():
         while steps:
             cycle = _find_cycle(start, edges, fractional)
@@ -89,8 +92,9 @@ def _round(edges: Sequence[Edge], unit: int, rounded_up: int | None) -> list[int
             shorter = 1 if forward <= backward else -1
             # Make the smaller change, unless the cycle has the edge `rounded_up`, which must grow.
             direction = next((sign for number, sign in cycle if number == rounded_up), shorter)
+            pushed = forward if direction > 0 else -backward
             for number, sign in cycle:
-                flows[number] += sign * (forward if direction > 0 else -backward)
+                flows[number] += sign * pushed
                 if flows[number] % unit == 0:
                     del fractional[edges[number].tail][number], fractional[edges[number].head][number]
     return flows
