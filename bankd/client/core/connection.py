@@ -255,7 +255,7 @@ class Connection:
         # Another PROGRESS_BYTES of an incomplete response are a sign of life, if a call still waits for it.
         if self._decoder.has_advanced and (request := self.calls.get(self._decoder.pending_call_id)) is not None:
             self._quiet_since, self._pinged_at = now, None
-            request.extend_deadline(now)
+            request.extend_deadline(self._decoder.pending_bytes, now)
         return frames
 
     def accept_hello(self, frame: Frame, ours: Hello) -> Hello:

@@ -47,3 +47,31 @@ def download(timeout_s, extension=None, *, step_bytes=PROGRESS_BYTES, stops_afte
 )
 def test_call_waits_only_while_its_own_response_arrives(timeout_s, extension, arrival, expected):
     assert download(timeout_s, extension, **arrival) == expected
+
+
+@pytest.mark.parametrize("endpoints", [["n1:1"], ["n1:1", "n2:1"]], ids=["one node", "two nodes"])
+@pytest.mark.parametrize(
+    ("cut_after_steps", "expected"),
+    [
+        pytest.param([30], BODY_BYTES, id="one reconnect"),
+        pytest.param([30, 20], BODY_BYTES, id="two reconnects"),
+        pytest.param([0, 0, 0, 30], BODY_BYTES, id="tries without a response do not count"),
+        pytest.param([2, 2, 2, 2], BODY_BYTES, id="getting further always counts"),
+        pytest.param([8] * 6, "DeadlineExceeded", id="the same bytes again and again"),
+    ],
+)
+def test_repeated_bytes_extend_the_deadline_only_in_a_few_tries(endpoints, cut_after_steps, expected):
+    table = Table.of(*endpoints, draw=0)
+    call = ClientCall(Method.NONE, b"", len, extension=Extension(step_s=3, total_s_max=300))
+    pending = table.core.submit(call, table.now + 3, table.now)
+    for steps in [*cut_after_steps, BODY_BYTES // PROGRESS_BYTES + 1]:
+        connection = table.greet()
+        response = encode_frame(FrameKind.RESPONSE, Method.NONE, table.sent(connection)[0].call_id, bytes(BODY_BYTES))
+        for begin in range(0, steps * PROGRESS_BYTES, PROGRESS_BYTES):
+            table.core.received(connection, response[begin : begin + PROGRESS_BYTES], table.now)
+            table.advance(STEP_S)
+        if pending.done:
+            break
+        table.break_off(connection)
+        table.advance(STEP_S)
+    assert outcome(pending) == expected
