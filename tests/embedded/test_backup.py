@@ -13,6 +13,7 @@ from bankd.embedded import backup, backup_locks, open_bank, open_bank_async
 from bankd.embedded.backup_locks import ShipperLock, UnshippedWrites
 from bankd.errors import ArchiveForeign, ArchiveUnreachable, ArchiveUnusable, BankReplaced, NodeError, Unavailable
 from bankd.shipper.folder_notes import FolderNotes
+from bankd.shipper.threads import RunningShipper
 from bankd.storage.archive.folder_store import FolderStore
 from bankd.storage.files.lock import OsLock
 from bankd.storage.files.shipper_files import is_shipped
@@ -308,3 +309,43 @@ def test_wrong_use_of_backup_makes_nothing(opener, tmp_path, monkeypatch):
         with pytest.raises(ValueError, match=words):
             opener(where, **options)
     assert list(tmp_path.iterdir()) == []
+
+
+def interrupt_waits(monkeypatch, *interruptions):
+    """Raise these exceptions in the next waits for the store, as signal handlers would."""
+    wait_for_store, remaining = RunningShipper.wait_for_store, list(interruptions)
+
+    def interrupted(*arguments):
+        if remaining:
+            raise remaining.pop(0)
+        return wait_for_store(*arguments)
+
+    monkeypatch.setattr(RunningShipper, "wait_for_store", interrupted)
+
+
+@pytest.mark.slow
+def test_sigterm_during_the_exit_still_ships_the_last_writes_of_every_bank(folder, archive, monkeypatch, caplog):
+    archives = [archive, f"{archive}-other"]
+    with opened(folder, archives[0]) as bank, opened(folder.with_name("other"), archives[1]) as other:
+        expected = [[pay(bank)], [other.create_account("ann").created_index]]
+        interrupt_waits(monkeypatch, SystemExit)
+        with pytest.raises(SystemExit):
+            backup._close_all()
+        assert [ends(location) for location in archives] == expected
+    assert "lacks the newest writes" not in caplog.text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("interruptions", "cause"),
+    [([KeyboardInterrupt], "was interrupted"), ([SystemExit] * 2, "was interrupted"), ([SystemExit], "is slow")],
+)
+def test_interrupted_closing_warns_of_unshipped_writes(interruptions, cause, folder, archive, monkeypatch, caplog):
+    with broken_store(None), opened(folder, archive) as bank:
+        pay(bank)
+        interrupt_waits(monkeypatch, *interruptions)
+        with pytest.raises(interruptions[0]):
+            bank.close()
+    (warning,) = [message for message in caplog.messages if "lacks the newest writes" in message]
+    assert cause in warning
+    assert_is_closed(folder)
