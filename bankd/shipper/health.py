@@ -35,7 +35,7 @@ class Health:
     _warn: Callable[[str], None]
     _inform: Callable[[str], None]
     failure_counts: Counter[str] = attrs.field(factory=Counter)  # by the name of the job
-    working_since_s: float = inf  # when this process became the active shipper; inf until then
+    working_since_s: float = inf  # when this process became the active shipper, or last had a conflict; inf before
     asked_at_s: float = inf  # when `ship` sent the request that is in flight; inf if there is none
     warns_of_conflict: bool = True  # False while a command may end with the conflict as its error
     _failures: dict[str, Exception] = attrs.field(factory=dict)  # of the jobs whose last round failed
@@ -90,6 +90,8 @@ class Health:
         """Log what has changed, and repeat a warning from time to time."""
         self._report_timeline()
         if (conflict := self._core.joiner.conflict) is not None:
+            # Lag that a conflict causes says nothing about the speed of the store.
+            self.working_since_s = max(self.working_since_s, self._clocks.monotonic_s())
             if self.warns_of_conflict:
                 self._warn_rarely(conflict_warning(self._location, conflict))
         elif (why := self._why_behind()) is not None:

@@ -72,6 +72,14 @@ def test_the_time_before_it_has_the_lock_is_no_lag_of_a_shipper(world):
     assert problem_after(world, 1) is None
 
 
+def test_lag_counts_only_from_the_end_of_a_conflict(world):
+    world.shipper.joiner.conflict = ArchiveForked("a fork")
+    logged_after(world, 3600)
+    world.shipper.joiner.conflict = None
+    assert logged_after(world, 1) == ["the backup to the store works again"]
+    assert "check the speed" in problem_after(world, INTERVAL_S + BEHIND_S)
+
+
 def test_a_repair_counts_the_lag_from_the_loss(world):
     shipper = world.shipper
     world.jobs = [job for job in world.jobs if job.begin != shipper.save_base]
