@@ -73,6 +73,18 @@ def test_guide_prints_what_its_comments_say_and_its_application_answers(capsys):
 
 
 @pytest.mark.slow
+def test_lifespan_for_django_passes_requests_on_and_closes_the_bank_at_the_shutdown():
+    names = {}
+    exec(python_of(GUIDE.partition("## Web frameworks")[2]), names)
+    with bankd.open_bank("bank", shared=True) as bank:
+        with TestClient(names["closing_bank"](names["app"], bank)) as browser:
+            assert browser.get("/openapi.json").is_success
+            bank.create_account("ann")
+        with pytest.raises(bankd.errors.BankError, match="closed"):
+            bank.get_balance("ann")
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("page", ["guide/transactions.md", "guide/holds.md", "guide/spending.md", "guide/expiry.md"])
 @pytest.mark.usefixtures("age")
 def test_python_of_a_page_prints_what_its_comments_say(page, capsys):
