@@ -153,7 +153,7 @@ def test_opening_stops_only_the_waiting_shippers_of_dropped_clients_with_the_sam
 @contextmanager
 def broken_store(error):
     """Each request raises this error. With None, it hangs until the end of the block."""
-    using, is_back = FolderStore._using, threading.Event()
+    using, is_back = FolderStore._translating_errors, threading.Event()
 
     def use(store):
         if error is not None:
@@ -162,7 +162,7 @@ def broken_store(error):
         return using(store)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(FolderStore, "_using", use)
+        patch.setattr(FolderStore, "_translating_errors", use)
         patch.setattr("bankd.shipper.threads.ROUND_TRIPS", 0)
         for wait in ("FINISH_S",) if error else ("FINISH_S", "OPEN_S", "OPEN_EMPTY_S"):
             patch.setattr(backup, wait, 0)
@@ -238,7 +238,8 @@ def test_new_bank_does_not_open_if_its_archive_takes_no_put(tmp_path, archive, m
 
 
 def test_empty_bank_waits_longer_for_a_slow_store(tmp_path, archive, monkeypatch, caplog):
-    is_asked_again, wait_prepared, using = threading.Event(), backup.Shipping.wait_prepared, FolderStore._using
+    is_asked_again, wait_prepared = threading.Event(), backup.Shipping.wait_prepared
+    using = FolderStore._translating_errors
 
     def wait(shipping, timeout_s):
         if timeout_s:
@@ -249,7 +250,9 @@ def test_empty_bank_waits_longer_for_a_slow_store(tmp_path, archive, monkeypatch
     monkeypatch.setattr(backup, "OPEN_S", 0)
     monkeypatch.setattr("bankd.shipper.threads.ROUND_TRIPS", 0)
     monkeypatch.setattr(backup.Shipping, "wait_prepared", wait)
-    monkeypatch.setattr(FolderStore, "_using", lambda store: is_asked_again.wait(GIVE_UP_S) and using(store))
+    monkeypatch.setattr(
+        FolderStore, "_translating_errors", lambda store: is_asked_again.wait(GIVE_UP_S) and using(store)
+    )
     opened(tmp_path / "empty", archive).close()
     assert caplog.messages == []
 

@@ -55,9 +55,9 @@ def assert_only_reads(bank):
 
 @contextmanager
 def hung_store(monkeypatch):
-    using, is_back = FolderStore._using, threading.Event()
+    using, is_back = FolderStore._translating_errors, threading.Event()
     with monkeypatch.context() as patch:
-        patch.setattr(FolderStore, "_using", lambda store: is_back.wait(GIVE_UP_S) and using(store))
+        patch.setattr(FolderStore, "_translating_errors", lambda store: is_back.wait(GIVE_UP_S) and using(store))
         patch.setattr(backup, "OPEN_S", 0.01)
         try:
             yield

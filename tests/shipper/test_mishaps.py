@@ -230,8 +230,8 @@ def test_a_bank_opens_beside_a_damaged_archive_and_ships_after_the_repair(folder
 
 @pytest.mark.faults
 def test_a_short_program_reaches_a_store_that_is_slower_than_its_time_to_close(tmp_path, in_folder, monkeypatch):
-    using = FolderStore._using
-    monkeypatch.setattr(FolderStore, "_using", lambda store: time.sleep(0.2) or using(store))
+    using = FolderStore._translating_errors
+    monkeypatch.setattr(FolderStore, "_translating_errors", lambda store: time.sleep(0.2) or using(store))
     monkeypatch.setattr(backup, "FINISH_S", 0.5)
     monkeypatch.setattr("bankd.shipper.threads.ROUND_TRIPS", 150)  # The machine may be busy.
     with opened(tmp_path / "new", in_folder) as bank:
