@@ -54,7 +54,7 @@ STATUS_S_MAX: Final = 1.0  # for one node to say whether it leads
 # These ports are below the ephemeral range, so no outgoing connection takes a node's port while the node restarts.
 PORTS: Final = range(10_000, 32_000)
 PORTS_APART: Final = 1_009  # the offset per process id, so that concurrent processes try different ports
-_choices = count_from(os.getpid() * PORTS_APART)
+_port_counter = count_from(os.getpid() * PORTS_APART)
 
 
 class ClusterFailed(Exception):
@@ -65,7 +65,7 @@ class ClusterFailed(Exception):
 class Process:
     """One process and the files that it reads and writes.
 
-    `prefix` is a command that runs another one in its own place, as `nice -n 5` and `ip netns exec NAME` do.
+    `prefix` goes in front of the command line. It must exec the rest, as `nice -n 5` and `ip netns exec NAME` do.
     """
 
     name: str
@@ -152,13 +152,13 @@ class LocalCluster:
         directory.mkdir(parents=True, exist_ok=True)
         self.directory = directory
         self.name = name
-        *local, self.gateway_address = (f"127.0.0.1:{port}" for port in free_ports(nodes + 1))
+        *free_addresses, self.gateway_address = (f"127.0.0.1:{port}" for port in free_ports(nodes + 1))
         ids = [NodeId(f"n{number}") for number in range(1, nodes + 1)]
-        self.addresses = dict(zip(ids, addresses or local, strict=True))
-        self.http_addresses = {name: f"127.0.0.1:{free_ports(1)[0]}" for name in ids if dashboard}
-        self.grpc_addresses = {name: f"127.0.0.1:{free_ports(1)[0]}" for name in ids if grpc}
+        self.addresses = dict(zip(ids, addresses or free_addresses, strict=True))
+        self.http_addresses = {node_id: f"127.0.0.1:{free_ports(1)[0]}" for node_id in ids if dashboard}
+        self.grpc_addresses = {node_id: f"127.0.0.1:{free_ports(1)[0]}" for node_id in ids if grpc}
         self._settings = dict(settings or {})
-        bootstrap = ", ".join(f'"{name}={address}"' for name, address in self.addresses.items())
+        bootstrap = ", ".join(f'"{node_id}={address}"' for node_id, address in self.addresses.items())
         self.nodes = {node_id: self._node(node_id, f"bootstrap = [{bootstrap}]") for node_id in ids}
         self.gateway = self._gateway()
         self.web: Process | None = None
@@ -194,8 +194,8 @@ class LocalCluster:
         deadline = time.monotonic() + START_S_MAX
         while self._awaits_initial_version_raise():
             for node in self.nodes.values():
-                self._check(node)
-            self._pause(self.name, deadline)
+                self._require_running(node)
+            self._sleep_or_time_out(self.name, deadline)
 
     def join(self, node_id: NodeId) -> Process:
         """Start one more node, which finds the others and waits to be added."""
@@ -231,8 +231,8 @@ class LocalCluster:
         """
         deadline = time.monotonic() + START_S_MAX
         while not answers(process.address):
-            self._check(process)
-            self._pause(process.name, deadline)
+            self._require_running(process)
+            self._sleep_or_time_out(process.name, deadline)
 
     def wait_ready(self, node_id: NodeId) -> None:
         """Wait until a member that was started has applied all that the cluster had committed by then.
@@ -250,8 +250,8 @@ class LocalCluster:
                 committed = max((one.commit_index for one in statuses.values() if one.role == "leader"), default=None)
             if committed is not None and node_id in statuses and statuses[node_id].applied_index >= committed:
                 return
-            self._check(self.nodes[node_id])
-            self._pause(node_id, deadline)
+            self._require_running(self.nodes[node_id])
+            self._sleep_or_time_out(node_id, deadline)
 
     def leader(self) -> NodeId | None:
         """Return the node that says that it leads, or None if no node does."""
@@ -269,15 +269,15 @@ class LocalCluster:
             for node in self.nodes.values():
                 # A node that was killed on purpose is no failure.
                 if node.popen is not None and node.popen.poll() != -signal.SIGKILL:
-                    self._check(node)
+                    self._require_running(node)
             if not any(node.running for node in self.nodes.values()):
                 raise ClusterFailed("no node is running, so none can lead")
-            self._pause(self.name, deadline)
+            self._sleep_or_time_out(self.name, deadline)
         return leader
 
     def stop(self) -> None:
         """End every process in an orderly way, the nodes last; one that does not end in time is killed."""
-        self._stop([self.gateway, *filter(None, [self.web])])
+        self._stop([self.gateway] if self.web is None else [self.gateway, self.web])
         self._stop(list(self.nodes.values()))
 
     def _statuses(self) -> list[NodeStatus]:
@@ -295,10 +295,11 @@ class LocalCluster:
         if not statuses:
             return True
         is_new = all(status.data_dir_is_new and not status.accounts for status in statuses)
-        # If the nodes support different versions, do not wait for a raise.
-        newest, *other_maximums = {status.cluster_version_max for status in statuses}
+        supported = {status.cluster_version_max for status in statuses}
+        if len(supported) > 1:  # The nodes run different releases, so do not wait for a raise.
+            return False
         current = max(CLUSTER_VERSION_FIRST, min(status.cluster_version for status in statuses))
-        return is_new and not other_maximums and current < newest
+        return is_new and current < max(supported)
 
     def _stop(self, processes: list[Process]) -> None:
         running = [process for process in processes if process.running]
@@ -312,12 +313,12 @@ class LocalCluster:
             except subprocess.TimeoutExpired:
                 process.kill()
 
-    def _check(self, process: Process) -> None:
+    def _require_running(self, process: Process) -> None:
         """Raise ClusterFailed, with the end of its log, if a process has exited."""
         if not process.running:
             raise ClusterFailed(f"{process.name} ended; {process.log_path} says:\n{process.log_tail()}")
 
-    def _pause(self, name: str, deadline: float) -> None:
+    def _sleep_or_time_out(self, name: str, deadline: float) -> None:
         """Sleep for one polling interval, or raise ClusterFailed if the deadline has passed."""
         if time.monotonic() > deadline:
             raise ClusterFailed(f"{name} is not ready after {START_S_MAX} s; the logs in {self.directory} say more")
@@ -356,7 +357,7 @@ def free_ports(count: int) -> list[int]:
     """Unused ports of the loopback interface, different ones with each call."""
     ports: list[int] = []
     while len(ports) < count:
-        port = PORTS[next(_choices) % len(PORTS)]
+        port = PORTS[next(_port_counter) % len(PORTS)]
         if is_free(port):
             ports.append(port)
     return ports

@@ -32,7 +32,8 @@ from bankd.types import DEFAULT_CURRENCY, EXPONENT_MAX, Currency
 GROUP_DIGITS: Final = 3  # between two thousands separators
 EXPONENTS: Final = range(EXPONENT_MAX + 1)
 
-# €.47 and $.47 USD, but not Fr.47, ₹.47, €. 47 or €.47,00, whose point ends the sign of the currency.
+# Matches a point that may start the decimals, as in €.47 and $.47 USD, and captures the digits after it. It does not
+# match Fr.47, ₹.47, €. 47 or €.47,00, where the point belongs to the currency sign.
 _CENTS_AFTER_SYMBOL: Final = re.compile(r"[^0-9]*[^\w\s.₹]\.([0-9]++)(?!.?[0-9])")
 _AMBIGUOUS: Final = re.compile(r"[1-9][0-9]{0,2}([.,])[0-9]{3}")  # 1.250 or 1,250
 _DECIMALS: Final = re.compile(r"([.,])([0-9]+)\Z")
@@ -104,11 +105,13 @@ class Amounts:
         """
         text = tidy(cell)
         number, signs = split_signs(text)
-        if signs and (cents := _CENTS_AFTER_SYMBOL.match(text)):
+        if signs and (match := _CENTS_AFTER_SYMBOL.match(text)):  # €.47 may mean 0.47 or 47.
+            digits = match[1]
             if not self.stated:
                 advice = "or add --decimal-mark with the mark that the file has before its decimals"
-                raise ValueError(f"{text} has no digit before its point (write 0.{cents[1]} or {cents[1]}), {advice}")
-            number = number.replace(cents[1], f"0.{cents[1]}") if self.stated == "." else number
+                raise ValueError(f"{text} has no digit before its point (write 0.{digits} or {digits}), {advice}")
+            if self.stated == ".":
+                number = number.replace(digits, f"0.{digits}")
         minus = "-" if signed and number.startswith(("-", "−")) else ""
         number, exponents = self._disambiguate(number[len(minus) :], minus)
         decimals = min(decimals_of(without_zeros(number, 0)), EXPONENT_MAX)
@@ -129,16 +132,20 @@ class Amounts:
         # An inferred mark needs the second clue. As a decimal mark, it fits only currencies with three decimals or
         # more. As a thousands separator, it fits only the exponent 0.
         if match[1] == mark:
+            exponents = EXPONENTS if self.stated else EXPONENTS[GROUP_DIGITS:]
             # A leading zero removes the ambiguity: 01.250 cannot have a thousands separator.
-            return f"0{number}", EXPONENTS if self.stated else EXPONENTS[GROUP_DIGITS:]
-        return number.replace(match[1], ""), EXPONENTS if self.stated or self._compared_in else EXPONENTS[:1]
+            return f"0{number}", exponents
+        exponents = EXPONENTS if self.stated or self._compared_in else EXPONENTS[:1]
+        return number.replace(match[1], ""), exponents
 
     @cached_property
     def _inferred_mark(self) -> str:
         """The decimal mark of the file, or "" if its amounts show none, or both."""
         marks = {mark_of(number) for number in self._numbers()} - {""}
-        marks |= {"."} if self._is_exact else set()
+        if self._is_exact:
+            marks.add(".")
         if not marks and self._compared_in and self._compared_in.exponent == 0:
+            # The currency has no decimals, so the comma of 1,250 separates thousands, and the decimal mark is a point.
             marks = {_OTHER_MARK[match[1]] for number in self._numbers() if (match := _AMBIGUOUS.fullmatch(number))}
         return marks.pop() if len(marks) == 1 else ""
 
@@ -164,11 +171,12 @@ def mark_of(number: str) -> str:
     last = _DECIMALS.search(number[-SHOWN_CHARS_MAX:])
     if last is None or _AMBIGUOUS.fullmatch(number):
         return ""
-    return last[1] if number.count(last[1]) == 1 else _OTHER_MARK[last[1]]
+    last_mark = last[1]
+    return last_mark if number.count(last_mark) == 1 else _OTHER_MARK[last_mark]
 
 
 def decimals_of(number: str) -> int:
-    """Return how many decimals a number has. Anything but digits with their marks counts as in the default currency."""
+    """Return how many decimals a number has. If that cannot be told, assume those of the default currency."""
     if mark := mark_of(number):
         return len(number.partition(mark)[2])
     return 0 if number.isdecimal() else DEFAULT_CURRENCY.exponent

@@ -6,8 +6,8 @@ A payment file is parsed without the ledger, as if every currency had two decima
 If the bank has only one currency, a single read shows that, and no account is looked up.
 
 If only one account of a row exists, its currency counts. If neither does, the row must name its currency, unless the
-bank has only one. The ledger then refuses the row. The request names the currency that the amount was read in, so an
-account that is opened in the meantime cannot get an amount with the wrong decimals.
+bank has only one. A row with a missing account is still sent, and the ledger refuses it. The request names the currency
+that the amount was read in, so an account that is opened in the meantime cannot get an amount with the wrong decimals.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -43,19 +43,21 @@ def set_currencies(payments: Sequence[Payment], accounts: Accounts, ledger: Curr
       BankError: the ledger could not be asked.
     """
     currencies = ledger.currencies() if payments else ()
-    known = ledger.currencies_of({name for row in payments for name in accounts(row)}) if len(currencies) > 1 else {}
+    has_several = len(currencies) > 1
+    known = ledger.currencies_of({name for row in payments for name in accounts(row)}) if has_several else {}
     by_code = {currency.code: currency for currency in currencies}
     faults: list[Fault] = []
     for row in payments:
         try:
-            currency = currency_of(row, accounts(row), known, by_code) if len(currencies) > 1 else currencies[0]
-            row.amount, row.currency = amount_in(row, currency, has_decimals=source.has_decimals), currency
+            currency = currency_of(row, accounts(row), known, by_code) if has_several else currencies[0]
+            row.amount = amount_in(row, currency, has_decimals=source.has_decimals)
+            row.currency = currency
         except ValueError as error:
             faults.append(Fault(row.line, str(error)))
     if faults:
         raise BatchInvalid(faults)
-    amounts = ((row.line, row.currency) for row in payments)
-    if payments and (fault := find_heading_mismatch(source, PAYMENTS, "amount", amounts, currencies)):
+    line_currencies = ((row.line, row.currency) for row in payments)
+    if payments and (fault := find_heading_mismatch(source, PAYMENTS, "amount", line_currencies, currencies)):
         raise BatchInvalid([fault])
 
 
@@ -65,8 +67,10 @@ def check_shown_signs(payments: Sequence[Payment], source: Source) -> None:
     Many sheets format all money with a currency sign. So if the currency has no code, any sign is accepted, unlike in
     CSV.
     """
+    if not source.shown_signs:
+        return
     faults = []
-    for row in payments if source.shown_signs else ():
+    for row in payments:
         sign, code = source.shown_signs.get(row.line), row.currency.code
         if sign and code and not is_sign_of(sign, code) and not is_confirmed(row.currency, source):
             advice = f"correct the row or its format, or {how_to_confirm(row.currency)}"
@@ -106,12 +110,12 @@ def amount_in(row: Payment, currency: Currency, *, has_decimals: bool) -> int:
         advice = "" if currency.code else f" (name it: {add})"
         raise ValueError(f"currency: {row.named_currency} is not the account's currency, {name_of(currency)}{advice}")
     if row.is_recorded and not row.named_currency and not currency.is_default:
-        # An older bankctl shows 5000 yen as 50.00.
+        # The row was exported by a bankctl that knew no currencies, and wrote 5000 yen as 50.00.
         raise ValueError(f"currency: is missing, and the accounts have {currency.code} (export to a new file)")
     if row.named_exponent not in (None, currency.exponent):
         raise ValueError(f"exponent: is {row.named_exponent}, but here {currency.code} has {currency.exponent}")
     has_usual_decimals = currency.exponent == DEFAULT_CURRENCY.exponent
-    # `doubt` says that a comma may have split an amount such as 1,630. It is ignored with two decimals.
+    # `doubt` is the error for a row in which an unquoted amount such as 1,630 may have been split into two cells.
     if row.doubt and not has_usual_decimals:
         raise ValueError(row.doubt)
     # A plain number needs no conversion if it was parsed with the right decimals, or was in minor units already.

@@ -1,5 +1,8 @@
 """Recognise what older versions of bankctl have sent, so it is not paid again. The only I/O is to ask the ledger.
 
+The ledger pays each id only once, so a file is safe to send again as long as its rows keep their ids. An upgrade can
+change them: 0.1.0 sent the cell " a1" with its space, and today's bankctl would pay the row again as "a1".
+
 A *reading* is the way one version parses the cells of a file. The same row can have different ids in two readings. A
 *position* is the index of a row in the list of payments. An id is *on record* if the ledger has an outcome for it, even
 a refusal. `tidy` normalizes the spaces and the Unicode of a cell, and `Payment.typed` has the ids before that step.
@@ -16,19 +19,19 @@ recorded still counts:
   file put the space into every row or into none, so the first and the last id show whether to ask for the others.
 - A row that was refused because there is no account " bob" is sent to "bob" under a new id: a refused id never pays.
 
-Two cases are not recognised: a file without ids that 0.1.0 sent and that was saved in another form since, and ids that
-lost other spaces than one in front.
+Two cases are not recognised. One is a file without ids whose bytes have changed since 0.1.0 sent it. The other is an id
+from which the user has removed any whitespace other than a single leading space.
 
-The first builds of 0.2.0 kept the apostrophe of `'@ann`, and tidied the accounts of every file. Names with
-`0_2_0` mean that reading. What they recorded counts, too:
+The first builds of 0.2.0 kept the apostrophe of `'@ann`, and tidied the accounts of every file. Identifiers with
+`0_2_0` refer to that reading. What those builds recorded counts, too:
 - Ids are computed from the reading of 0.2.0. So the same bytes have the same ids in both releases, and the ledger
   prevents a second payment without being asked.
 - A row that is read differently now is looked up under its id of 0.2.0. If it is on record, it is resent as it was
   recorded.
 
-Version 0.3.0 left the escapes in the texts of a workbook, so it read the id "a" with a line end as "a_x000D_". Names
-with `0_3_0` mean that reading (`source.versions`). That reading is used only for rows that were sent in it, so a new
-workbook gets the same ids as its rows in CSV:
+Version 0.3.0 left the escapes in the texts of a workbook, so it read the id "a" with a line end as "a_x000D_".
+Identifiers with `0_3_0` refer to that reading (`source.versions`). It is used only for rows that 0.3.0 has sent, so a
+new workbook gets the same ids as the same rows in a CSV file:
 - One escape changes the computed ids of all rows. So a file that was begun under those ids is read the old way to its
   end.
 - In any other file, each row that is on record in the reading of 0.3.0 goes out as it was recorded.
@@ -65,6 +68,7 @@ OPEN_FIRST: Final = "open the accounts first, with bankctl account import: a ref
 
 def reading_in_0_2_0(reading: Reading, text: str) -> Reading | None:
     """Return how early builds of 0.2.0 parsed this file, or None if the result cannot differ from today's."""
+    # `is_exact` means that bankctl wrote the file. Its accounts are not tidied today, but those builds tidied them.
     may_differ = reading.is_exact or (reading.is_csv and "'" in text and has_at_sign(text))
     return attrs.evolve(reading, is_of_0_2_0=True) if may_differ else None
 
@@ -111,7 +115,10 @@ def typed_id(payment: Payment) -> str:
 
 
 def old_ids_of(payment: Payment, request: TransferRequest, *, has_old_prefix: bool) -> list[str]:
-    """Return the ids under which older versions sent a row that they read differently, the newest first."""
+    """Return the ids under which older versions sent a row that they read differently, the newest first.
+
+    `has_old_prefix` says that `prefix_on_record` has found the file, so its computed ids are those of 0.1.0.
+    """
     if payment.legs:
         return []
     old_ids: list[str] = []
@@ -216,15 +223,16 @@ def originals_in_0_2_0(payments: Sequence[Payment], ledger: Ledger) -> Mapping[s
 
 
 def accounts_in_0_2_0(payments: Sequence[Payment], ledger: Ledger) -> Mapping[str, str]:
-    """Check that the accounts of an export exist. Return the names that an earlier copy gave to missing ones.
+    """Check that the accounts of an export exist. Map each missing name to its spelling of 0.2.0.
 
-    A transfer to a missing account would be recorded as refused, and its id could never be used for the copy.
+    Sending the output of `bankctl export` to another bank makes a *copy* of the history. A transfer to a missing
+    account would be recorded there as refused, and its id could never be used for the copy.
 
     Raises:
       BatchInvalid: an account is missing.
       BankError: the ledger could not be asked.
     """
-    if not payments or not payments[0].is_recorded:
+    if not payments or not payments[0].is_recorded:  # The file is not an export.
         return {}
     first_rows: dict[str, Payment] = {}
     names_in_0_2_0: dict[str, str] = {}
@@ -297,15 +305,18 @@ def choose_payments_reading(
       BatchInvalid: it has a total row or another fault, or 0.3.0 sent it without some of its columns.
       BankError: the ledger could not be asked.
     """
-    old, present = readable_rows(read, readings.in_0_3_0()), readable_rows(read, readings.present)
-    records = EitherPrefix(ledger, id_prefix)
+    old = readable_rows(read, readings.in_0_3_0())
+    present = readable_rows(read, readings.present)
+    records = EitherPrefix(ledger, id_prefix)  # finds an id with or without the --id-prefix
+    # These are the ids that 0.3.0 computed for the rows without a `tx_id`. It, too, hashed the reading of 0.2.0.
     computed = find_spelling(old, payments_in_0_2_0(old), run, records).ids if needs_ids(old) else None
 
     # If both readings have the same ids, as with an escape in a label, the ids do not show which one was sent.
     if computed is not None and computed.was_started(records) and have_other_ids(old, present):
         try:
             return with_lines_of_0_3_0(readings, readings.rows_in_0_3_0, warn)
-        except BatchInvalid as error:  # The advice is to delete the total row, which gives all rows new ids.
+        except BatchInvalid as error:
+            # The error advises deleting the total row. That would give all rows new ids, and pay them again.
             error.warning = SENT_BEFORE
             raise
 
@@ -337,8 +348,8 @@ class ChangedStep:
 def changed_steps(old: Sequence[Payment], present: Mapping[int, Payment]) -> list[ChangedStep]:
     """Return the payments and transactions that an older release read differently.
 
-    `present` has today's rows by line. A transaction is compared as a whole, because legs in two readings could come
-    apart.
+    `present` has today's rows by line. A transaction is compared as a whole, so that all its legs are sent in the same
+    reading.
     """
     single = [[position] for position, row in enumerate(old) if not row.transaction]
     steps: list[ChangedStep] = []
@@ -364,7 +375,7 @@ def was_sent_by_0_3_0(step: ChangedStep, old: Sequence[Payment], recorded: Mappi
     if not step.keeps_its_id:
         # Under its present id it would be paid again. If it was edited since, the ledger reports the conflict.
         return any(position in recorded for position in step.positions)
-    # Either reading may be on record under this id, and the other one would get a conflict.
+    # Both readings have this id, so only the recorded texts show which one was sent. The other would get a conflict.
     return all(position in recorded and has_texts_of(recorded[position], old[position]) for position in step.positions)
 
 

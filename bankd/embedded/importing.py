@@ -61,17 +61,17 @@ _CANNOT_EXPIRE: Final = Refusal(
 class ImportClock:
     """The clock of a bank that is being imported. It stands still between the calls of `set`."""
 
-    _node: EmbeddedNode
+    _node: EmbeddedNode  # set by `importing`, because the node can be created only after its clock
 
     def __init__(self, start: date | str) -> None:
-        self._set_ns = _past_ns("start", start)  # the time that the program has asked for
-        self._now_ns = _with_headroom(self._set_ns)  # the time that the node reads, which may be slightly earlier
-        self._expiry_ns_min: int | None = None  # No hold is due before this. With None, no hold ever is.
+        self._asked_ns = _past_ns("start", start)  # the time that the program has asked for
+        self._now_ns = _with_headroom(self._asked_ns)  # the time that the node reads, which may be slightly earlier
+        self._expiry_ns_min: int | None = None  # No hold expires before this time. None if no hold will expire.
 
     @property
     def now(self) -> datetime:
         """The bank's time, in UTC."""
-        return _as_datetime(self._set_ns)
+        return _as_datetime(self._asked_ns)
 
     def set(self, time: date | str) -> None:
         """Move the clock to a datetime with a time zone, or to the start of a date in UTC.
@@ -88,13 +88,13 @@ class ImportClock:
           Unavailable: the bank has closed, or has no room to record an expiry.
         """
         time_ns = _past_ns("the time", time)
-        if time_ns < self._set_ns:
+        if time_ns < self._asked_ns:
             raise ValueError(
                 f"the clock of a bank never goes back, and {_as_datetime(time_ns)} is before {self.now} "
                 "(sort the entries by their times, and give a start that is not after the first)"
             )
         self._move_to(max(self._now_ns, _with_headroom(time_ns)))
-        self._set_ns = time_ns
+        self._asked_ns = time_ns
 
     def _move_to(self, time_ns: int) -> None:
         end_ns = _end_of_quarter_hour(self._now_ns)
@@ -106,7 +106,10 @@ class ImportClock:
         self._now_ns = time_ns
 
     async def _refuse_overrun(self, end_ns: int, node: Node) -> None:
-        """Raise ValueError if a write has slipped past `end_ns`. The end of the import raises it again, and fails."""
+        """Raise ValueError if a write has slipped past `end_ns`.
+
+        If the program catches the error, the import still fails, because `_record_end` moves the clock again.
+        """
         if node.replica.ledger.last_time_ns >= end_ns:
             raise ValueError(
                 f"too many writes have the time {self.now}: each takes a nanosecond, so some have reached "
@@ -119,7 +122,7 @@ class ImportClock:
         expiry_ns = node.replica.ledger.next_expiry_ns
         while expiry_ns is not None and expiry_ns <= time_ns:
             self._now_ns = max(self._now_ns, expiry_ns)
-            await settle(node, self._read_ns)
+            await settle(node, self._read_ns)  # Wait until the node has recorded the expiries that are due.
             expiry_ns = node.replica.ledger.next_expiry_ns
             if expiry_ns is not None and expiry_ns <= self._now_ns:
                 raise Unavailable(_CANNOT_EXPIRE)
@@ -141,7 +144,7 @@ class ImportingBank(SyncBankClient):
         self._driver = _ImportDriver(self._options, clock)
         self.cluster = SyncClusterAdmin(self._driver, self._options)
         self.clock = clock
-        node.wants_inbox = True
+        node.wants_inbox = True  # Blocking calls can use an in-process queue instead of a socket (inbox.py).
 
     def close(self) -> None:
         """Close the client. The import goes on until the end of its `with` block."""
@@ -156,7 +159,8 @@ def importing(
 ) -> Iterator[ImportingBank]:
     """See `import_history`."""
     clock = ImportClock(start)
-    configure(folder, None, settings, cluster, None)  # A wrong argument must leave the folder untouched.
+    # This call only validates the arguments, so that a wrong one leaves the folder untouched.
+    configure(folder, None, settings, cluster, None)
     with importing_into(_TargetDisk(), folder) as draft:
         clock._node = node = EmbeddedNode(
             draft, listen=None, settings=settings, cluster=cluster, clock_ns=clock._read_ns, create=True,
@@ -166,7 +170,7 @@ def importing(
             began = clock.now
             node.open()
             yield bank
-            with bank:  # The program may have closed its client.
+            with bank:  # Reopen the client, in case the program has closed it.
                 _record_end(bank, began)
         node.raise_failure()  # After a write that failed, the files may be incomplete.
 
@@ -184,7 +188,8 @@ def _record_end(bank: ImportingBank, began: datetime) -> None:
 
 def _past_ns(name: str, time: object) -> int:
     """Convert the argument `name` to nanoseconds since 1970. It must lie between YEAR_MIN and the real time."""
-    if not isinstance(time := start_of_day(time), datetime):
+    time = start_of_day(time)  # This converts a date or an ISO 8601 string to a datetime.
+    if not isinstance(time, datetime):
         raise TypeError(f"{name} must be a date or a datetime, such as datetime(2023, 1, 1, tzinfo=UTC), not {time!r}")
     time_ns = moment(name, time)
     real_ns = time_of_day_ns()

@@ -80,14 +80,16 @@ def run(config: Config, *, yes: bool, dry_run: bool, token: str = "") -> int:
     path = Path(config.node.data_dir)
     # Treat the bootstrap members as seeds, so that an empty node joins the cluster instead of creating a new one.
     config = as_joining(original_config)
+    is_meta_damaged = False
     try:
-        earlier_identity, is_meta_damaged = find_earlier_attempt(OsDisk(), path), False
+        earlier_identity = find_earlier_attempt(OsDisk(), path)
     except MetaDamaged:
         if not config.cluster.join:
             # This is the only node, and its data is still there. Report the damage, because `find_leader` would wrongly
             # advise restoring a backup.
             raise
-        earlier_identity, is_meta_damaged = None, True
+        earlier_identity = None
+        is_meta_damaged = True
     leader = find_leader(config, token)
     require_lost_node(config, leader, earlier_identity)
     plan = describe_plan(config, leader)
@@ -102,7 +104,7 @@ def run(config: Config, *, yes: bool, dry_run: bool, token: str = "") -> int:
         confirm(plan, name, "--yes")
     if is_meta_damaged:
         tell(f"the old files are in {set_aside_damaged(OsDisk(), path)} (delete it later)\n")
-    reports: list[MembershipReport] = []
+    reports: list[MembershipReport] = []  # gets one report if the membership change completes
     progress = MembershipProgress(partial(Progress, sys.stderr), lambda stage: tell(f"{stage}\n"))
     client = BankClient(config.cluster.join, cluster=config.cluster.name, ca=ca_of(config), token=token)
     serve_node = partial(
@@ -112,11 +114,12 @@ def run(config: Config, *, yes: bool, dry_run: bool, token: str = "") -> int:
         watch=progress.show,
         done=reports.append,
     )
-    # If `id_given` is false, the directory was created from `cluster.bootstrap`, not by a join. Start such a node with
-    # the configuration that it was created with.
-    node_config = config if earlier_identity is None or earlier_identity.id_given else original_config
+    # A directory that was created from `cluster.bootstrap` must be started with that same configuration.
+    was_bootstrapped = earlier_identity is not None and not earlier_identity.id_given
+    node_config = original_config if was_bootstrapped else config
+    quiet_log = attrs.evolve(node_config.log, level="error")
     try:
-        run_node(attrs.evolve(node_config, log=attrs.evolve(node_config.log, level="error")), serve_node)
+        run_node(attrs.evolve(node_config, log=quiet_log), serve_node)
     finally:
         progress.hide()
     if not reports:
@@ -135,17 +138,19 @@ def find_earlier_attempt(disk: Disk, path: Path) -> Identity | None:
     Return None if the directory is empty or missing.
 
     Raises:
-      MetaDamaged: no node can start there.
+      MetaDamaged: the identity file is damaged, so no node can start there.
       DataDirUnusable: the directory holds other data.
       DataDirLocked: another process is using the directory.
     """
     if not path.is_dir():
         return None
     with shared_lock(path):
+        # Ignore the files that hold no data (`NOTHING`, such as the lock), and the folders of `set_aside_damaged`.
         names = [name for name in disk.listdir(path) if name not in NOTHING and not name.startswith(FORMER_DAMAGED)]
         if NEXT in names:
             raise not_empty(path, "`bankd force-new-cluster` was interrupted there")
         identity = read_identity(disk, path)
+        # `id_given` means that the directory was not created from `cluster.bootstrap`, but for example by a join.
         if not names or (identity is not None and (identity.id_given or _is_blank(disk, path))):
             return identity
     raise not_empty(path, f"it holds {', '.join(names)}")
@@ -244,8 +249,7 @@ def require_lost_node(config: Config, leader: NodeStatus, earlier: Identity | No
             f"{name} is running, and has lost nothing: {where} (check that this is the right machine; "
             f"if it is, stop {name} first)"
         )
-    # `member.identity` is the id of the data directory that the cluster knows. `id_given` means that this directory was
-    # not created from `cluster.bootstrap`.
+    # `member.identity` is the id of the data directory that the cluster knows.
     if earlier is not None and earlier.id_given and member.identity != earlier.directory_id:
         raise not_empty(path, f"it is an older one: {name} has used another directory since")
     if earlier is not None and member.voter and member.identity == earlier.directory_id:

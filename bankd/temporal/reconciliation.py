@@ -194,4 +194,5 @@ async def _look_up(
             lost = max(payment.amount - hold.held - hold.captured, 0)
             # The credit lowers the sum of the two balances, and a capture raises it. This amount cancels out both.
             in_transit = credited - sum(row.amount for row in captures) - lost
-    return in_transit, UnderWay(payment, step, hold.created_at) if hold.held else None
+    under_way = UnderWay(payment, step, hold.created_at) if hold.held else None
+    return in_transit, under_way

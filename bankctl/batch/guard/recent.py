@@ -38,6 +38,7 @@ SHORT_PAGE_ROWS: Final = 100  # until an account is known to have many rows in e
 ACCOUNTS_PER_PAGE: Final = 50  # In a short history, listing this many accounts takes as long as one full page.
 FEW_ACCOUNTS: Final = 4  # With at most this many payers or payees, the history of the whole bank is not read.
 SAMPLE_PAGES: Final = 2  # read after the budget is spent
+_WHOLE_BANK: Final = None  # in place of an account, selects the history of the whole bank
 
 Pair = tuple[str, str]  # a source and a target
 
@@ -57,9 +58,9 @@ class Recent:
         for pair in self.unchecked:
             self._pairs[pair[0]].append(pair)
             self._pairs[pair[1]].append(pair)
-        self._page_tokens: dict[str | None, str] = {}  # of the next page of an account. None is the whole bank.
+        self._page_tokens: dict[str | None, str] = {}  # of the next page of an account, or of _WHOLE_BANK
         self._ended: set[str | None] = set()  # listed to the end, or hidden from this caller
-        self._dense: set[str | None] = {None}  # accounts with many rows per log entry, which are read in full pages
+        self._dense: set[str | None] = {_WHOLE_BANK}  # These have many rows per log entry, and are read in full pages.
         self._budget_rows = max(len(requests) * LISTED_PER_ROW, LISTED_ROWS_MIN)
         self._started_at = time.monotonic()
         self._limit_s = min(LIMIT_S, (context.left_s() or inf) * SHARE_OF_TIMEOUT)
@@ -83,12 +84,15 @@ class Recent:
         return time.monotonic() - self._started_at
 
     def _accounts_by_priority(self) -> Iterator[str | None]:
-        """Yield the account whose next page should be read, until all pairs are checked. None is the whole bank."""
+        """Yield the account whose next page should be read, until all pairs are checked. It may be _WHOLE_BANK."""
         # Reading all payers or all payees covers every pair, so the smaller of the two sets counts.
-        accounts = min(len({pair[side] for pair in self.unchecked}) for side in (0, 1))
-        for _ in range(accounts // ACCOUNTS_PER_PAGE + 1 if accounts > FEW_ACCOUNTS else 0):
-            if None not in self._ended:
-                yield None
+        payer_count = len({source for source, _ in self.unchecked})
+        payee_count = len({target for _, target in self.unchecked})
+        accounts_needed = min(payer_count, payee_count)
+        if accounts_needed > FEW_ACCOUNTS:
+            for _ in range(accounts_needed // ACCOUNTS_PER_PAGE + 1):
+                if _WHOLE_BANK not in self._ended:
+                    yield _WHOLE_BANK
         rows = Counter[str]()
         for (source, target), count in self.unchecked.items():
             rows[source] += count
@@ -98,22 +102,26 @@ class Recent:
         queue = [(-float(count), 1, account) for account, count in rows.items()]
         heapq.heapify(queue)
         while queue and self.unchecked:
-            _, pages, account = heapq.heappop(queue)
+            _, page_number, account = heapq.heappop(queue)
             if account not in self._ended and any(pair in self.unchecked for pair in self._pairs[account]):
                 yield account
-                heapq.heappush(queue, (-rows[account] / (pages + 1), pages + 1, account))
+                heapq.heappush(queue, (-rows[account] / (page_number + 1), page_number + 1, account))
 
     def _sample(self) -> Iterator[str]:
         """Yield the accounts to read in order to finish one unchecked pair. A single match can reveal a paid file."""
         pair = next(iter(self.unchecked), None)
-        for account in reversed(pair or ()):
-            if account not in self._page_tokens:  # Otherwise it is known to be busy.
+        if pair is None:
+            return
+        source, target = pair
+        for account in (target, source):
+            if account not in self._page_tokens:  # An account that was begun but not finished is too busy for a sample.
                 while pair in self.unchecked and account not in self._ended:
                     yield account
 
     def _list_page(self, account: str | None) -> None:
         """Read the next page of an account's history. Raises BankError, or TimeoutError at the time limit."""
-        if (left_s := self._limit_s - self._elapsed_s) <= 0:
+        left_s = self._limit_s - self._elapsed_s
+        if left_s <= 0:
             raise TimeoutError
         self._budget_rows -= PAGE_COST_ROWS_MIN
         try:
@@ -131,7 +139,9 @@ class Recent:
         except NotAllowed as error:
             if "read_prefix" not in error.metadata:
                 raise
-            self._ended.add(account)  # A tenant sees at least one account of each payment that it may make.
+            # The caller may read only accounts with certain prefixes. Each payment that it may make has such an
+            # account, so the pairs stay unchecked, and are searched from their other side.
+            self._ended.add(account)
         else:
             entries = 0 if account is None else len({transfer.index for transfer in page.transfers})
             if 0 < entries * ENTRY_COST_ROWS <= len(page.transfers):

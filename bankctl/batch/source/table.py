@@ -51,8 +51,8 @@ class Source:
     mark: str = ""  # the value of --decimal-mark, or "" to infer it
     units: str | None = None  # "major" or "minor". Otherwise CSV has major units, and JSON has minor units.
     shown_signs: Mapping[int, str] = attrs.Factory(dict)  # the currency that a workbook shows in a line's amount
-    # The cell errors of a workbook that is only compared, by line. They are deferred, because the line may turn out to
-    # be a title or a balance, and not a payment.
+    # The cell errors, by line, of a workbook that is compared with the ledger instead of paid. They are deferred,
+    # because the line may turn out to be a title or a balance, and not a payment.
     cell_faults: Mapping[int, str] = attrs.Factory(dict)
     # The errors of workbook cells with a locale-specific format, which `content` has as plain numbers.
     format_faults: Sequence[Fault] = ()  # `local_formats` decides whether they are reported.
@@ -93,7 +93,7 @@ class Source:
 
     def ignored_options(self, layout: Layout) -> Iterator[str]:
         """Yield a warning for each flag that had no effect on a file that was read without errors."""
-        if self.code_page and self.content.startswith(tuple(mark for mark, _ in MARKS)):
+        if self.code_page and self.content.startswith(tuple(bom for bom, _ in MARKS)):
             yield "--encoding is ignored: the file begins with a byte order mark, which names its encoding"
         if self.mark and not self.has_decimals:
             yield "--decimal-mark is ignored: the amounts are minor units"
@@ -137,7 +137,7 @@ class Table:
     source: Source
 
     def keys(self, layout: Layout) -> Sequence[str]:
-        """Return the names of the columns, or none if a CSV file has no header: `records` then has the fault."""
+        """Return the names of the columns, or none if a CSV file has no header. `records` reports that fault."""
         naming = self.source.naming
         if self.source.is_csv:
             return column_names(self.text, layout, naming)
@@ -146,11 +146,12 @@ class Table:
     def records(self, layout: Layout) -> Iterator[tuple[int, Cells | ValueError]]:
         """Yield the line of each row with a cell for each column of the layout, or with what is wrong there.
 
-        A date comes as 2026-11-30 if only the whole file or --date-order can tell what it means.
+        A date such as 03.11.2026 is rewritten as 2026-11-03 here. The cell alone does not show whether the day or the
+        month comes first, so that takes --date-order or the other dates of the file.
         """
         source = self.source
-        has_such_dates = source.date_order or _END_OF_POINTED_DATE.search(self.text)  # Most files skip that work.
-        records = self._with_iso_dates(layout) if has_such_dates else self._as_written(layout)
+        may_need_date_order = source.date_order or _END_OF_POINTED_DATE.search(self.text)  # rare
+        records = self._with_iso_dates(layout) if may_need_date_order else self._as_written(layout)
         if not source.units and not source.naming.supplied:
             return records
         return ((line, self._apply_flags(cells, layout)) for line, cells in records)
@@ -214,12 +215,12 @@ class Table:
                 continue
             for name in layout.amounts:
                 cell = row.get(name)
-                if not any(map(str.isdigit, str(cell))):
+                if not any(map(str.isdigit, str(cell))):  # The cell has no amount.
                     continue
                 # The original form is a string in JSON, and a number with decimals in CSV.
                 if isinstance(cell, str) and not (self.source.is_csv and is_whole(cell)):
                     return
-                if fault is None and str(cell).strip("0."):  # 0 is the same in both units.
+                if fault is None and str(cell).strip("0."):  # Skip a zero, which is the same in both units.
                     fault = Fault(
                         line,
                         f"{name}: another tool has saved this record, and {cell} has two meanings ({UNITS_ADVICE})",

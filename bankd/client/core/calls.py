@@ -5,6 +5,7 @@ before it costs a round trip.
 
 The client's methods pass each `ClientCall` to a driver, which sends it. A node announces its `Feature` flags in the
 handshake. Some calls have a `for_node` function, which picks a fallback request once these flags are known.
+Until then, such a call has the preferred request, but requires only the features of the fallback.
 `Feature.CARDS` stands for extensions of holds, captures with `beyond_hold`, and `GetRows`.
 
 A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
@@ -78,8 +79,9 @@ def create_account(account: TextLike, initial_balance: IntLike, request_id: Text
         if not created.success:
             raise to_error(not_opened(account, created))
         balance = initial_balance
-        created_ns = 0
-        return Account(account, balance, initial_balance, created.index, created_ns, created.index, created.repeated)
+        created_ns = 0  # This response carries no time.
+        created_index = as_of_index = created.index
+        return Account(account, balance, initial_balance, created_index, created_ns, as_of_index, created.repeated)
 
     body = codec.encode_create_account(account, initial_balance, request_id)
     return ClientCall(Method.CREATE_ACCOUNT, body, decode, idempotency_key=request_id, write=True)
@@ -147,15 +149,17 @@ def get_balance(account: TextLike, mode: ReadMode) -> ClientCall[Balance]:
 
 def _decode_balance(account: str, mode: ReadMode, body: bytes) -> Balance:
     if (latest := decode_latest_balance(body)) is not None:
-        balance, at = latest
-        return _new_balance(account, balance, at, 0, mode, False, "", EXPONENT, 0, 0, balance)
+        # This short form of the answer has only two values. For the order of the arguments, see `balance_of`.
+        balance, index = latest
+        return _new_balance(account, balance, index, 0, mode, False, "", EXPONENT, 0, 0, balance)
     _, index, age_ms, answer = codec.decode_get_balance(body)
     return balance_of(account, answer, index, age_ms, mode)
 
 
 def balance_of(account: str, answer: queries.BalanceFound, index: int, age_ms: int, mode: ReadMode) -> Balance:
+    provisional = False
     return _new_balance(
-        account, answer.balance, index, age_ms, mode, False, answer.currency.code, answer.currency.exponent,
+        account, answer.balance, index, age_ms, mode, provisional, answer.currency.code, answer.currency.exponent,
         answer.held, answer.incoming, answer.available, answer.expired,
     )  # fmt: skip
 
@@ -174,13 +178,13 @@ def list_accounts(
 ) -> ClientCall[AccountsPage]:
     """Build the call. An older node ignores `at.index`, so its page is accepted only if it has exactly that index."""
     query = queries.ListAccounts(
-        text("after", after),
-        page_limit(limit, "accounts"),
-        system,
-        at.index,
-        _prefix(prefix),
-        packed_labels(labels),
-        at.time_ns,
+        after=text("after", after),
+        limit=page_limit(limit, "accounts"),
+        system=system,
+        at_index=at.index,
+        prefix=_prefix(prefix),
+        labels=packed_labels(labels),
+        at_ns=at.time_ns,
         expires_before_ns=_expires_before_ns(expires_before),
     )
 
@@ -213,8 +217,9 @@ def sum_balances(
     def decode(body: bytes) -> Sums:
         found = codec.decode_answer(queries.SumsFound, body)[0]
         sums = [BalanceSum(*attrs.astuple(one, recurse=False)) for one in found.sums]
-        known = [attrs.evolve(one, held=None, incoming=None) for one in sums] if is_past else sums
-        return Sums(tuple(known), found.index, found.provisional)
+        if is_past:  # The ledger does not know what was on hold at a past moment.
+            sums = [attrs.evolve(one, held=None, incoming=None) for one in sums]
+        return Sums(tuple(sums), found.index, found.provisional)
 
     end_ns = _expires_before_ns(expires_before)
     query = queries.SumBalances(
@@ -315,8 +320,16 @@ def list_changes(
     """Build the call. If `after` is None, it begins now. The node waits up to `wait_s` seconds for a change."""
     if after == "":
         raise ValueError("after is empty: 0 is the beginning of the bank, and None is now")
-    position = "" if after is None else text("after", after) if isinstance(after, str) else str(whole("after", after))
-    query = queries.ListChanges(None, _account_or_any(account), page_limit(limit, "changes"), kinds=row_kinds(kinds))
+    if after is None:
+        position = ""
+    elif isinstance(after, str):
+        position = text("after", after)
+    else:
+        position = str(whole("after", after))
+    # The position is not part of the query: `encode` adds it to the request as text.
+    query = queries.ListChanges(
+        account=_account_or_any(account), limit=page_limit(limit, "changes"), kinds=row_kinds(kinds)
+    )
 
     def decode(body: bytes) -> ChangesPage:
         changes, reached, more, index, age_ms, lost = codec.decode_list_changes(body)
@@ -360,8 +373,10 @@ def get_transaction_rows(tx_id: TextLike, mode: ReadMode) -> ClientCall[tuple[li
         found, index, _age_ms = codec.decode_answer(queries.TransactionFound, body)
         rows = found.rows
         legs = rows[0].optional.get("legs", 0) if rows else 0
-        # `legs` is 0 for a single leg, which is exactly one row. Otherwise expect the header and 1 to `legs` legs.
-        if not min(legs, 1) < len(rows) <= legs + 1:  # A tenant gets only its own legs.
+        # `legs` is 0 for a single leg, which is exactly one row. Otherwise expect the header and at least one leg.
+        # Some legs may be missing, because a tenant gets only its own.
+        header_rows = min(legs, 1)
+        if not header_rows < len(rows) <= legs + 1:
             raise ProtocolError(f"{len(rows)} rows that are not a whole transaction")
         return [*map(transfer_of, rows)], index
 
@@ -386,7 +401,7 @@ def list_holds(account: TextLike | None, after: TextLike, limit: IntLike, mode: 
 
 
 def transfer_row(source: TextLike, target: TextLike, amount: IntLike, tx_id: TextLike, **given: object) -> TransferRow:
-    """Return a transfer that may travel with others. `given` has its optional values, which may be empty.
+    """Return a transfer that can be batched with others. `given` has its optional values, which may be empty.
 
     Only the types are checked here. The values are validated when the transfer is sent, all rows together.
     """
@@ -395,10 +410,12 @@ def transfer_row(source: TextLike, target: TextLike, amount: IntLike, tx_id: Tex
         amount = money("amount", amount)
     row = TransferRow(idempotency_key=tx_id, source=source, target=target, amount=amount)
     for name, value in given.items():
-        if value is not _EMPTY[name] and (value := _CONVERTERS[name](name, value)):
-            row.optional = {**row.optional, name: value}
+        if value is not _EMPTY[name]:
+            converted = _CONVERTERS[name](name, value)
+            if converted:
+                row.optional = {**row.optional, name: converted}
     if row.optional:
-        row.since = needed_version(row.optional)
+        row.since = needed_version(row.optional)  # the cluster version that these fields need
     return row
 
 
@@ -425,7 +442,7 @@ def _batches(
     while rows := list(islice(transfers, batch_size)):
         _check_row_types(rows, first_row)
         new_ids = make_ids(sum([row.tx_id is None for row in rows]))
-        has_made_ids = len(new_ids) == len(rows)
+        has_made_ids = len(new_ids) == len(rows)  # No row came with an id of its own.
         fresh_ids = iter(new_ids)
         tx_ids = new_ids if has_made_ids else [next(fresh_ids) if row.tx_id is None else row.tx_id for row in rows]
         columns = columns_of(
@@ -435,11 +452,13 @@ def _batches(
             column(int, money, "amount", [row.amount for row in rows], first_row),
         )
         # Build a column only for those optional fields that at least one transfer has set.
-        optional = {
-            name: column(type(empty), _CONVERTERS[name], name, values, first_row)
-            for name, empty in _EMPTY.items()
-            if (values := list(map(getattr, rows, repeat(name), repeat(empty)))).count(empty) < len(rows)
-        }
+        optional = {}
+        for name, empty in _EMPTY.items():
+            # This is a faster `[getattr(row, name, empty) for row in rows]`.
+            values = list(map(getattr, rows, repeat(name), repeat(empty)))
+            if values.count(empty) < len(rows):
+                optional[name] = column(type(empty), _CONVERTERS[name], name, values, first_row)
+        # Drop the columns that are empty after the conversion.
         columns = attrs.evolve(columns, optional={name: values for name, values in optional.items() if any(values)})
         _raise_if(validate_batch(columns, first_row, has_made_ids=has_made_ids))
         if _needs_legs(rows):
@@ -512,8 +531,9 @@ def _account_or_any(account: object) -> AccountId | None:
 
 
 def page_limit(given: object, what: str) -> int:
-    """Return the limit of a page. A node would take 0 for the default."""
-    if not 1 <= (limit := whole("limit", given)) <= PAGE_RECORDS_MAX:
+    """Validate the limit of a page. 0 is refused, because a node would replace it with its default limit."""
+    limit = whole("limit", given)
+    if not 1 <= limit <= PAGE_RECORDS_MAX:
         message = f"a page has 1 to {PAGE_RECORDS_MAX} {what}, {limit} were asked for"
         raise to_error(Refusal(Code.INVALID_ARGUMENT, "LIMIT_OUT_OF_RANGE", message))
     return limit
@@ -526,7 +546,8 @@ def _prefix(given: object) -> str:
 
 
 def _hold_id(given: object) -> TxId:
-    if not (hold_id := text("the id of a hold", given)):  # the usual message would ask for a `tx_id`
+    hold_id = text("the id of a hold", given)
+    if not hold_id:  # the usual message would ask for a `tx_id`
         raise to_error(Refusal(Code.INVALID_ARGUMENT, "CLIENT_TX_ID_MISSING", "the id of the hold is empty"))
     _raise_if(validate_tx_id(hold_id))
     return TxId(hold_id)

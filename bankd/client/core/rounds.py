@@ -49,7 +49,7 @@ class Rounds:
         self.has_renewed_token = False  # A refused token has already been renewed in this round.
         self.partly_tried: set[str] = set()  # host names with some failed addresses since the last Hello
         self._failed_rounds = 0  # in a row
-        self._has_retried_refused = False  # This round has retried the excused nodes despite a refusal.
+        self._has_retried_excused = False  # This round has retried the excused nodes despite a refusal.
         # address -> node id, if the last connection got a Hello and has not failed
         self._own_nodes: dict[str, str] = {}
         self._other_banks: dict[str, Refusal] = {}  # address -> refusal, if the last connection reached another bank
@@ -76,10 +76,11 @@ class Rounds:
     def greeted(self, address: str, node_id: str) -> None:
         """Record a successful handshake, and reset the backoff."""
         self._failed_rounds = 0
-        self.has_renewed_token = self._has_retried_refused = False
+        self.has_renewed_token = self._has_retried_excused = False
         self.partly_tried.clear()
         self._own_nodes[address] = node_id
         self._other_banks.pop(address, None)
+        # With this node, the client's own bank may now outnumber another bank that refused it earlier.
         if self.failure is not None and self._is_outnumbered(self.failure):
             self.failure = _as_unreachable(self.failure.message)
 
@@ -95,7 +96,8 @@ class Rounds:
             self._other_banks[address] = failure
             if self._is_stray(address, failure) or self._is_outnumbered(failure):
                 failure = _as_unreachable(failure.message)
-        elif failure.reason == "NO_ENDPOINT" and self._other_banks:  # The bank may have been replaced after all.
+        elif failure.reason == "NO_ENDPOINT" and self._other_banks:
+            # This node is unreachable. Mention the other bank, too, because it may have replaced the client's bank.
             failure = _as_unreachable(f"{failure.message}; {next(iter(self._other_banks.values())).message}")
         if not self._is_refused or self._is_shared_folder:
             self.failure = failure
@@ -118,21 +120,22 @@ class Rounds:
         # Only a different bank number proves that a node is unrelated. Any other may belong to this bank after a
         # restore or a recovery, while the client is still talking to a leftover node.
         strangers = {address for address, one in self._other_banks.items() if mismatch_of(one) is Mismatch.BANK_NUMBER}
-        others = sum(address not in strangers or self._known.was_own(address) for address in self._other_banks)
+        rivals = sum(address not in strangers or self._known.was_own(address) for address in self._other_banks)
         wins_tie = bool(own) and not self._may_be_restored
-        return failure.reason in _OTHER_BANK_REASONS and len(own) + wins_tie > others
+        own_side_wins = len(own) > rivals or (len(own) == rivals and wins_tie)
+        return failure.reason in _OTHER_BANK_REASONS and own_side_wins
 
     def note_token(self, failure: Refusal | None) -> None:
-        """Record a failure of the token function. With None, clear its earlier failure."""
+        """Record a failure of the application's function that supplies tokens. None clears such a failure."""
         if failure is not None or (self.failure is not None and self.failure.reason == TOKEN_UNUSABLE):
             self.failure = failure
 
     def retry_excused(self) -> bool:
         """Allow the excused nodes to be tried again in this round. Return whether there are any."""
         if self.failure is not None and self._is_refused:
-            if self.failure.reason not in _OTHER_BANK_REASONS or self._may_be_restored or self._has_retried_refused:
+            if self.failure.reason not in _OTHER_BANK_REASONS or self._may_be_restored or self._has_retried_excused:
                 return False
-            self._has_retried_refused = True  # Retry only once: a hanging DNS lookup is excused every time.
+            self._has_retried_excused = True  # Retry only once: a hanging DNS lookup is excused every time.
         return self._endpoints.retry_excused()
 
     def with_other_bank(self, error: BankError) -> BankError:
@@ -153,7 +156,7 @@ class Rounds:
             # A shared folder is excluded because a failed round is normal there when the host process changes.
             self._outages.begin(self.failure.message)
         self._failed_rounds += 1
-        self.has_renewed_token = self._has_retried_refused = False
+        self.has_renewed_token = self._has_retried_excused = False
         self._endpoints.begin_round(without=late)
         wait_s = 0.0 if self.failure is None else self.failure.retry_after_ms / 1000
         self.retry_at = now + self._backoff.delay_s(self._failed_rounds, at_least_s=wait_s)

@@ -1,9 +1,6 @@
 """Define the results of `plan_undo` and `undo`, which reverse all payments that match some conditions.
 
 `plan_undo` returns an `UndoPlan` and records nothing. `undo` sends that plan, and returns an `UndoResult`.
-
-A capture matches *through its hold* if only the hold has the searched reference, labels or caller. A leg *counts* in
-the month of its value date, or else in the month in which it was recorded.
 """
 
 from collections import Counter
@@ -61,13 +58,17 @@ class Reversal:
 class UndoPlan:
     """What `undo` would do. `reversals` has one item for each selected payment, the newest first.
 
-    `left_out` has the open holds that match, and the captures that match only through their holds, unless the plan was
-    made with `holds=True`. It always has the matching holds that were captured after `until`. If the hold had ended
-    before such a capture with `beyond_hold`, `left_out` has the capture, and not the hold. Likewise, it has a `settle`
-    that charged an expired hold with transfers, unless the conditions select that `settle` itself.
+    `left_out` has the related payments that `undo` would not touch:
 
-    `other_months` has the months, such as "2026-11", in which a leg counts while its reversal would not. With
-    `keep_dates` it also has both months if a leg and an earlier refund of it count in different ones.
+    - Unless the plan was made with `holds=True`: the open holds that match, and the captures for which only the hold
+      has the searched reference, labels or caller.
+    - The matching holds that were captured after `until`. If the hold had already ended, and was captured with
+      `beyond_hold`, the capture is listed instead of the hold.
+    - A `settle` that was paid with transfers because its hold had expired, unless the conditions select that `settle`.
+
+    `other_months` has the months, such as "2026-11", whose totals would stay wrong: a leg counts in that month, but its
+    reversal would count in another. A leg counts in the month of its value date, or else in the month in which it was
+    recorded. With `keep_dates`, if a leg and an earlier refund of it count in different months, both are listed.
     """
 
     reversals: tuple[Reversal, ...]

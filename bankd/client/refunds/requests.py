@@ -59,15 +59,18 @@ async def id_to_refund(
     """
     original_id = id_of("original", original)
     lookups = ClientLookups(client, left_s)
-    is_part = isinstance(original, Payment) and original.is_part and refund.party == WHOLE_BANK
+    # `refund.party` is WHOLE_BANK if the refund names neither an account nor a prefix.
+    may_refund_too_much = isinstance(original, Payment) and original.is_part and refund.party == WHOLE_BANK
     if refund.lacks_amount:
-        raise refund.missing_amount() if is_part else await _missing_amount(lookups, original_id, refund)
-    if not isinstance(original, Payment) or not is_part:
+        if may_refund_too_much:  # Suggest no amount, because it would be that of the whole transaction.
+            raise refund.missing_amount()
+        raise await _missing_amount_with_advice(lookups, original_id, refund)
+    if not isinstance(original, Payment) or not may_refund_too_much:
         return original_id
     # Read the transaction again: the `Payment` may be stale, or come from a tenant that sees fewer legs.
     whole = await lookups.transaction(original.transaction.tx_id)
     party = Party(original.account, original._prefix)
-    if party.stands_for(whole.legs):
+    if party.stands_for(whole.legs):  # It is in every leg that moved money, or it owns all payers.
         return original_id
     # If `tx_id` is already recorded, no money can move. Let the retry through, so that it gets the recorded outcome.
     if tx_id is None or await _find_transaction(lookups, text("tx_id", tx_id)) is None:
@@ -75,12 +78,12 @@ async def id_to_refund(
     return original_id
 
 
-async def _missing_amount(lookups: Lookups, original: str, refund: Refund) -> ValueError:
+async def _missing_amount_with_advice(lookups: Lookups, original: str, refund: Refund) -> ValueError:
     """Return the error for a missing amount, with advice on the largest possible one if the payment can be read."""
     with suppress(BankError):  # The advice is optional, so a failed read must not hide the ValueError.
         whole = await lookups.transaction(original)
         refund = await _resolve_currency(lookups, refund)
-        if whole.tx_id == original:
+        if whole.tx_id == original:  # Otherwise `original` is the id of one leg.
             return refund.missing_amount(advice.Adviser(whole, refund).on_missing_amount(refund))
     return refund.missing_amount()
 
@@ -112,6 +115,7 @@ async def reversing_legs(
     part = advice.select_or_advise(advice.Adviser(whole, refund))
     sent = None if tx_id is None else await _find_transaction(lookups, text("tx_id", tx_id))
     plan = await _plan_amounts(lookups, part, refund, sent)
+    # The label bankd.refund marks money that returns to a named `payer`, and would otherwise look like a waived fee.
     if label.is_wanted(part, plan, sent):
         labels = label.added_to(labels)
     return [reversing_leg(leg, amount, force) for leg, amount in plan], labels
@@ -123,11 +127,14 @@ def reversing_leg(leg: Transfer, amount: int, force: bool) -> Leg:
 
 async def _resolve_currency(lookups: Lookups, refund: Refund) -> Refund:
     """Replace `currency=""` with the code of the default currency, which is how rows name it once it has a code."""
-    return attrs.evolve(refund, currency=(await lookups.currencies())[0].code) if refund.currency == "" else refund
+    if refund.currency != "":
+        return refund
+    currencies = await lookups.currencies()  # The default currency comes first.
+    return attrs.evolve(refund, currency=currencies[0].code)
 
 
 async def _plan_amounts(lookups: Lookups, part: Part, refund: Refund, sent: Transaction | None) -> reversals.Plan:
-    """Return the payments that a reversal pays back, each with its amount (rules/refunds/reversals.py)."""
+    """Return the legs that a refund pays back, each with its amount (rules/refunds/reversals.py)."""
     original = part.original.tx_id
     reservation = None
     if refund.amount is None:
@@ -140,6 +147,7 @@ async def _plan_amounts(lookups: Lookups, part: Part, refund: Refund, sent: Tran
     elif not refund.pro_rata:
         if needs_pro_rata(part, refund):
             raise advice.several_targets(part, advice.Adviser(part.original, refund))
+        # If the payment settled a reservation, the refund needs the order in which that listed its sources.
         if hold_id := reversals.settled_hold(part):
             reservation = await _find_transaction(lookups, hold_id)
     return reversals.plan_reversal(part, refund, sent, reservation)

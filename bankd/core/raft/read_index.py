@@ -5,11 +5,10 @@ On the leader:
 1. A read waits for the next round of heartbeats. `ready()` starts a round, so all reads since the last one share it.
    No round starts before the leader's no-op is committed: until then the leader's commit index may be older than what
    an earlier leader has acknowledged (R02).
-2. The round records the commit index and sends its number in heartbeats. They go to the members that confirmed the
-   last round first, which are a quorum, so that each read wakes as few nodes as possible. All others get only the usual
-   heartbeats. The usual heartbeats carry the newest number as well. So if a member of that quorum does not answer, the
-   others confirm the round at most a heartbeat interval later, and are asked from then on. If a connection breaks, all
-   members are asked immediately.
+2. The round records the commit index and sends its number in heartbeats. To wake as few nodes as possible, these go
+   only to the quorum that answered the last round first. The periodic heartbeats go to all members, and carry the
+   newest number as well. So if a member of that quorum does not answer, the others confirm the round at most a
+   heartbeat interval later, and are asked from then on. If a connection breaks, all members are asked immediately.
 3. An answer confirms the rounds up to the number that it repeats. So a late answer cannot confirm a read that was
    requested after it was sent (R03). When a quorum has confirmed a round, no newer leader can have committed anything
    before the round started, and the reads can be served at the recorded index.
@@ -114,8 +113,8 @@ class ReadIndex:
         if not state.leads:
             self._refuse(read)
         elif (
-            message.confirms
-            and self._replication.can_serve
+            message.confirms  # false if the sender is refilling
+            and self._replication.can_serve  # The no-op is committed.
             and has_quorum(state.configuration, (state.node_id, message.sender))
         ):
             self._serve(read, state.log.commit_index)
@@ -132,8 +131,8 @@ class ReadIndex:
             state.outbox.reads_refused.append(ReadRefused(forwarded.read_id))
             return
         if state.refill is None and log.last_term == state.term:
-            # The last entry came from this leader, so all others are the leader's, too.
-            # The read need not wait for a heartbeat.
+            # The last entry came from this leader, so the whole log matches the leader's. The answer has the leader's
+            # commit index, so commit up to it now. Otherwise the read would wait for the next heartbeat.
             log.commit_to(min(message.index, log.last_index))
         state.outbox.read_states.append(ReadState(forwarded.read_id, message.index))
 
@@ -150,7 +149,8 @@ class ReadIndex:
     def open_round(self) -> None:
         """Start a round for all waiting reads, if the no-op is committed.
 
-        A round can also start without reads, to confirm the barrier of a refilling member (see `refill`).
+        A round can also start without reads. The *barrier* of a refilling member is the index that it must reach to
+        count again, and the leader announces it only after a new round has confirmed its leadership (refill.py).
         """
         serves = bool(self.waiting) and self._replication.can_serve
         if not serves and not self._replication.needs_barrier_round:
@@ -200,9 +200,11 @@ class ReadIndex:
         for forwarded in self._forwarded.values():
             self._state.outbox.reads_refused.append(ReadRefused(forwarded.read_id))
         self._forwarded.clear()
-        for waiting in (*(round_.reads for round_ in self._rounds), self.waiting):
-            for read in waiting:
+        for round_ in self._rounds:
+            for read in round_.reads:
                 self._refuse(read)
+        for read in self.waiting:
+            self._refuse(read)
         self._rounds.clear()
         self.waiting = []
         self._confirmed = {}
@@ -226,10 +228,12 @@ class ReadIndex:
         number = self._next_number
         self._next_number += 1
         self._forwarded[number] = ForwardedRead(read_id, state.now_tick)
-        state.send(ReadIndexRequest(state.leader_id, state.node_id, state.term, number, state.refill is None))
+        confirms = state.refill is None
+        state.send(ReadIndexRequest(state.leader_id, state.node_id, state.term, number, confirms))
 
     def serve_confirmed(self) -> None:
         """Serve the reads of every round that a quorum of the current configuration has confirmed."""
+        # `quorum_index` is given round numbers here, so `reached` is a round, and not a log index.
         reached = quorum_index(self._state.configuration, self._confirmed)
         if self._rounds and self._rounds[0].number <= reached:
             learners = self._state.configuration.learners  # their answers do not count

@@ -19,11 +19,11 @@ from bankd.server.http2.rights import UNTRUSTED_S_MAX
 from bankd.server.process.selector import READ, WRITE, Selector
 from bankd.wire.tls.session import SESSION_BYTES_MAX, TlsSession
 
-RECEIVE_BYTES: Final = 32 * 1024  # the size of one read; after a few hundred calls, the next client gets its turn
+RECEIVE_BYTES: Final = 32 * 1024  # One read holds a few hundred gRPC calls. Then the next client gets its turn.
 UNSENT_BYTES_MAX: Final = 2**20  # backpressure: stop reading from a client whose write buffer exceeds this
 BASE_BYTES: Final = 64 * 2**10  # the memory of an idle connection: its table of header fields, or its TLS state
 TLS_BUFFERS_BYTES_MAX: Final = 64 * 2**10  # in addition to BASE_BYTES; TLS buffers grow with the data they carry
-RETRY_BYTES_MAX: Final = 512  # a HelloRetryRequest is shorter, and an answer with a certificate is longer
+HELLO_RETRY_BYTES_MAX: Final = 512  # a HelloRetryRequest is shorter, and an answer with a certificate is longer
 
 HANDSHAKE_S_MAX: Final = 10  # counted from the accept, even if data keeps arriving
 # Checks are made once a second.
@@ -32,7 +32,8 @@ SILENT_CHECKS_MAX: Final = 50  # A silent client is then disconnected.
 FAREWELL_CHECKS_MAX: Final = 2  # how long a client gets to acknowledge a GOAWAY
 # The checks that a starting client gets for its next step; it may be opening hundreds of connections at once.
 STARTING_CHECKS_MAX: Final = 3
-UNTRUSTED_CHECKS_MAX: Final = 2 * UNTRUSTED_S_MAX  # An untrusted connection without calls is then closed.
+# An untrusted connection gets a GOAWAY after UNTRUSTED_S_MAX. After twice that time it is closed, unless it has calls.
+UNTRUSTED_CHECKS_MAX: Final = 2 * UNTRUSTED_S_MAX
 LINGER_CHECKS_MAX: Final = 5  # for a client to read the last answers, and close its side
 
 _log = logging.getLogger("bankd.grpc_server.transport")
@@ -89,7 +90,7 @@ class Transport:
         self.held_bytes = 0  # buffered responses and partial frames
         self.is_untrusted = True  # until a caller on this connection has authenticated
         self.base_bytes = BASE_BYTES  # the memory that an untrusted connection may take besides `held_bytes`
-        self._handshake_bytes = 0  # the bytes of the handshake that this side has sent
+        self._handshake_bytes_sent = 0
         self._untrusted_checks = 0  # consecutive checks without an authenticated caller
         self._socket = connected
         self._tls = tls
@@ -111,12 +112,8 @@ class Transport:
         # The tests use `!=` instead of `&`, so that an error bit counts as both writable and readable.
         if events != READ and self._events & WRITE:
             self._continue_sending()
-        if (
-            events != WRITE
-            and self._events & READ
-            and not self._is_read_queued
-            and not self._scheduler.do_now(self._read)
-        ):
+        should_read = events != WRITE and self._events & READ and not self._is_read_queued
+        if should_read and not self._scheduler.do_now(self._read):
             self._is_read_queued = True  # The selector is level-triggered, so avoid queueing the read twice.
             self._scheduler.post(self.host, self._read)
 
@@ -129,7 +126,7 @@ class Transport:
         if self._tls is not None:
             data = self._tls.send(data)
             if not self._tls.established:
-                self._handshake_bytes += len(data)
+                self._handshake_bytes_sent += len(data)
         if data:
             self._write(data)
         if http2.finished and not self._unsent and not self.closed:
@@ -140,10 +137,11 @@ class Transport:
         """Enforce the connection's timeouts, and ping a silent client. Call this once a second."""
         self._quiet_checks += 1
         self.http2.check()
-        is_late = not self.http2.greeted and self.http2.age_s > HANDSHAKE_S_MAX
+        is_handshake_overdue = not self.http2.greeted and self.http2.age_s > HANDSHAKE_S_MAX
         self._untrusted_checks = 0 if self.http2.rights.has_rights else self._untrusted_checks + 1
-        is_late |= self._untrusted_checks > UNTRUSTED_CHECKS_MAX and not self.http2.streams
-        if is_late or self._quiet_checks > (LINGER_CHECKS_MAX if self._lingers else SILENT_CHECKS_MAX):
+        is_authentication_overdue = self._untrusted_checks > UNTRUSTED_CHECKS_MAX and not self.http2.streams
+        is_silent = self._quiet_checks > (LINGER_CHECKS_MAX if self._lingers else SILENT_CHECKS_MAX)
+        if is_handshake_overdue or is_authentication_overdue or is_silent:
             self.close()
             return
         if self._quiet_checks == QUIET_CHECKS_MAX:
@@ -180,7 +178,8 @@ class Transport:
         self._selector.unregister(self._socket.fileno())
         self._socket.close()
         self._count_held()
-        on_closed, self._on_closed = self._on_closed, lambda: None  # Break the reference cycle.
+        on_closed = self._on_closed
+        self._on_closed = lambda: None  # Break the reference cycle.
         on_closed()
         self.http2.lose()  # This comes last, because the calls' callbacks may raise.
 
@@ -190,7 +189,7 @@ class Transport:
         self.close()
 
     def _continue_sending(self) -> None:
-        self._quiet_checks = 0  # the client reads
+        self._quiet_checks = 0  # The socket is writable again, so the client is alive and reading.
         try:
             self._write_unsent()
             self.flush()
@@ -200,7 +199,7 @@ class Transport:
     def _read(self) -> None:
         self._is_read_queued = False
         if self.closed:
-            return  # while it waited for the scheduler
+            return  # The connection was closed while this read waited in the scheduler.
         try:
             data = self._socket.recv(self._scheduler.receive_bytes)
         except BlockingIOError:
@@ -217,7 +216,7 @@ class Transport:
             else:
                 self._receive_encrypted(self._tls, data)
             if not self.http2.rights.has_rights:
-                self.flush()  # so its answers are counted before the next untrusted caller is read
+                self.flush()  # Its responses must count in `held_bytes` before the next untrusted client is read.
             if len(self._unsent) > UNSENT_BYTES_MAX and not self.closed:
                 self._wait_for(WRITE)
             self._count_held()
@@ -251,7 +250,8 @@ class Transport:
             self._wait_for(READ | WRITE)
 
     def _write_unsent(self) -> None:
-        del self._unsent[: self._send(self._unsent)]
+        sent = self._send(self._unsent)
+        del self._unsent[:sent]
         if not self._unsent and not self.closed:
             self._wait_for(READ)
 
@@ -303,6 +303,6 @@ class Transport:
         if tls is None or not tls.carried_bytes:
             return BASE_BYTES
         # The server has not sent its certificate yet, so a large ClientHello may still arrive.
-        if not tls.established and self._handshake_bytes <= RETRY_BYTES_MAX:
+        if not tls.established and self._handshake_bytes_sent <= HELLO_RETRY_BYTES_MAX:
             return SESSION_BYTES_MAX
         return BASE_BYTES + min(2 * tls.carried_bytes, TLS_BUFFERS_BYTES_MAX)

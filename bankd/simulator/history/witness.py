@@ -50,12 +50,13 @@ def examine(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) ->
     leg_parts = [part for part in parts_of(records, all_reads=True)[0] if not part.is_plain] if has_legs else []
     leg_records = {call.number for part in leg_parts for call in part.calls}
     evidence.gather(records, leg_records)
+    # `Claims` holds what the answers of one part say about the log.
     claims = [Claims(part, evidence.real_time, drift_ppm_max) for part in leg_parts]
     balances: dict[AccountId, int] = {OPENING_ACCOUNT: 0}
     replay = Replay(balances, _hypotheses(evidence, balances), evidence.record_of)
     for index in sorted(evidence.groups.keys() | evidence.reads.keys()):
-        if group := evidence.groups.get(index):
-            replay.decide(index, group)
+        if writes := evidence.groups.get(index):
+            replay.decide(index, writes)
         if reads := evidence.reads.get(index):
             replay.read(index, reads)
     time_findings, unjudged = _check_by_time(records, leg_records) if evidence.unindexed else ([], 0)
@@ -72,15 +73,16 @@ def examine(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) ->
 
 
 def _check_with_legs(parts: Sequence[Claims], evidence: Evidence) -> Report:
-    """Check the parts that are not plain. All parts share one `Times`, so its findings are reported once."""
+    """Check the parts that are not plain."""
     if not parts:
         return Report((), 0, 0)
     bounds = evidence.real_time.bounds()
     checked = [witnessed(claims, bounds) for claims in parts]
+    time_findings = parts[0].part.times.findings  # All parts share the log's timestamps, so report these only once.
     return Report(
-        (*parts[0].part.times.findings, *[finding for findings, _ in checked for finding in findings]),
-        sum([call.rows for claims in parts for call in claims.part.calls]),
-        sum([unjudged for _, unjudged in checked]),
+        findings=(*time_findings, *[finding for findings, _ in checked for finding in findings]),
+        operations=sum([call.rows for claims in parts for call in claims.part.calls]),
+        unjudged=sum([unjudged for _, unjudged in checked]),
     )
 
 
@@ -88,13 +90,17 @@ def _check_by_time(records: Sequence[Record], left_out: Container[int]) -> tuple
     """Check answers by real time alone. Return the findings, and how many unindexed balances stay unchecked."""
     findings = list[Finding]()
     unjudged = 0
-    for part in parts_of(records)[0]:
+    parts, _ = parts_of(records)
+    for part in parts:
         if part.calls[0].number in left_out:
             continue
         try:
             for effect, possible in explained(effects_of(part)):
-                unjudged += possible is None and effect.index is None
-                if possible is False:
+                # `possible` says whether some writes add up to the balance that was read, or is None if there are too
+                # many to try. That is no gap if the read has an index, because `Replay` has checked it.
+                if possible is None and effect.index is None:
+                    unjudged += 1
+                elif possible is False:
                     findings.append(Finding("R1", UNEXPLAINED, (effect.call.number,)))
         except Contradiction as contradiction:
             findings.append(

@@ -155,6 +155,7 @@ class ReferenceBank:
                 continue
             done = self._transact(transaction, caller, ())
             outcomes.append(ROW_ID_CONFLICT if done.reason is None else done.reason.status)
+            # A first outcome of OK or LIMIT_EXCEEDED is answered with its status alone.
             if done.repeated or done.reason not in (Reason.OK, Reason.LIMIT_EXCEEDED):
                 details[row_number] = _detail(done)
         currencies = self._known_currencies(command.optional.get("currency", ()))
@@ -182,13 +183,13 @@ class ReferenceBank:
             return self._answer_reused_id(sent)
         ids = list(sent)
         place = Place(self.index, self.time_ns, caller, unforced)
-        leg_ids = ids[-len(transaction.legs) :]
+        leg_ids = ids[-len(transaction.legs) :]  # without the header row, if there is one
         outcomes: dict[TxId, Effect | Declined]
         try:
             effects = self.books.transact({leg_id: for_rules(sent[leg_id]) for leg_id in leg_ids}, place)
         except Declined as refusal:
             outcomes = dict.fromkeys(ids, Declined(Reason.OTHER_LEG_REFUSED))
-            outcomes[leg_ids[refusal.leg - 1]] = refusal
+            outcomes[leg_ids[refusal.leg - 1]] = refusal  # Legs are numbered from 1.
             done = TransactionDone(
                 refusal.reason, self.index, self.time_ns, refusal.leg, refusal.available, refusal.missing
             )
@@ -201,7 +202,8 @@ class ReferenceBank:
             done = TransactionDone(Reason.OK, self.index, self.time_ns, amounts=amounts)
             self.currencies.set(self.index, self.books.currencies)
         # `beyond` is the part of a capture that its hold did not cover.
-        if any(beyond := tuple(outcomes[leg_id].beyond for leg_id in leg_ids)):
+        beyond = tuple(outcomes[leg_id].beyond for leg_id in leg_ids)
+        if any(beyond):
             done = attrs.evolve(done, beyond=beyond)
         for row_id, leg in sent.items():
             self._touch(leg.source, leg.target)
@@ -222,12 +224,14 @@ class ReferenceBank:
         values = {name: value for name, value in leg.values.items() if name != "currency"}
         kind = leg.kind
         moves_money = leg.kind in (LegKind.TRANSFER, LegKind.CAPTURE)
-        if values.keys() & {"up_to", "continues", "to_ceiling", "at_most"} or (leg.amount and not moves_money):
+        may_move_less = values.keys() & {"up_to", "continues", "to_ceiling", "at_most"}
+        if may_move_less or (leg.amount and not moves_money):
             values["asked"] = leg.amount
         if outcome.beyond:
             values["beyond"] = outcome.beyond
         if "beyond_hold" in values and (isinstance(outcome, Declined) or outcome.beyond == leg.amount):
-            values["named_hold"] = values.pop("hold")  # It took nothing from that hold (K63).
+            # The capture took nothing from the hold, so its row only names the hold, and does not change it (K63).
+            values["named_hold"] = values.pop("hold")
         if isinstance(outcome, Declined):
             reason, amount, available, missing = outcome.reason, leg.amount, outcome.available, outcome.missing
             if outcome.exceeded is not None:
@@ -256,7 +260,8 @@ class ReferenceBank:
         self.history.append(row)
         if record.kind is LegKind.HOLD:
             self.hold_rows[record.tx_id] = [row]
-            self.holds_placed += bool(record.optional.get("held"))
+            if record.optional.get("held"):
+                self.holds_placed += 1
         elif record.reason is Reason.OK and "hold" in record.optional:
             self.hold_rows[record.optional["hold"]].append(row)
         elif record.reason is Reason.OK and record.reverses:
@@ -270,7 +275,7 @@ class ReferenceBank:
                 continue
             before, now = self._fields(row.sent), self._fields(sent[row_id])
             differs = [name for name in before | now if before.get(name) != now.get(name)]
-            if own_id not in self.rows:
+            if own_id not in self.rows:  # "tx" is new, but another transaction has used a leg's id, such as "tx#1".
                 differs = ["client_tx_id"]
             if differs:
                 return TransactionDone(None, row.done.index, row.done.time_ns, leg_number, differs=tuple(differs))
@@ -339,7 +344,7 @@ def for_rules(leg: Leg) -> ReferenceLeg:
 
 
 def _detail(done: TransactionDone) -> RowDetail:
-    """Return the outcome of a single leg as the answer to a batch of transfers has it."""
+    """Convert the outcome of a one-leg transaction to the form that `TransfersDone` has for each transfer."""
     # Give the reason only if it is more specific than the status.
     reason = done.reason if done.reason is not None and done.reason != done.reason.status.value else None
     return RowDetail(
@@ -355,7 +360,7 @@ def is_same_outcome(found: object, expected: Outcome) -> bool:
 
 
 def _decided(done: TransfersDone | TransactionsDone) -> object:
-    """Return an outcome without its currencies. No rule says in which order a conflict names its fields."""
+    """Return an outcome without its currencies. The fields of a conflict are sorted, since no rule orders them."""
     if isinstance(done, TransactionsDone):
         return [attrs.evolve(outcome, differs=tuple(sorted(outcome.differs))) for outcome in done.outcomes]
     details = {

@@ -1,12 +1,15 @@
 """Use up the id of an entry that ends without a payment.
 
-An *entry* is a payment in the outbox. It has either legs, or a *call* (sql/calls.py) whose legs are computed when it is
-sent. A *tenant* is a caller that may use only some accounts, and perhaps only ids with a certain prefix.
+Suppose that a payment in the outbox (an *entry*) is cancelled. The bank has never seen its id, so a slow sender, or a
+database that has lost the outcome, could still pay it. So a sender first records a *tombstone* under the id: a
+transaction with one check, which always fails. The tombstone carries the error, so every later sender records the same
+outcome.
 
-The bank records the refusal of legs by itself. But it never sees an entry that is cancelled, or a call whose legs
-cannot be worked out. A slow sender, or a database that has lost the outcome, could still pay such an entry. So a sender
-first makes a *tombstone* under the id: a transaction with one check, which always fails. The tombstone carries the
-error, so every later sender records the same outcome.
+An entry has either legs, or a *call* (sql/calls.py) whose legs are computed when it is sent. A call whose legs cannot
+be computed gets a tombstone, too. Refused legs need none, because the bank records their refusal.
+
+A `Situation` has an entry, the entries ahead of it, and the outbox's last payment. A *tenant* is a caller that may use
+only some accounts, and perhaps only ids with a certain prefix.
 """
 
 import json
@@ -35,7 +38,8 @@ async def submit(bank: Bank, situation: Situation, error: BankError | None = Non
     memo = "cancelled"
     labels = {TOMBSTONE_LABEL: "true"}
     if error is not None:
-        memo = " ".join(str(error).split()).encode()[:MEMO_BYTES_MAX].decode(errors="ignore")
+        one_line = " ".join(str(error).split())
+        memo = one_line.encode()[:MEMO_BYTES_MAX].decode(errors="ignore")
         labels[ERROR_LABEL] = _label_for(error)
     accounts = await _candidate_accounts(bank, situation)
     for account in accounts:
@@ -54,15 +58,18 @@ async def lacking_id_prefix(bank: Bank, handled: Entry, tx_id: str) -> str:
     `handled` is the entry whose handler wants to add `tx_id`. Only the bank knows a token's id prefix. It names the
     prefix when it denies a dry run, but only if the accounts of that run are allowed. So this tries each candidate.
     """
-    if tx_id.startswith(handled.tx_id[:ID_PREFIX_BYTES_MAX]):  # The bank has accepted the handled id.
+    # The bank has accepted the id of `handled`, so an id that begins the same way has the right prefix.
+    if tx_id.startswith(handled.tx_id[:ID_PREFIX_BYTES_MAX]):
         return ""
-    for account in await _candidate_accounts(bank, Situation(handled, (), handled)):
+    for account in await _candidate_accounts(bank, Situation(handled, ahead=(), last_payment=handled)):
         try:
             await bank.dry_run([TransactionRequest([legs.check(account, balance_min=BALANCE_MAX)], tx_id)])
             break
         except NotAllowed as denial:
             if prefix := denial.metadata.get("id_prefix"):
-                return prefix if await bank.get_transaction(tx_id) is None else ""  # An admin may have sent it.
+                # The prefix does not matter if the id is already recorded. An admin, who needs none, may have sent it.
+                is_recorded = await bank.get_transaction(tx_id) is not None
+                return "" if is_recorded else prefix
     return ""
 
 
@@ -90,11 +97,12 @@ def is_dismissal(error: BankError) -> bool:
 
 
 def _label_for(error: BankError) -> str:
-    """Return an error without its message. If it does not fit into a label, leave out its longest metadata."""
+    """Encode an error as JSON, without its message. If it does not fit into a label, leave out its longest metadata."""
     metadata = sorted(error.metadata.items(), key=lambda item: len(item[1]))
     while True:
         fields = {"code": error.code.name, "reason": error.reason, "metadata": dict(metadata)}
-        if len(label := to_json([type(error).__name__, fields])) <= _ERROR_BYTES_MAX:
+        label = to_json([type(error).__name__, fields])
+        if len(label) <= _ERROR_BYTES_MAX:
             return label
         metadata.pop()
 
@@ -117,4 +125,5 @@ async def _candidate_accounts(bank: Bank, situation: Situation) -> list[str]:
             if tx_id and (related := await bank.get_transaction(tx_id)) is not None:
                 named += [name for leg in related.legs for name in (leg.source, leg.target)]
     # A prefix such as "@ann:" is no valid id. The bank would never record its check, and the entry would stay pending.
-    return [name for name in dict.fromkeys(named) if not validate_account_id(name, system_allowed=False)] or ["none"]
+    valid = [name for name in dict.fromkeys(named) if validate_account_id(name, system_allowed=False) is None]
+    return valid or ["none"]  # The check needs some account, so make up a name.

@@ -18,7 +18,7 @@ list is replaced as a whole.
 
 The same segments find the reversals of a transfer, and the rows that changed a hold (id_table.py).
 
-Deciding a transfer needs at most two old ones: the one with its id, and the one that it reverses.
+To decide a new transfer, the ledger looks up at most two old ones: the one with its id, and the one that it reverses.
 
 Limits: row numbers have 32 bits. The filters take 3 bytes per id at first, and less than 2 beyond 45 million
 ids (`filter_bits`).
@@ -38,10 +38,11 @@ from bankd.storage.history.id_segment import Segment, parts_of
 from bankd.storage.history.id_table import HASH_BYTES, Table, all_uuid7, hash_ids, short_hashes
 from bankd.values import late_numpy as np
 
-ROWS_END: Final = 2**32  # later rows stay in memory, because the index would take their ids for new
+ROWS_END: Final = 2**32  # Later rows stay in memory. The index cannot hold them, and would report their ids as new.
 FILTER_BITS_MIN: Final = 13
 FILTER_BITS_MAX: Final = 24
-FILTER_BITS_OF_ALL_FILES: Final = 1536  # the budget for one id from each file; 50 MB with 262,144 ids per file
+# The memory budget of the filters, as bits per id times the number of files. With 262,144 ids per file, that is 50 MB.
+FILTER_BITS_OF_ALL_FILES: Final = 1536
 
 
 def filter_bits(files: Sequence[HistoryFile]) -> int:
@@ -52,9 +53,9 @@ def filter_bits(files: Sequence[HistoryFile]) -> int:
     SIGMOD 2017).
     """
     all_files = files[-1].number + 1
-    of_the_largest = max(FILTER_BITS_OF_ALL_FILES // all_files, FILTER_BITS_MIN)
+    bits_of_largest_segment = max(FILTER_BITS_OF_ALL_FILES // all_files, FILTER_BITS_MIN)
     halvings = (all_files // len(files)).bit_length() - 1  # log2 of how many times this segment fits into the history
-    return min(of_the_largest + 3 * halvings // 2, FILTER_BITS_MAX)
+    return min(bits_of_largest_segment + 3 * halvings // 2, FILTER_BITS_MAX)
 
 
 def merges(segments: Sequence[Segment]) -> Iterator[Sequence[Segment]]:
@@ -67,7 +68,7 @@ def merges(segments: Sequence[Segment]) -> Iterator[Sequence[Segment]]:
         end = segments[-1].contents.files[-1].number + 1
         # Take the largest power of two that fits into the remaining files, and that divides `first`. `first & -first`
         # is the lowest set bit: a group that starts at file 12 has at most 4 files.
-        files = 1 << (end - first).bit_length() - 1
+        files = 1 << ((end - first).bit_length() - 1)
         if first:
             files = min(files, first & -first)
         count = sum(segment.contents.files[0].number < first + files for segment in segments)
@@ -86,7 +87,7 @@ class Found:
 
 @attrs.define(eq=False)
 class IdIndex:
-    """The ids of the history files of one kind, from the first file on."""
+    """The ids of the history files of one kind (transfers or requests), from the first file on."""
 
     segments: tuple[Segment, ...] = ()
 
@@ -136,16 +137,12 @@ class IdIndex:
             segment for segment in _candidate_segments(self.segments, ids) if segment.contents.first_row < end_row
         ]
         matches = possible_matches([segment.filter for segment in segments], short_hashes(all_hashes))
-        look_ups = [
-            (
-                segment,
-                positions,
-                [all_hashes[position * HASH_BYTES : (position + 1) * HASH_BYTES] for position in positions],
-            )
-            for segment, positions in zip(segments, matches, strict=True)
-            if positions
-        ]
-        if sum(map(len, matches)) > 1:
+        look_ups = []
+        for segment, positions in zip(segments, matches, strict=True):  # `positions` are indexes into `ids`.
+            if positions:
+                hashes = [all_hashes[position * HASH_BYTES : (position + 1) * HASH_BYTES] for position in positions]
+                look_ups.append((segment, positions, hashes))
+        if sum(map(len, matches)) > 1:  # Let the disk work on all reads at once.
             for segment, _, hashes in look_ups:
                 segment.read_ahead(hashes)
         for segment, positions, hashes in look_ups:
@@ -163,12 +160,14 @@ class IdIndex:
 
         This blocks, and may raise SegmentUnusable.
         """
-        parts = parts_of(self.end_row)
+        parts = parts_of(self.end_row)  # Read one range of hashes at a time, to bound the memory.
         for number in range(parts if self.segments else 0):
             ids = Table.merged([segment.part(number, parts) for segment in self.segments]).ids
-            hashes = ids["hash"]
-            for hash_ in np.unique(hashes[1:][hashes[1:] == hashes[:-1]]):
-                yield sorted(ids["row"][hashes.searchsorted(hash_) : hashes.searchsorted(hash_, "right")].tolist())
+            hashes = ids["hash"]  # sorted, so equal hashes are neighbours
+            repeated = np.unique(hashes[1:][hashes[1:] == hashes[:-1]])
+            for hash_ in repeated:
+                start, end = hashes.searchsorted(hash_), hashes.searchsorted(hash_, "right")
+                yield sorted(ids["row"][start:end].tolist())
 
 
 def _candidate_segments(segments: tuple[Segment, ...], ids: Sequence[str]) -> tuple[Segment, ...]:

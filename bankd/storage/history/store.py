@@ -7,7 +7,8 @@ A file is complete and durable once it has its name, and never changes. File nam
 node that writes a file again, or receives it from a leader, gets the same name. The new copy replaces the old one.
 
 A file is open only while it is read. So the number of files does not affect the number of descriptors, and a read
-always sees the file that currently has the name.
+always sees the file that currently has the name. The event loop may read only what the page cache holds. During such a
+read, the context variable `CURRENT` is set (cached_reads.py).
 
 A file is deleted when no kept snapshot lists it and no snapshot in progress needs it. If a follower finds damage in a
 file while it restores the leader's snapshot, it renames that file (`DAMAGED_SUFFIX`),
@@ -53,12 +54,13 @@ class HistoryStore:
         self._disk = disk
         self._reserve_bytes = reserve_bytes
         self._sizes: dict[str, int] = {}  # of the files that are there
-        self._readers: dict[str, HistoryReader] = {}  # each has the file's directory in memory
+        self._readers: dict[str, HistoryReader] = {}  # each keeps its file's table of contents in memory
         self._checked: set[str] = set()  # files that were verified completely since the process started
         self._unlisted: set[str] = set()  # files written by this process that no snapshot lists yet
         if directory.name not in disk.listdir(directory.parent):
             return
-        disk.fsync_dir(directory.parent)  # the process that made the names may have been killed before this
+        # The previous process may have been killed after it created the folder or a file, but before it synced them.
+        disk.fsync_dir(directory.parent)
         disk.fsync_dir(directory)
         for name in disk.listdir(directory):
             if DRAFT.fullmatch(name):
@@ -108,13 +110,13 @@ class HistoryStore:
 
     def copy(self, file: HistoryFile, source: Readable) -> None:
         """Copy a history file from another directory. Raises SnapshotDamaged if its content does not match `file`."""
-        copy = HistoryCopy(self, file)
+        draft = HistoryCopy(self, file)
         try:
-            while copy.size < file.size_bytes and (data := source.pread(SYNC_BYTES, copy.size)):
-                copy.append(data)
-            copy.finish()
+            while draft.size < file.size_bytes and (data := source.pread(SYNC_BYTES, draft.size)):
+                draft.append(data)
+            draft.finish()
         finally:
-            copy.abandon()
+            draft.abandon()  # This does nothing after `finish`.
 
     def reader(self, file: HistoryFile) -> HistoryReader:
         """Return a reader for the rows of a file.
@@ -132,6 +134,7 @@ class HistoryStore:
         return self._readers[name]
 
     def _path_of(self, file: HistoryFile) -> Path:
+        """Return the path of a file. Raises SnapshotDamaged if it is missing, or has the wrong size."""
         path = self.directory / file_name(file)
         with suppress(DiskFailed):
             if not self.has(file) and path.name in self._names():  # an operator has put it back
@@ -148,7 +151,7 @@ class HistoryStore:
         name = file_name(file)
         self._checked.discard(name)
         reader = self.reader(file)
-        for content_id in reader.content_id():
+        for content_id in reader.content_id():  # None after each piece, and the hash at the end
             if content_id is not None and content_id != file.content_id:
                 raise damaged(reader.path, 0, f"content {file.content_id.hex()}, not {content_id.hex()}")
             yield
@@ -162,7 +165,8 @@ class HistoryStore:
         """Rename a damaged file."""
         name = path.name
         self._forget(name)
-        if self._sizes.pop(name, None) is not None and name in self._disk.listdir(self.directory):
+        was_known = self._sizes.pop(name, None) is not None
+        if was_known and name in self._disk.listdir(self.directory):
             self._disk.rename(path, path.with_name(name + DAMAGED_SUFFIX))
             self._disk.fsync_dir(self.directory)
 
@@ -185,7 +189,7 @@ class HistoryStore:
             self._disk.fsync_dir(self.directory)
 
     def require_ids(self, files: Sequence[HistoryFile]) -> None:
-        """Raise DiskFailed if a file is missing together with its part of the id index. A start needs one of them."""
+        """Raise DiskFailed if both a file and its segment of the id index are gone. A restart needs one of the two."""
         names = set(self._names())
         for file in files:
             if file_name(file) not in names and not is_indexed(file, names):

@@ -69,10 +69,10 @@ async def _read_totals(visit: Visit) -> tuple[Sequence[BalanceSum], Mapping[str,
     This takes two reads: only the current sums have `held`, and only the sums at a given log index have `positive`.
     """
     now = await visit.bank.sum_balances(system=True, timeout_s=HISTORY_S)
-    signed = await visit.bank.sum_balances(system=True, at_index=now.index, timeout_s=HISTORY_S)
-    # A bank that uses only named currencies still has the account of the opening balances in its default currency.
-    used = [one for one in signed.sums if not one.currency.is_default or one.accounts > 1 or one.balance]
-    return used or signed.sums, {one.currency.code: one.held for one in now.sums}
+    at_index = await visit.bank.sum_balances(system=True, at_index=now.index, timeout_s=HISTORY_S)
+    # Hide the default currency if the bank does not use it. Even then it has one account, OPENING_ACCOUNT.
+    used = [one for one in at_index.sums if not one.currency.is_default or one.accounts > 1 or one.balance]
+    return used or at_index.sums, {one.currency.code: one.held for one in now.sums}
 
 
 async def turnover(visit: Visit) -> Values:
@@ -84,15 +84,16 @@ async def turnover(visit: Visit) -> Values:
     summary = await read(limit=None if groups else 1)
 
     async def read_lines(after: str, count: int) -> tuple[Sequence[TurnoverLine], str]:
-        page = await read(group=group, after=after, limit=SCAN_BATCH_ROWS if code else count, at_index=summary.index)
+        limit = SCAN_BATCH_ROWS if code else count  # Read ahead if the filter by currency will drop some accounts.
+        page = await read(group=group, after=after, limit=limit, at_index=summary.index)
         return truncate_page(_in_currency(page.accounts, code), count, page.next_after, lambda line: line.name)
 
-    sums = (
-        summary.totals if group is None else [one for one in (*summary.groups, *summary.unmatched) if one.name == group]
-    )
+    sums: Sequence[TurnoverLine] = summary.totals
+    if group is not None:
+        sums = [one for one in (*summary.groups, *summary.unmatched) if one.name == group]
     found = await fill(read_lines, visit.text("page"), LINES_PER_PAGE)
-    sums = sorted(_in_currency(sums, code), key=_is_unused)
-    # A bank that uses only named currencies still has the account of the opening balances in its default currency.
+    sums = sorted(_in_currency(sums, code), key=_is_unused)  # The unused currencies come last.
+    # As in `_read_totals`, hide an unused default currency, and with it its only account, OPENING_ACCOUNT.
     default = visit.currencies[0].code
     shown = [line for line in sums if line.currency != default or line.accounts > 1 or not _is_unused(line)]
     if shown and shown != sums:
@@ -136,7 +137,7 @@ def _in_currency(lines: Sequence[TurnoverLine], code: str) -> list[TurnoverLine]
 async def balance_sheet(visit: Visit, *, as_file: bool = False) -> Values | Response:
     days, chart = Days.of(visit), await _chart(visit)
     reading = read_balance_sheet(visit.bank, chart, None, **_options(visit, days, compare=True))
-    return await _report(visit, reading, days, None, as_file=as_file)
+    return await _report(visit, reading, days, before=None, as_file=as_file)
 
 
 async def income_statement(visit: Visit, *, as_file: bool = False) -> Values | Response:
@@ -166,7 +167,7 @@ async def _report_file(report: Report, days: Days) -> Response:
     records = [("class", "kind", *report.headings, "currency")]
     for line in report.lines:
         if line.kind != "heading":
-            figures = (line.amount, line.previous)[: len(report.headings)]
+            figures = (line.amount, line.previous)[: len(report.headings)]  # `previous` only in a comparison
             amounts = [format_money(figure or 0, report.currency.exponent) for figure in figures]
             records.append((exactly_for_spreadsheet(line.name), line.kind, *amounts, report.currency.code))
     return await csv_file(f"{report.title.lower()}_{days.first}_{days.last}", records)
@@ -210,14 +211,17 @@ async def _selection(visit: Visit) -> tuple[Mapping[str, Sequence[str]] | None, 
     if not name:
         return None, None
     groups = (await _chart(visit)).groups
-    if name == UNMAPPED or (visit.text("class") and name in groups):
-        return groups, "" if name == UNMAPPED else name
+    if name == UNMAPPED:
+        return groups, ""
+    if visit.text("class") and name in groups:
+        return groups, name
     # Merge the selected classes into one group. The other patterns must stay, as "others": the most specific pattern
     # decides an account's group, so without them a broad pattern would take accounts of other classes.
     prefixes = tuple(f"{section}:" for section in _SECTIONS.get(name, (name,)))
     merged: dict[str, list[str]] = {name: [], "others": []}
     for class_name, patterns in groups.items():
-        merged[name if f"{class_name}:".startswith(prefixes) else "others"] += patterns
+        is_selected = f"{class_name}:".startswith(prefixes)
+        merged[name if is_selected else "others"] += patterns
     if name == BOTH_SIDES and not any("*" in patterns for patterns in groups.values()):
         merged[name].append("*")  # This total includes the unmapped accounts.
     return {key: patterns for key, patterns in merged.items() if patterns or key == name}, name

@@ -50,7 +50,8 @@ def _figure(payment: Payment, currency_sum: Sum, party: Party) -> Figure:
         return total
     got = sum(amount for account, amount in currency_sum.got.items() if party.owns(account))
     paid = sum(amount for account, amount in currency_sum.paid.items() if party.owns(account))
-    if not is_paid:  # A hold or a refusal among the party's own accounts would otherwise show 0.
+    if not is_paid:
+        # Among the party's own accounts, `got` equals `paid`. Such a hold or refusal shows its total instead of 0.
         return attrs.evolve(total, amount=abs(got - paid) or total.amount)
     moved = [leg for leg in payment.legs if has_moved(leg) and leg.currency == total.currency]
     internal_legs = [leg for leg in moved if party.owns(leg.source) and party.owns(leg.target)]
@@ -87,8 +88,8 @@ def notes(payment: Payment, prefix: str = "") -> list[str]:
     charges = charges_of(payment.legs, holds)  # the transfers and captures that can be refunded
     charged_sums = add_up(charges)
     refunded_by_currency = {charged.currency: refunded_of(charges, charged.currency) for charged in charged_sums}
-    # Prefer `payment.refunded` where it knows more than these legs: it also takes the labels of the refunds into
-    # account, and for a prefix the other legs of the transaction.
+    # `payment.refunded` can be more accurate than the sum from these legs. It includes the refunds that only their
+    # label tells from a waived fee. In the list of a prefix, it also considers the other legs of the transaction.
     if payment.refunded and (prefix or payment.refunded > refunded_by_currency.get(payment.currency, 0)):
         refunded_by_currency[payment.currency] = payment.refunded
     refunded = [
@@ -125,8 +126,9 @@ def chains_of(legs: Sequence[Transfer]) -> dict[str, Chain]:
     chains: dict[str, Chain] = {}
     for before, leg in pairwise(legs):
         if leg.continues:
-            chain = chains[leg.tx_id] = chains.setdefault(before.tx_id, Chain([before]))
+            chain = chains.setdefault(before.tx_id, Chain([before]))
             chain.legs.append(leg)
+            chains[leg.tx_id] = chain
     return chains
 
 
@@ -136,6 +138,7 @@ def largest_first(payment: Payment) -> list[Transfer]:
     Legs in other currencies than the payment's come last. Empty legs are left out, unless there are no others.
     """
     legs = [leg for leg in payment.legs if leg.kind is not LegKind.EMPTY] or payment.legs
+    # `figure` is the amount that a leg shows. It is never negative, so the key 1 sorts last.
     return sorted(legs, key=lambda leg: -figure(leg) if leg.currency == payment.currency else 1)
 
 
@@ -155,7 +158,8 @@ class Opening:
 
 def opening_of(accounts: Sequence[Account], *, is_complete: bool = True) -> Opening | None:
     """Add up opening balances. Only accounts in the default currency can have one."""
-    if not (funded := [one for one in accounts if one.initial_balance]):
+    funded = [one for one in accounts if one.initial_balance]
+    if not funded:
         return None
     amount = sum(one.initial_balance for one in funded)
     return Opening(funded[0].currency, funded[0].exponent, amount, len(funded), is_complete)

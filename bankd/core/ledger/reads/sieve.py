@@ -1,5 +1,7 @@
 """Prefilter the rows for a search of payments, thousands at a time, with numpy.
 
+A search for payments of 12.50 would otherwise send the whole history to the client, which adds up each payment's legs.
+
 A *row* is one recorded transfer, or one leg of a transaction. To *sift* rows is to drop those that cannot belong to a
 matching payment. history.py and the reader of history files do that before they build records.
 
@@ -64,30 +66,34 @@ class Sieve:
     """Sifts the rows of one part of a page."""
 
     _query: ListTransfers
-    _account_ids: Sequence[str]  # by number
-    may_be_reversed: MayBeReversed | None = None  # None: that is not known
+    _account_ids: Sequence[str]  # Rows store account numbers, which are indexes into this list.
+    may_be_reversed: MayBeReversed | None = None  # If it is None, `only_refunded` drops no row.
     # The holds whose final capture was seen. It is kept between batches, because in a list with the newest row first, a
     # capture comes before its hold.
     _captured: set[str] = attrs.field(init=False, factory=set)
 
     def keep(self, source: Rows, in_page_order: range) -> list[int]:
         """Return those of these rows whose payment may fit the hints of the query."""
-        rows = in_page_order[:: in_page_order.step]  # ascending; each array below has one element per row
+        direction = in_page_order.step  # -1 if the newest row comes first, and otherwise 1
+        rows = in_page_order[::direction]  # ascending; each array below has one element per row
         query = self._query
         moved, statuses = source.amounts_and_statuses(rows)
         is_visible = self._visible_mask(source, rows)
         amounts = np.asarray(moved) * is_visible
         held = _whole_column(source, "held", rows)  # what the row's hold still reserves afterwards; -1 without a hold
         moves_nothing = is_visible & (amounts == 0)
-        # A row that moves money and leaves nothing reserved is a final capture.
-        self._captured.update([source.value(row, "hold") for row in _rows_where((held == 0) & (amounts > 0), rows)])
-        reserves = moves_nothing & (held > 0)
-        for row in _rows_where(reserves, rows) if self._captured else ():
-            reserves[row - rows.start] = source.id_at(row) not in self._captured
+        is_final_capture = (held == 0) & (amounts > 0)
+        self._captured.update([source.value(row, "hold") for row in _rows_where(is_final_capture, rows)])
+        reserves = moves_nothing & (held > 0)  # The exceptions for holds apply to these rows.
+        if self._captured:
+            for row in _rows_where(reserves, rows):
+                reserves[row - rows.start] = source.id_at(row) not in self._captured
         is_kept = is_visible
         if query.totals:
             is_refused = np.frombuffer(statuses, np.uint8) != int(Reason.OK)
-            is_undecidable = reserves | (moves_nothing & (is_refused | (_whole_column(source, "released", rows) > 0)))
+            releases = _whole_column(source, "released", rows) > 0
+            # These rows move nothing, but a list shows what they reserved, asked for or released.
+            is_undecidable = reserves | (moves_nothing & (is_refused | releases))
             # A tenant also sees refused legs that name a nonexistent account with its prefix. Such an account has no
             # number, so `is_visible` misses those legs, and the sums of a refused transaction may be incomplete.
             if query.within:
@@ -99,7 +105,7 @@ class Sieve:
             is_kept |= moves_nothing if lists_other_kinds else is_empty_hold
         if query.only_refunded and self.may_be_reversed is not None:
             is_kept &= reserves | np.frombuffer(bytes(self.may_be_reversed(source.ids_of(rows))), bool)
-        return _rows_where(is_kept, rows)[:: in_page_order.step]
+        return _rows_where(is_kept, rows)[::direction]
 
     def _visible_mask(self, source: Rows, rows: range) -> _Column:
         """Return for each row whether the caller may read its source or its target."""
@@ -119,13 +125,16 @@ class Sieve:
         leg, legs = _whole_column(source, "leg", rows), _whole_column(source, "legs", rows)
         is_kept: _Column = is_undecidable | (leg > 0) | _is_in(amounts, totals)
         for count in range(2, SIFTED_LEGS_MAX + 1):
-            # The slice leaves out a transaction whose last legs are past the end of this batch.
-            first_legs = np.flatnonzero(((leg == 1) & (legs == count))[: 1 - count])
+            is_first_leg = (leg == 1) & (legs == count)
+            # A transaction that starts in the last `count - 1` rows has legs past the end of this batch.
+            first_legs = np.flatnonzero(is_first_leg[: -(count - 1)])
             if len(first_legs):
                 leg_offsets = first_legs[:, None] + np.array(range(count))  # one matrix row per transaction
                 # Try each combination of subtracting, omitting and adding the legs.
-                sums = amounts[leg_offsets] @ np.array([*product((-1, 0, 1), repeat=count)]).T
-                is_kept[leg_offsets] = (_is_in(sums, totals).any(1) | is_undecidable[leg_offsets].any(1))[:, None]
+                signs = np.array([*product((-1, 0, 1), repeat=count)])
+                sums = amounts[leg_offsets] @ signs.T
+                may_match = _is_in(sums, totals).any(1) | is_undecidable[leg_offsets].any(1)  # for each transaction
+                is_kept[leg_offsets] = may_match[:, None]
         return is_kept
 
 

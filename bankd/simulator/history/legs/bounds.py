@@ -9,8 +9,9 @@ outcome. A violation is reported only if it occurs with every possible value, an
 
 `log_order.py` runs this check before its search. The input is a `Placed`: related client calls, sorted by their
 positions in the log. Its `claims` are the writes whose log index is known. Any other write is *doubtful*: it may take
-effect at any later index, or never. Ids such as M2 and K45 refer to docs/reference/guarantees.md and
-docs/reference/rules.md.
+effect at any later index, or never. A `record` is the number by which a finding cites a call of the history.
+
+Ids such as M2 and K45 refer to docs/reference/guarantees.md and docs/reference/rules.md.
 """
 
 from collections import Counter, defaultdict
@@ -50,26 +51,30 @@ def broken_bounds(placed: Placed) -> list[Finding]:
     accounts = _Accounts(Holds(placed.part.times))
     sizes = _sizes_of_holds(placed.part.calls)
     periods = _Periods(placed.part.times)
-    # In a placed part, `call_ns` and `return_ns` hold log positions. `position // 2` is the log index.
+    # In a placed part, `call_ns` and `return_ns` hold log positions, of which each log index has two.
     for position, group in groupby(placed.part.calls, key=lambda call: call.call_ns):
+        index = position // 2
         calls = list(group)
-        steps = dict[str, Step]()
+        steps = dict[str, Step]()  # the legs that took effect at this position, by id
         for call in calls:
             for id_, leg in _legs(call):
-                if call.number in placed.claims:  # two claims of one id may differ in what they leave out
+                if call.number in placed.claims:
+                    # Several answers may report the same leg, in more or less detail. It counts once.
                     steps.setdefault(id_, Step(id_, leg, placed.origins[call.number].number))
+                elif leg.rest:  # It takes all that is left of its hold, so assume the most.
+                    accounts.doubt(id_, attrs.evolve(leg, amount=sizes[leg.hold]))
                 else:
-                    accounts.doubt(id_, attrs.evolve(leg, amount=sizes[leg.hold]) if leg.rest else leg)
-        accounts.apply(position // 2, list(steps.values()))
-        periods.apply(position // 2, list(steps.values()))
+                    accounts.doubt(id_, leg)
+        accounts.apply(index, list(steps.values()))
+        periods.apply(index, list(steps.values()))
         for call in calls:
             # A read can be checked only if its position is exact, and not a range.
             if call.return_ns == position:
-                accounts.read(position // 2, call, placed.origins[call.number].number)
-                for read in call.together:
-                    accounts.read(position // 2, read, read.number)
+                accounts.read(index, call, placed.origins[call.number].number)
+                for read in call.together:  # other reads of the same state
+                    accounts.read(index, read, read.number)
             if call.number in placed.claims and (refused := _found_no_hold(call)) is not None:
-                accounts.holds.not_open(position // 2, refused, placed.origins[call.number].number)
+                accounts.holds.not_open(index, refused, placed.origins[call.number].number)
     return [*accounts.holds.findings.values(), *accounts.findings.values(), *periods.findings[:1]]
 
 
@@ -77,7 +82,8 @@ def _legs(call: HistoryCall) -> Iterator[tuple[str, Leg]]:
     """Yield the legs that took effect, with their ids and the amounts that they took. Without an answer, yield all."""
     match call.operation, call.result:
         case Open(account, balance), None | Opened(success=True):
-            yield f"\0{account}", Leg(LegKind.TRANSFER, OPENING_ACCOUNT, account, balance, force=True)  # no row's id
+            # An opening counts as a forced transfer. The NUL keeps its made-up id apart from all real ones.
+            yield f"\0{account}", Leg(LegKind.TRANSFER, OPENING_ACCOUNT, account, balance, force=True)
         case Move() as move, None | Moved() as result:
             for row, sent in enumerate(transactions_of(move)):
                 if result is None or result.statuses[row] == TransferStatus.COMMITTED_OK:
@@ -89,15 +95,15 @@ def _legs(call: HistoryCall) -> Iterator[tuple[str, Leg]]:
 
 def _sizes_of_holds(calls: Sequence[HistoryCall]) -> Counter[str]:
     """Return the most that each hold can have reserved, by its id."""
-    placed, added = Counter[str](), Counter[str]()
+    initial, added = Counter[str](), Counter[str]()
     for call in calls:
         if isinstance(call.operation, Transact):
             for id_, leg in _legs(call):
                 if leg.kind is LegKind.HOLD:
-                    placed[id_] = max(placed[id_], leg.amount)
+                    initial[id_] = max(initial[id_], leg.amount)
                 elif leg.kind is LegKind.EXTEND:
                     added[leg.hold] += max(leg.amount, 0)
-    return placed + added
+    return initial + added
 
 
 def _found_no_hold(call: HistoryCall) -> Leg | None:
@@ -113,7 +119,7 @@ def _found_no_hold(call: HistoryCall) -> Leg | None:
 
 @attrs.define(eq=False)
 class _Periods:
-    """Follows the closings that are known. Within one entry, a leg may have come before them."""
+    """Tracks the closed periods. A closing binds only later entries, because the order within an entry is unknown."""
 
     _times: Times
     findings: list[Finding] = attrs.field(factory=list)
@@ -126,10 +132,13 @@ class _Periods:
                 text = f"{id_} is dated {leg.value_date} at index {index}, but {self._last_day} was closed before"
                 self.findings.append(Finding("K46", text, (self._closed_by, record)))
         for id_, leg, record in steps:
-            if leg.kind is LegKind.CLOSE_PERIOD and self._times.at_index(index)[1] < day_over_ns(leg.last_day):
+            if leg.kind is not LegKind.CLOSE_PERIOD:
+                continue
+            _, latest_ns = self._times.at_index(index)
+            if latest_ns < day_over_ns(leg.last_day):
                 text = f"{id_} closes {leg.last_day} at index {index}, before that day has ended at UTC-12"
                 self.findings.append(Finding("K45", text, (record,)))
-            if leg.kind is LegKind.CLOSE_PERIOD and leg.last_day > self._last_day:
+            if leg.last_day > self._last_day:
                 self._last_day, self._closed_by = leg.last_day, record
 
 
@@ -173,7 +182,8 @@ class _Accounts:
                     replaced.add((leg.source, name))
         for setting, values in after.items():
             self.settings[setting] = self._known(setting) | values
-        if self.holds.times.matter or any(step.leg.hold for step in steps):
+        depends_on_time = self.holds.times.matter
+        if depends_on_time or any(step.leg.hold for step in steps):
             self.holds.apply(index, steps)
         self._move(index, [step for step in steps if step.leg.amount and step.leg.kind is not LegKind.RELEASE])
         self.settings |= {setting: after[setting] for setting in replaced}
@@ -207,10 +217,13 @@ class _Accounts:
             source, target = leg.source, leg.target
             held, incoming = self.holds.least[source, "held"], self.holds.least[target, "incoming"]
             floor, ceiling = min(self._possible(source, "floor")), max(self._possible(target, "ceiling"))
-            if (most := self.balances[source] + self.gains[source] + forced_out[source] - held) < floor:
+            # Test the most favourable case: the most that the source can have had, and the least for the target.
+            most = self.balances[source] + self.gains[source] + forced_out[source] - held
+            if most < floor:
                 left = f"{most} besides {held} held" if held else most
                 self._report("M2", source, f"is left with {left} at index {index}, below its floor of {floor}", record)
-            if (least := self.balances[target] - self.losses[target] - forced_in[target] + incoming) > ceiling:
+            least = self.balances[target] - self.losses[target] - forced_in[target] + incoming
+            if least > ceiling:
                 reached = f"{least} with {incoming} incoming" if incoming else least
                 self._report(
                     "M2", target, f"reaches {reached} at index {index}, above its ceiling of {ceiling}", record
@@ -220,18 +233,24 @@ class _Accounts:
         verbs = ("paid", "was paid") if leg.kind in PAYMENT_KINDS else ("reserved", "was promised")
         for account, verb, barring in zip((leg.source, leg.target), verbs, (NO_DEBITS, NO_CREDITS), strict=True):
             states = self._possible(account, "state")
-            if states <= ({AccountState.CLOSED} if leg.force else barring):
+            forbidden = {AccountState.CLOSED} if leg.force else barring
+            if states <= forbidden:
                 text = f"{verb} {leg.amount} at index {index}, but its state was {' or '.join(sorted(states))}"
                 self._report("M7", account, text, record)
 
     def _check_spend_until(self, index: int, leg: Leg, record: int) -> None:
         latest_end = Account(spend_until=max(self._possible(leg.source, "spend_until")))
-        if not leg.reverses and latest_end.has_ended(self.holds.times.at_index(index)[0]):
+        if leg.reverses:
+            return
+        earliest_ns, _ = self.holds.times.at_index(index)
+        if latest_end.has_ended(earliest_ns):
             text = f"spent {leg.amount} at index {index}, but its credit ended at {latest_end.spend_until}"
             self._report("K54", leg.source, text, record)
 
     def _known(self, setting: Setting) -> set[Any]:
-        return self.settings.get(setting) or {getattr(Account(), setting[1])}
+        """Return the values that known writes may have left, or else the default of a new account."""
+        _, name = setting
+        return self.settings.get(setting) or {getattr(Account(), name)}
 
     def _possible(self, account: AccountId, name: str) -> set[Any]:
         return self._known((account, name)) | self.doubtful.get((account, name), set())

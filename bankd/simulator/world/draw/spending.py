@@ -33,10 +33,10 @@ FIRST_SEED: Final = 50_000
 SPENDING_PPM: Final = 500_000  # From FIRST_SEED on, this share of the runs with holds draws these calls, too.
 FUNDER, PAID, REVENUE = "gx", "gp", "gr"  # FUNDER pays for grants. PAID has credit that never ends.
 GRANTS_RECENT_MAX: Final = 4
-LINKS_RECENT_MAX: Final = 40  # A refund looks for chains among this many of the latest transfers.
+TRANSFERS_RECENT_MAX: Final = 40  # A refund looks for chains among this many of the latest transfers.
 CHAIN_FLAGS: Final = frozenset({"up_to", "continues"})
-SOURCES: Final = (2, 2, 3, 3, 5)  # of a chain
-ENDS_IN_NS: Final = (-S, 5 * MS, 100 * MS, 300 * MS, 300 * MS, S, S, 3 * S, DAY_NS)
+SOURCES: Final = (2, 2, 3, 3, 5)  # how many sources a chain has
+ENDS_IN_NS: Final = (-S, 5 * MS, 100 * MS, 300 * MS, 300 * MS, S, S, 3 * S, DAY_NS)  # from now to a grant's end
 
 
 def has_spending(seed: int) -> bool:
@@ -46,17 +46,22 @@ def has_spending(seed: int) -> bool:
 def with_spending(plan: Plan, count_max: int | None, kind: "type[SpendTeller]") -> Plan:
     """Return the plan with the calls of this kind of teller, and perhaps with a leader whose clock jumps ahead."""
     stream = Stream(plan.seed, "spending")
-    safety_ns = plan.safety_ns
+    safety_ns = plan.safety_ns  # the end of the phase with faults
     # The log gets the time of the clocks that agree, or else that of the earliest one (K15).
     offsets_ns = sorted(traits.wall_offset_ns for traits in plan.traits)
-    start_ns = EPOCH_NS + max(offsets_ns, key=lambda own: sum(abs(own - other) < S for other in offsets_ns))
+
+    def agreeing_clocks(offset_ns: int) -> int:
+        return sum(abs(offset_ns - other_ns) < S for other_ns in offsets_ns)
+
+    start_ns = EPOCH_NS + max(offsets_ns, key=agreeing_clocks)
     clients = stream.pick(CLIENTS)
     teller = kind(Stream(plan.seed, "calls that spend"), plan.faults, start_ns)
-    # Follow-ups add about as many calls again, and `count_max` is for all of them.
-    moments = draw_moments(stream, clients, safety_ns, plan.faults, count_max and count_max // 2)
-    operations = [
-        operation for operation in teller.operations(safety_ns // 12, moments, clients) if operation.at_ns < safety_ns
-    ]
+    # Follow-ups, such as retries and captures, about double the number of calls, and `count_max` includes them.
+    moments_max = None if count_max is None else count_max // 2
+    moments = draw_moments(stream, clients, safety_ns, plan.faults, moments_max)
+    first_calls_ns = safety_ns // 12
+    drawn = teller.operations(first_calls_ns, moments, clients)
+    operations = [operation for operation in drawn if operation.at_ns < safety_ns]
     operations.sort(key=lambda operation: operation.at_ns)
     plan = attrs.evolve(plan, clients=clients, operations=tuple(operations), old_version=kind.since - 1)
     return with_hasty_leader(plan)
@@ -71,7 +76,7 @@ class SpendTeller(HoldTeller):
         super().__init__(stream, faults)
         self._start_ns = start_ns
         self._grants = [PAID]
-        self._granted_by: list[Transaction] = []
+        self._grant_openings: list[Transaction] = []
         self._ends_ns: dict[str, int] = {}  # the `spend_until` that each grant was opened with
         self._new_chains: list[Transaction] = []  # These were drawn since the last follow-ups.
         self._currency_of |= dict.fromkeys((FUNDER, PAID, REVENUE), "")
@@ -86,7 +91,7 @@ class SpendTeller(HoldTeller):
         yield from ((self._now_ns + self._stream.below(S), Submit((chain,))) for chain in chains if self._one_in(2))
 
     def _delay_ns(self, hold: Leg) -> int:
-        """A hold on a grant that ends soon is often used right after the end."""
+        """Draw the time until a hold is used. If its grant ends soon, that is often right after the end."""
         left_ns = self._ends_ns.get(hold.source, 0) - self._time_ns()
         if 0 < left_ns <= S and self._one_in(2):
             return left_ns + self._stream.below(50 * MS)
@@ -95,16 +100,23 @@ class SpendTeller(HoldTeller):
     def _batch_of_debits(self) -> Move:
         """Draw a batch that is small enough to pass as a whole, unless one of its grants has ended."""
         legs = [make_leg(LegKind.TRANSFER, self._grant(), REVENUE, 1) for _ in range(self._stream.between(1, 3))]
-        return self._batch([(self._remember(Transaction(self._new_id(), (leg,))).tx_id, leg) for leg in legs])
+        rows = []
+        for leg in legs:
+            transaction = self._remember(Transaction(self._new_id(), (leg,)))
+            rows.append((transaction.tx_id, leg))
+        return self._batch(rows)
 
     def _with_origin(self, transactions: tuple[Transaction, ...]) -> Submit:
-        """Most calls begin with the latest grants, because their first attempts may not have reached the log."""
-        retries = [] if self._one_in(3) else self._granted_by[-GRANTS_RECENT_MAX:]
+        """Wrap transactions in a call.
+
+        Most calls first retry the openings of the latest grants, which may not have reached the log.
+        """
+        retries = [] if self._one_in(3) else self._grant_openings[-GRANTS_RECENT_MAX:]
         return super()._with_origin((*retries, *transactions))
 
     def _remember(self, transaction: Transaction) -> Transaction:
         if any(leg.kind is LegKind.OPEN and "spend_until" in leg.values for leg in transaction.legs):
-            self._granted_by.append(transaction)
+            self._grant_openings.append(transaction)
         if any("continues" in leg.values for leg in transaction.legs):
             self._new_chains.append(transaction)
         return super()._remember(transaction)
@@ -119,7 +131,7 @@ class SpendTeller(HoldTeller):
             *[self._chain] * 6,
             *[lambda: [self._debit()]] * 2,
             lambda: [*self._chain(), *self._one_of(self._chain, self._refund, lambda: [self._transfer()])],
-            lambda: [self._taking(*hold) for hold in self._holds[-2:]],  # It settles a reservation.
+            lambda: [self._taking(*hold) for hold in self._holds[-2:]],  # captures or releases the latest holds
             lambda: [make_leg(LegKind.UPDATE, self._grant(), spend_until=self._spend_until())],
             self._taking_back,
             *[self._refund] * 2,
@@ -132,7 +144,8 @@ class SpendTeller(HoldTeller):
         if self._one_in(3):
             name = self._stream.pick((PAID, self._grant()))
         else:
-            self._grants.append(name := self._new_name("g"))
+            name = self._new_name("g")
+            self._grants.append(name)
             self._currency_of[name] = ""
             self._ends_ns[name] = self._spend_until()
             legs.append(make_leg(LegKind.OPEN, name, spend_until=self._ends_ns[name]))
@@ -154,7 +167,9 @@ class SpendTeller(HoldTeller):
             values: dict[str, Any] = {"currency": code, "up_to": up_to, "continues": position > 0}
             values |= self._lifetime() if kind is LegKind.HOLD else {"sweep": up_to and self._one_in(10)}
             legs.append(make_leg(kind, FUNDER if source == target else source, target, amount, **values))
-        return legs[::-1] if self._one_in(100) else legs  # Nodes must refuse the whole call.
+        if self._one_in(100):  # A reversed chain begins with `continues`, so nodes must refuse the whole call.
+            return legs[::-1]
+        return legs
 
     def _debit(self) -> Leg:
         """Draw a leg outside a chain that pays, reserves or checks the money of a grant."""
@@ -166,26 +181,25 @@ class SpendTeller(HoldTeller):
         )
 
     def _taking_back(self) -> list[Leg]:
-        """Draw legs that take credit back, as a job does after its end."""
+        """Draw legs that take a grant's money back, as a cleanup job does once the grant has ended."""
         name = self._grant()
         forced = make_leg(LegKind.TRANSFER, name, FUNDER, self._amount(), force=True)
         return [forced, make_leg(LegKind.CHECK, name, balance_min=0)]
 
     def _reversal(self) -> Leg:
         """Half of the reversals refund a recent leg of a chain, which may have given less than it asked for."""
-        chain_legs = [
-            sent for sent in self._transfers[-LINKS_RECENT_MAX:] if not CHAIN_FLAGS.isdisjoint(sent[1].values)
-        ]
-        return (
-            self._reversal_of(*self._stream.pick(chain_legs)) if chain_legs and self._one_in(2) else super()._reversal()
-        )
+        recent = self._transfers[-TRANSFERS_RECENT_MAX:]
+        chain_legs = [(tx_id, leg) for tx_id, leg in recent if not CHAIN_FLAGS.isdisjoint(leg.values)]
+        if chain_legs and self._one_in(2):
+            return self._reversal_of(*self._stream.pick(chain_legs))
+        return super()._reversal()
 
     def _changed(self, leg: Leg) -> Leg:
         """Vary one field of a leg, for a call that reuses the id of its transaction."""
         if "spend_until" in leg.values:
             return attrs.evolve(leg, values={**leg.values, "spend_until": self._spend_until()})
         if "continues" in leg.values and self._one_in(2):
-            return attrs.evolve(leg, values=given(**{**leg.values, "continues": False}))
+            return attrs.evolve(leg, values=given(**{**leg.values, "continues": False}))  # `given` drops the flag.
         return attrs.evolve(leg, source=AccountId(self._grant())) if leg.target == REVENUE else super()._changed(leg)
 
     # Values
