@@ -87,15 +87,17 @@ class DryRunOperations(Client, Protocol):
 
         left_s = countdown(self, timeout_s)
         steps = [Step(command, call) for command, call in _steps(self, requests)]
-        parts = DryRunRequests(steps, mode_of(self, read, None), whole("at_index", at_index or 0))
-        for call in parts.calls():
-            await run(self, call, None if timeout_s is None else left_s())
+        dry = DryRunRequests(steps, mode_of(self, read, at_least=None), whole("at_index", at_index or 0))
+        for call in dry.calls():
+            await run(self, call, None if timeout_s is None else left_s())  # This adds to `dry.results`.
             if on_progress is not None:
-                on_progress(len(parts.results))
-        match parts.results:
-            case [Transfer() | Transaction() as single]:  # The real call would explain its refusal, too.
-                await explain(self, single, left_s(), None, parts.indexes[0])
-        return DryRunResult(tuple(parts.results), parts.indexes[0], parts.indexes[-1], parts.is_denied)
+                on_progress(len(dry.results))
+        first_index, last_index = dry.indexes[0], dry.indexes[-1]
+        match dry.results:
+            case [Transfer() | Transaction() as single]:
+                # If a single write is refused, add the same details to its error as the real call would.
+                await explain(self, single, left_s(), limited=None, applied=first_index)
+        return DryRunResult(tuple(dry.results), first_index, last_index, dry.is_denied)
 
 
 def _steps(client: Client, requests: Iterable[Request]) -> Iterator[tuple[Write, ClientCall[Any]]]:

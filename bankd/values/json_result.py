@@ -42,7 +42,7 @@ def json_result(cls: _Class) -> _Class:
         methods["__repr__"] = short_repr
     for name, method in methods.items():
         setattr(cls, name, method)
-    for adapt in result_adapters:
+    for adapt in result_adapters:  # hooks through which other libraries learn of each result class
         adapt(cls)
     return cls
 

@@ -87,7 +87,8 @@ class Lookalikes:
             if key in twins and row_id not in recent
         ]
         # Equal rows share one `twins` list. Deduplicate the lists by identity, so that each payment appears once.
-        self.payments = [one for same in {id(row.twins): row.twins for row in self.rows}.values() for one in same]
+        twin_lists = {id(row.twins): row.twins for row in self.rows}
+        self.payments = [twin for twin_list in twin_lists.values() for twin in twin_list]
 
     def find_respelled(self) -> tuple[Lookalike, Transfer] | None:
         """Return a row and a payment whose ids differ only in the way a number is written. Raises BankError."""
@@ -101,14 +102,20 @@ class Lookalikes:
             for paid in self.payments
             for spelling in compress(id_spellings(paid.tx_id), rounding_mask)
         }
-        pairs = (
-            (row, twins_by_spelling.get((key_of(row.twins[0]), id_spellings(row.row_id)[0]))) for row in rows_with_ids
-        )
-        matches = ((row, twin) for row, twin in pairs if twin is not None)
-        # `recent` is not the whole ledger, so confirm that the row's own id is not recorded.
-        return next(
-            ((row, twin) for row, twin in islice(matches, ASKED_MAX) if self._look_up(row.row_id) is None), None
-        )
+        asked = 0
+        for row in rows_with_ids:
+            key = key_of(row.twins[0])  # A row has the same key as its twins.
+            normalized_id = id_spellings(row.row_id)[0]
+            twin = twins_by_spelling.get((key, normalized_id))
+            if twin is None:
+                continue
+            # `recent` is not the whole ledger, so confirm that the row's own id is not recorded.
+            if self._look_up(row.row_id) is None:
+                return row, twin
+            asked += 1
+            if asked == ASKED_MAX:
+                break
+        return None
 
     def find_repeated_file(self, run: str | None) -> tuple[Lookalike, Transfer] | None:
         """Detect that this file repeats an earlier file. Return a row and its twin with the same value date.
@@ -118,8 +125,10 @@ class Lookalikes:
         # `swapped_date` has day and month exchanged, in case the earlier file was sent with the other --date-order.
         days = ((row, day) for row in self.rows for day in (row.payment.swapped_date, row.payment.value_date) if day)
         dated_rows = {(key_of(row.twins[0]), day): row for row, day in days}
+        if not dated_rows:
+            return None
         candidate_files: dict[str | int, tuple[Lookalike, Transfer]] = {}
-        for twin in self.payments if dated_rows else ():
+        for twin in self.payments:
             row = dated_rows.get((key_of(twin), day_of(twin)))
             if row and not row.payment.tx_id and (run is None or run_of(twin) == run):
                 candidate_files.setdefault(file_of(twin), (row, twin))
@@ -130,15 +139,19 @@ class Lookalikes:
     def find_other_use(self, run: str, id_prefix: str) -> tuple[Transfer, str] | None:
         """Return a payment that shows a conflicting use of the batch name, and its id prefix. Raises BankError.
 
-        Under the sender's own id prefix, the conflict is a different list with the same name. `--run` records no
-        marker, so only the computed ids of its payments reveal that. Under another prefix, the name may be reused, and
-        the conflict is the same list, which would be paid twice. A file that was already begun under its present ids
-        has no conflict.
+        The batch name is `run`. There are two conflicts:
+        - Other payments were sent under this name and the same id prefix. Only their computed ids reveal that, because
+          `--run` records the name nowhere else.
+        - The same payments were sent under this name and another id prefix, and would now be paid twice.
+
+        A file that was already begun under its present ids has no conflict.
         """
         account_pairs = {(row.source, row.target) for row in self._plan.requests}
         own_id = _COMPUTED.fullmatch(next(self._computed_ids(), ""))
         for other in self._others:
-            other_id = _COMPUTED.fullmatch(other.tx_id) if (other.source, other.target) in account_pairs else None
+            if (other.source, other.target) not in account_pairs:
+                continue
+            other_id = _COMPUTED.fullmatch(other.tx_id)
             if other_id and other_id["run"] == run:
                 is_same_list = own_id is not None and own_id["digest"] == other_id["digest"]
                 if is_same_list or other_id["prefix"] == id_prefix:
@@ -151,9 +164,10 @@ class Lookalikes:
     def _was_started(self) -> bool:
         """Return whether sending of this file has started, that is, whether one of its computed ids is recorded."""
         computed = [*self._computed_ids()]
-        return not self._recent.keys().isdisjoint(computed) or any(
-            self._look_up(one) is not None for one in computed[:1]
-        )
+        if not self._recent.keys().isdisjoint(computed):
+            return True
+        # Rows are sent in order, so it is enough to ask the ledger for the first one.
+        return bool(computed) and self._look_up(computed[0]) is not None
 
     @cached_property
     def _own_keys(self) -> Counter[Key]:
@@ -179,7 +193,8 @@ class Lookalikes:
         if isinstance(file, int):  # The file is a log entry, so it has no numbered ids to look up.
             return len(known) > 1 or len(self.row_ids) == 1
         for payment in self._unlisted_payments(file, known):
-            keys[key := key_of(payment)] += 1
+            key = key_of(payment)
+            keys[key] += 1
             if keys[key] > self._own_keys[key]:
                 return False
         return True
@@ -187,7 +202,7 @@ class Lookalikes:
     def _unlisted_payments(self, file: str, known: Collection[Transfer]) -> Iterator[Transfer]:
         """Yield the payments of an earlier file that are not in `known`, by looking up FILE-1, FILE-2 and so on."""
         known_ids = {one.tx_id for one in known}
-        numbers = {int(tx_id.rpartition("-")[2].partition("#")[0]) for tx_id in known_ids}
+        numbers = {int(tx_id.rpartition("-")[2].partition("#")[0]) for tx_id in known_ids}  # the 17 of FILE-17#2
         last_number = max(numbers)
         # A known transaction is looked up anyway, because `known` may lack some of its legs.
         known_transfer_ids = {one.tx_id for one in known if not one.legs}
@@ -197,7 +212,8 @@ class Lookalikes:
         for number, tx_id in islice(candidates, ASKED_MAX):
             if number > last_number + GAP_MAX:
                 return
-            if (first := self._look_up(f"{tx_id}#1") or self._look_up(tx_id)) is not None:
+            first = self._look_up(f"{tx_id}#1") or self._look_up(tx_id)  # a transaction's first leg, or a transfer
+            if first is not None:
                 last_number = max(last_number, number)
                 ids = [first.tx_id, *(f"{tx_id}#{leg}" for leg in range(2, first.legs + 1))]
                 recorded = (self._look_up(one) for one in ids if one not in known_ids)
@@ -227,10 +243,9 @@ def possible_roundings(tx_ids: Sequence[str]) -> list[bool]:
     not been through it. In that case 2026122700000010 is simply the next id after 2026122700000009, and must not be
     taken for its rounded form.
     """
-    long_ids = [
-        spellings for tx_id in tx_ids if len(tx_id) > FLOAT_DIGITS_MAX and len(spellings := id_spellings(tx_id)) > 1
-    ]
-    return [all(spellings[position] == spellings[0] for spellings in long_ids) for position in range(SPELLINGS_MAX)]
+    of_long_ids = (id_spellings(tx_id) for tx_id in tx_ids if len(tx_id) > FLOAT_DIGITS_MAX)
+    roundable = [spellings for spellings in of_long_ids if len(spellings) > 1]
+    return [all(spellings[position] == spellings[0] for spellings in roundable) for position in range(SPELLINGS_MAX)]
 
 
 def id_spellings(tx_id: str) -> list[str]:
@@ -242,9 +257,12 @@ def id_spellings(tx_id: str) -> list[str]:
     match = _NUMBER.fullmatch(tx_id)
     if match is None:
         return [_LEADING_ZEROS.sub("", tx_id)]
-    integer, _, fraction = f"{Decimal(match[1].replace(',', '')):f}".partition(".")
+    written, leg_suffix = match[1], match[2] or ""
+    integer, _, fraction = f"{Decimal(written.replace(',', '')):f}".partition(".")
     numbers = [f"{integer}.{fraction}".rstrip("0").removesuffix(".")]
     if len(integer) > FLOAT_DIGITS_MAX:  # Excel zeroes the extra digits, LibreOffice rounds, and pandas uses a float.
-        rounded = (f"{Decimal(integer):.{FLOAT_DIGITS_MAX}g}", repr(float(integer)))
-        numbers += [integer[:FLOAT_DIGITS_MAX].ljust(len(integer), "0"), *(f"{Decimal(one):.0f}" for one in rounded)]
-    return [number + (match[2] or "") for number in numbers]
+        in_excel = integer[:FLOAT_DIGITS_MAX].ljust(len(integer), "0")
+        in_libreoffice = Decimal(f"{Decimal(integer):.{FLOAT_DIGITS_MAX}g}")
+        in_pandas = Decimal(repr(float(integer)))
+        numbers += [in_excel, f"{in_libreoffice:.0f}", f"{in_pandas:.0f}"]
+    return [number + leg_suffix for number in numbers]

@@ -30,8 +30,13 @@ from bankd.errors import Exit
 from bankd.types import ReadMode
 
 LINES: Final = (
-    *(Column("kind", WORD), Column("name", TEXT), Column("title", TEXT), Column("depth", SMALL_INT)),
-    *(Column("amount", MONEY), Column("previous", MONEY), *CURRENCY),
+    Column("kind", WORD),
+    Column("name", TEXT),
+    Column("title", TEXT),
+    Column("depth", SMALL_INT),
+    Column("amount", MONEY),
+    Column("previous", MONEY),
+    *CURRENCY,
 )
 By = Literal["time", "value-date"]
 ReadReport = Callable[..., Coroutine[Any, Any, Report]]
@@ -79,9 +84,10 @@ class Flags:
 def balance_sheet(context: CommandContext, *, currency: str | None, compare: bool, **given: Any) -> Exit:
     flags = Flags(**given)
     if flags.month is None and flags.since is None:
-        if flags.until is None or compare:
-            what = "--compare needs a period" if compare else "a balance sheet needs its day"
-            raise usage(what, "add --month 2026-11, or --since and --until" if compare else "add --month or --until")
+        if compare:
+            raise usage("--compare needs a period", "add --month 2026-11, or --since and --until")
+        if flags.until is None:
+            raise usage("a balance sheet needs its day", "add --month or --until")
         flags = attrs.evolve(flags, since=flags.until)  # --until alone names a point in time, which is an empty period.
     return _report(context, read_balance_sheet, flags, flags.period("a balance sheet"), currency, compare)
 
@@ -121,7 +127,7 @@ def _report(
         except ValueError as error:
             raise usage(str(error)) from None
 
-    first = fetch_report(currency or "", flags.at_index)
+    first = fetch_report(currency or "", flags.at_index)  # "" is the default currency.
     others = [] if currency else [line.currency for line in first.turnover.totals]
     reports = [first, *(fetch_report(code, first.turnover.index) for code in others if code != first.currency.code)]
     reports = [report for report in reports if any(line.amount or line.previous for line in report.lines)] or [first]
@@ -156,28 +162,28 @@ def _as_text(report: Report) -> str:
     title_width = max(map(width, titles)) + 2
     amount_width = max(len(cell) for row in (headings, *cells) for cell in row) + 1
 
-    def row(title: str, figures: Sequence[str]) -> str:
-        return (
-            title + " " * (title_width - width(title)) + "".join(f"  {one:>{amount_width}}" for one in figures)
-        ).rstrip() + "\n"
+    def text_line(title: str, figures: Sequence[str]) -> str:
+        padding = " " * (title_width - width(title))
+        columns = "".join(f"  {figure:>{amount_width}}" for figure in figures)
+        return (title + padding + columns).rstrip() + "\n"
 
-    def rows() -> Iterator[str]:
+    def body() -> Iterator[str]:
         result = next(line for line in reversed(report.lines) if line.kind == "total")
         for number, (line, title, figures) in enumerate(zip(report.lines, titles, cells, strict=True)):
             above = report.lines[number - 1]
             if number and line.depth == above.depth == 0 and line.name != above.name:  # a section has ended
                 yield "\n"
             elif line.kind == "total":
-                yield row("", ["-" * amount_width] * len(figures))
-            yield row(title, figures)
+                yield text_line("", ["-" * amount_width] * len(figures))
+            yield text_line(title, figures)
             if line is result:
-                yield row("", ["=" * amount_width] * len(figures))
+                yield text_line("", ["=" * amount_width] * len(figures))
 
     state = ", closed" if turnover.closed else ""
     basis = f"by {'value date' if turnover.by == 'value-date' else 'record time'} in {turnover.timezone}"
-    head = f"{report.title}{f' in {report.currency.code}' if report.currency.code else ''}\n"
-    head += f"{basis}, at log index {turnover.index}{state}\n\n"
-    return head + row("", [f"{heading} " for heading in headings]) + "".join(rows())
+    in_currency = f" in {report.currency.code}" if report.currency.code else ""
+    head = f"{report.title}{in_currency}\n{basis}, at log index {turnover.index}{state}\n\n"
+    return head + text_line("", [f"{heading} " for heading in headings]) + "".join(body())
 
 
 def _amount(minor_units: int | None, report: Report) -> str:

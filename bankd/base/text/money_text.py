@@ -21,12 +21,15 @@ _DECIMAL: Final = re.compile(r"([0-9]+)(?:[.,]([0-9]+))?", re.ASCII)
 _AMBIGUOUS: Final = re.compile(r"([1-9][0-9]{0,2})([.,])([0-9]{3})", re.ASCII)  # 1,250 or 1.250
 _SPACES: Final = " \N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}\N{THIN SPACE}"
 _GROUPED: Final = re.compile(  # digits in groups of three, all separated by the same character
-    rf"([1-9][0-9]{{0,2}}(?P<mark>[.,'’{_SPACES}])[0-9]{{3}}(?:(?P=mark)[0-9]{{3}})*)(?:(?!(?P=mark))[.,]([0-9]+))?"
+    rf"([1-9][0-9]{{0,2}}(?P<mark>[.,'’{_SPACES}])[0-9]{{3}}(?:(?P=mark)[0-9]{{3}})*)"  # group 1: the whole part
+    r"(?:(?!(?P=mark))[.,]([0-9]+))?"  # group 3: the decimals, after a mark other than the separator
 )
 _SCIENTIFIC: Final = re.compile(r"([0-9])(?:[.,]([0-9]+))?[eE]\+?([0-9]{1,2})", re.ASCII)
-# As accountants write an amount below 0: (30.00), $-30.00, 30.00- or 30.00 DR. But 30.- is 30 without cents.
+# The ways in which accountants write an amount below 0. 30.- is not among them, because it means 30 without cents.
 _NEGATIVE: Final = re.compile(
-    r"\A[-−].*[0-9]|\A[^0-9a-z]{0,5}[-−–(][^0-9a-z]{0,5}[0-9]|[0-9] ?(?:[-−–]|DR|Dr)[^0-9a-z]*\Z"
+    r"\A[-−].*[0-9]"  # -30.00
+    r"|\A[^0-9a-z]{0,5}[-−–(][^0-9a-z]{0,5}[0-9]"  # (30.00) or $-30.00
+    r"|[0-9] ?(?:[-−–]|DR|Dr)[^0-9a-z]*\Z"  # 30.00- or 30.00 DR
 )
 
 
@@ -50,7 +53,8 @@ def _magnitude(text: str, exponent: int, decimal_mark: str, sign: str | None) ->
     match = _DECIMAL.fullmatch(text)
     whole, fraction = (match[1], match[2] or "") if match else _digits_of(text, exponent, sign)
     if len(fraction) == 3 and (ambiguity := _AMBIGUOUS.fullmatch(text)):
-        if exponent < 3 or ambiguity[2] != decimal_mark:
+        mark = ambiguity[2]
+        if exponent < 3 or mark != decimal_mark:
             raise ValueError(_explain_ambiguity(ambiguity, exponent, decimal_mark, sign or ""))
     elif len(fraction) > exponent:
         raise ValueError(_explain_extra_decimals(text[:SHOWN_CHARS_MAX], exponent))
@@ -108,9 +112,12 @@ def _explain_ambiguity(ambiguity: re.Match[str], exponent: int, decimal_mark: st
     """Return the error message for an amount such as 1,250, which says how to write each meaning."""
     before, mark, after = ambiguity.groups()
     thousands = format_money(int(before + after) * 10**exponent, exponent)
-    # A leading zero, as in 01.250, rules out that the mark separates thousands.
-    decimals = f"{before}.{after}" if decimal_mark == "." else f"0{before}.{after}"
-    other = ("no digits after it", "one digit after it", "two digits after it", sign + decimals)[min(exponent, 3)]
+    if exponent < 3:  # The currency cannot have three decimals.
+        other = ("no digits after it", "one digit after it", "two digits after it")[exponent]
+    elif decimal_mark == ".":
+        other = f"{sign}{before}.{after}"
+    else:  # A leading zero, as in 01.250, rules out that the mark separates thousands.
+        other = f"{sign}0{before}.{after}"
     return f"{sign}{ambiguity[0]} is ambiguous: write {sign}{thousands} if {mark!r} sets thousands apart, else {other}"
 
 

@@ -74,6 +74,7 @@ class TransactionRow(BatchRow[Transaction]):
 
     @classmethod
     def fitting(cls, rows: Sequence[Self]) -> int:
+        """Return how many of the first rows fit into one request of at most GATHERED_LEGS_MAX legs."""
         return sum([legs <= GATHERED_LEGS_MAX for legs in accumulate([len(row.transaction.legs) for row in rows])])
 
     def single_call(self) -> ClientCall[list[Transaction]]:
@@ -101,11 +102,12 @@ class TransactionRow(BatchRow[Transaction]):
 
     def _decode_single(self, body: bytes) -> list[Transaction]:
         if (committed := decode_committed_transaction(body)) is None:
-            return self.batch([self]).decode(body)
+            return self.batch([self]).decode(body)  # The fast decoder reads only a plain success.
         index, time_ns, exponents = committed
         return [_result(self.transaction, TransactionDone(_OK, LogIndex(index), TimeNs(time_ns)), exponents)]
 
     def contains(self, token: Token) -> bool:
+        """Whether the text of the caller's secret token occurs in this transaction."""
         return token.text.encode() in self.body
 
 
@@ -139,7 +141,7 @@ class FastTransaction(NamedTuple):
                 f"{tx_id}#{number}", leg.source, leg.target, leg.amount, _COMMITTED_OK, index, time_ns
             )
             row.leg, row.legs, row.memo, row.reference = number, count, memo, reference
-            if leg.values:
+            if leg.values:  # On this path, a leg has no other value than its currency.
                 row.currency = currency = leg.values["currency"]
                 row.exponent = exponents.get(currency, EXPONENT)
             row.__class__ = Transfer
@@ -203,15 +205,15 @@ class LegBatch:
 
 
 def leg_batches(valid: commands.SubmitTransfers, requests: Sequence[object], first_row: int) -> list[LegBatch]:
-    """Return the requests for valid transfers, with the value dates and labels of their `requests`."""
+    """Batch validated transfers as one-leg transactions, with the value dates and labels from their `requests`."""
     rows = []
-    for row, request in enumerate(requests):
-        tx_id, source, target, amount, values = valid.row(row)
+    for offset, request in enumerate(requests):
+        tx_id, source, target, amount, values = valid.row(offset)
         transaction = TransactionRequest([make_leg.transfer(source, target, amount, **values)], tx_id)
         if isinstance(request, TransferRequest):
             transaction = attrs.evolve(transaction, value_date=request.value_date, labels=request.labels)
         # The id is set, so `make_id` is never called.
-        rows.append(_numbered_row(first_row + row, transaction, make_id=str))
+        rows.append(_numbered_row(first_row + offset, transaction, make_id=str))
     return [LegBatch(sent) for sent in gather(rows, LEGS_MAX)]
 
 
@@ -224,12 +226,13 @@ def single_batch(transaction: commands.Transaction) -> TransactionBatch:
 def transaction_row(
     legs: Iterable[Leg], tx_id: TextLike, memo: TextLike, reference: TextLike, value_date: object, labels: object
 ) -> TransactionRow:
-    """Return a transaction that may travel with others. Raises TypeError or InvalidArgument."""
+    """Return a transaction that can be batched with others. Raises TypeError or InvalidArgument."""
     values = NO_VALUES
-    if not (memo == reference == "" and value_date is labels is None):
+    if not (memo == reference == "" and value_date is None and labels is None):
         values = notes(memo, reference, value_date, packed_labels(labels))
     transaction = commands.Transaction(TxId(text("tx_id", tx_id)), _legs(legs), values)
-    if is_fast := fits_fast_path(transaction.tx_id, transaction.legs, values):
+    is_fast = fits_fast_path(transaction.tx_id, transaction.legs, values)
+    if is_fast:
         body = encode_checked_transaction(transaction.tx_id, transaction.legs, values)
     elif (refusal := validate_transaction(transaction)) is None:
         body = transactions_request((transaction,)).SerializeToString()
@@ -268,7 +271,8 @@ def batches(
     batch_size = whole("batch_size", batch_size)
     if not 1 <= batch_size <= BATCH_LEGS_MAX:
         raise ValueError(f"batch_size must be 1 to {BATCH_LEGS_MAX} legs, not {batch_size}")
-    made = gather((_numbered_row(*one, make_id) for one in enumerate(requests)), batch_size)
+    rows = (_numbered_row(number, request, make_id) for number, request in enumerate(requests))
+    made = gather(rows, batch_size)
     return list(made) if isinstance(requests, Sequence) else made
 
 
@@ -277,10 +281,12 @@ def gather(rows: Iterable[TransactionRow], legs_max: int) -> Iterator[Transactio
     gathered: list[TransactionRow] = []
     legs = size = 0
     for row in rows:
-        legs, size = legs + len(row.transaction.legs), size + len(row.body)
+        legs += len(row.transaction.legs)
+        size += len(row.body)
         if gathered and (legs > legs_max or size > REQUEST_BYTES_MAX):
             yield TransactionRow.batch(gathered)
-            gathered, legs, size = [], len(row.transaction.legs), len(row.body)
+            gathered = []
+            legs, size = len(row.transaction.legs), len(row.body)
         gathered.append(row)
     if gathered:
         yield TransactionRow.batch(gathered)
@@ -311,6 +317,7 @@ def _result(sent: commands.Transaction, done: TransactionDone, exponents: Mappin
         raise ProtocolError(f"{len(done.beyond)} amounts beyond holds for a transaction of {count} legs")
     if reason is _OK and len(done.amounts) in (0, count):
         return _transaction(sent, done, _COMMITTED_OK, _rows(sent, done, exponents, _COMMITTED_OK), None)
+    # Reject a success with the wrong number of amounts, a leg that does not exist, and a refusal that names no leg.
     if reason is _OK or done.leg > count or (reason is not None and not done.leg):
         raise ProtocolError(f"an outcome that does not fit a transaction of {count} legs")
     if reason is None:
@@ -318,13 +325,16 @@ def _result(sent: commands.Transaction, done: TransactionDone, exponents: Mappin
         differing = rows[done.leg - 1] if done.leg or count == 1 else None
         return _unrecorded(sent, done, exponents, id_conflict(sent.tx_id, done.differs, differing))
     rows = _rows(sent, done, exponents, Reason.OTHER_LEG_REFUSED.status)
+    refused_at = done.leg - 1
     details: dict[str, Any] = {"available": done.available, "missing": done.missing, "exceeded": done.exceeded}
     # A waterfall fills several targets in order, each up to its ceiling. The refused leg is part of one if it continues
     # a leg with `to_ceiling`. `left_over` is then the amount that no target could take.
-    is_in_waterfall = rows[done.leg - 1].continues and rows[done.leg - 2].to_ceiling
+    is_in_waterfall = rows[refused_at].continues and rows[refused_at - 1].to_ceiling
     if is_in_waterfall and reason is Reason.CEILING_EXCEEDED and done.available is not None:
-        details["left_over"] = rows[done.leg - 1].asked - done.available
-    rows[done.leg - 1] = refused_row = attrs.evolve(rows[done.leg - 1], status=reason.status, **details)
+        details["left_over"] = rows[refused_at].asked - done.available
+    refused_row = attrs.evolve(rows[refused_at], status=reason.status, **details)
+    rows[refused_at] = refused_row
+    # `refused_write` sets each row's `error` in place.
     rows = [refused_write(row, reason if row is refused_row else Reason.OTHER_LEG_REFUSED, rows) for row in rows]
     return _transaction(sent, done, reason.status, rows, refused_row.error)
 
@@ -351,8 +361,8 @@ def _transaction(
             tx_id, status, index, time_ns, legs, error, done.leg, row.memo, row.reference, row.value_date, row.labels,
             repeated=done.repeated,
         )  # fmt: skip
-    notes = fields_of(sent.values) if sent.values else NO_VALUES
-    return new_transaction(tx_id, status, index, time_ns, legs, error, done.leg, repeated=done.repeated, **notes)
+    fields = fields_of(sent.values) if sent.values else NO_VALUES
+    return new_transaction(tx_id, status, index, time_ns, legs, error, done.leg, repeated=done.repeated, **fields)
 
 
 def _rows(
@@ -381,7 +391,8 @@ def _rows(
 def _add_request(row: Any, leg: Leg, sent: commands.Transaction, exponents: Mapping[str, int]) -> None:
     """Copy the arguments of a leg into its row, which is not frozen yet."""
     row.kind = kind = leg.kind
-    if values := {**sent.values, **leg.values} if sent.values else leg.values:
+    values = {**sent.values, **leg.values} if sent.values else leg.values
+    if values:
         for name, value in fields_of(values).items():
             setattr(row, name, value)
         row.exponent = exponents.get(row.currency, row.exponent)
@@ -399,17 +410,24 @@ def _add_effect(row: Any, leg: Leg, amount: int) -> None:
     """
     kind = leg.kind
     if kind is _HOLD:
-        row.held, row.released, row.expires_ns = amount, 0, expiry_ns(row.time_ns, leg.values) or None
+        row.held, row.released = amount, 0
+        row.expires_ns = expiry_ns(row.time_ns, leg.values) or None
     elif kind is _CAPTURE:
         row.amount = amount
-        row.held, row.released = (None, 0) if row.keep_open else (0, 0 if row.rest else None)
+        if row.keep_open:
+            row.held, row.released = None, 0
+        else:
+            row.held = 0
+            row.released = 0 if row.rest else None  # `rest` takes all that the hold has left.
     elif kind is _RELEASE:
-        row.held, row.released = 0 if row.rest else None, amount
+        row.held = 0 if row.rest else None
+        row.released = amount
     elif kind is _EXTEND:
         row.released = 0
         row.expires_ns = expiry_ns(row.time_ns, leg.values) if "expires_in_ms" in leg.values else None
     elif row.up_to or row.continues or row.to_ceiling:
-        row.amount, row.kind = amount, kind if amount else LegKind.EMPTY
+        row.amount = amount
+        row.kind = kind if amount else LegKind.EMPTY
 
 
 def _add_beyond(row: Any, beyond: int) -> None:
@@ -420,6 +438,8 @@ def _add_beyond(row: Any, beyond: int) -> None:
     """
     row.beyond = beyond
     if row.status is not _COMMITTED_OK or beyond == row.amount:
-        row.hold, row.named_hold, row.held, row.released = "", row.hold, None, None
+        row.named_hold = row.hold
+        row.hold = ""
+        row.held = row.released = None
     elif beyond:
         row.held = row.released = 0

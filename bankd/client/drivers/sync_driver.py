@@ -100,6 +100,7 @@ class Pool:
     def _wake_next(self) -> None:
         """Let the thread that has waited longest try again."""
         if self._waiting:
+            # `SuppressOwn` is like `suppress`, but lets the exceptions of a signal handler through.
             with SuppressOwn(IndexError, RuntimeError):  # The waiter has just left the queue, or is already awake.
                 self._waiting[0].release()
 
@@ -111,6 +112,7 @@ class Pool:
             self._wake_next()
 
     def forget_inherited(self) -> None:
+        """In a forked child, drop the connections that belong to the parent."""
         for sockets in self._members.values():
             sockets.forget_inherited()
 
@@ -122,13 +124,15 @@ class Pool:
                 if sockets.lock.acquire(blocking=False):
                     return True
             elif sockets.is_lent:
-                reservation.sockets, reservation.is_borrowed, sockets.is_lent = sockets, True, False
+                reservation.sockets = sockets
+                reservation.is_borrowed = True
+                sockets.is_lent = False
                 return True
         return False
 
     def _add(self, slot: int) -> Sockets:
-        sockets = self._members.setdefault(slot, Sockets(self._options))  # Another thread may be first.
-        if self.is_closed:  # `close` may not have seen them.
+        sockets = self._members.setdefault(slot, Sockets(self._options))  # Another thread may have filled the slot.
+        if self.is_closed:  # A concurrent `close` may have missed the new sockets.
             _close(sockets)
         return sockets
 
@@ -137,9 +141,10 @@ class Pool:
         wakeup.acquire()
         try:
             self._waiting.append(wakeup)
-            may_try = self._waiting[0] is wakeup
+            may_try = self._waiting[0] is wakeup  # Do not overtake the threads that came earlier.
             while not (may_try and self._try_acquire(reservation, self._slots)):
-                if (left_s := give_up_at - real_monotonic()) <= 0.0:
+                left_s = give_up_at - real_monotonic()
+                if left_s <= 0.0:
                     raise lock_timeout(len(self._slots))
                 wakeup.acquire(timeout=min(left_s, RETRY_S))
                 may_try = True
@@ -216,16 +221,17 @@ class SyncDriver:
         return self.run_until(call, real_monotonic() + timeout_s)
 
     def run_until(self, call: ClientCall[T], give_up_at: float) -> T:
-        """Make a call without a coroutine. `give_up_at` is a time of `now`."""
+        """Make a call without a coroutine. `give_up_at` is a deadline on the clock of `self.now`."""
         pool, reservation = self._current_pool(), Reservation()
         try:
             pool.acquire(reservation, give_up_at)
             return reservation.sockets.run(call, give_up_at)
-        finally:  # this is not a function of its own, because an interrupt could come when that is entered
+        finally:
+            # This cleanup is inline, because Ctrl-C could strike on entry to a helper, and leave the lock held.
             try:
                 if reservation.lock is not None:
                     reservation.lock.release()
-            except RuntimeError as error:  # it was not acquired
+            except RuntimeError as error:  # The lock was tried, but not acquired.
                 raise_if_from_signal_handler(error)
             finally:
                 pool.give_back(reservation)
@@ -257,7 +263,7 @@ class SyncDriver:
             sockets = reservation.sockets
             return await send_batches(sockets, _lending(sockets, iter(batches)), timeouts_s, pace)
         except BaseException as error:
-            self._options.token.clear_frames(error)
+            self._options.token.clear_frames(error)  # The locals in the traceback must not reveal the token.
             raise
         finally:  # as in `run_until`
             try:

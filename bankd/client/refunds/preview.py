@@ -57,9 +57,8 @@ class RefundPlanOperations(Client, Protocol):
         refund = Refund.of(amount, pro_rata, currency, account, prefix, payer)
         fields = WriteFields(tx_id=tx_id, memo=memo, reference=reference, value_date=value_date, labels=labels)
         original = await id_to_refund(self, original, refund, tx_id, left_s)
-        outcome, is_denied = await _dry_run(
-            self, await refund_request(self, original, refund, force, fields, left_s), left_s()
-        )
+        request = await refund_request(self, original, refund, force, fields, left_s)
+        outcome, is_denied = await _dry_run(self, request, left_s())
         if outcome.error is not None:
             raise outcome.error
         return _plan_of(outcome, is_denied)
@@ -95,7 +94,9 @@ async def _dry_run(client: Client, request: TransactionRequest, timeout_s: float
 
 def _plan_of(outcome: Transaction, is_denied: bool) -> RefundPlan:
     changes = []
-    for sums in () if outcome.repeated else add_up(outcome.legs):
+    # A retry of a recorded refund would change no balance.
+    currency_sums = [] if outcome.repeated else add_up(outcome.legs)
+    for sums in currency_sums:
         # The account that gains the most comes first. The inner sort breaks ties by id.
         accounts = sorted(sorted({*sums.got, *sums.paid}), key=sums.change, reverse=True)
         changes += [BalanceChange(name, sums.change(name), sums.currency, sums.exponent) for name in accounts]

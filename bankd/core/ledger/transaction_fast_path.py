@@ -8,8 +8,8 @@ bounds `lowest` and `highest` (`state/accounts.py`), and has no value that needs
 
 Like the fast path of `apply_transfers`, this one only accepts. At the first leg that it is not sure of, it rolls back
 the earlier legs, and hands the whole transaction to the rules. So no refusal is decided in two places, and a test here
-may be stricter than the rules, but never more lenient. No leg passes the bounds if a velocity limit counts it, or if
-its source has a `spend_until`. So neither needs a test of its own.
+may be stricter than the rules, but never more lenient. Velocity limits and `spend_until` need no test here: an account
+that has them gets bounds that none of the affected legs can pass.
 
 Both paths write what they decide into the same columns, `NewRows`, which are then recorded together.
 """
@@ -33,7 +33,7 @@ _HOLD: Final = LegKind.HOLD
 _CAPTURE: Final = LegKind.CAPTURE
 _HEADER: Final = LegKind.TRANSACTION
 
-# A value that is not listed sends its transaction to the rules. So a new column is safe until it is added here.
+# A value that is not listed sends its transaction to the rules. So this path cannot mishandle a new column.
 _FAST_PATH_VALUES: Final = frozenset(
     {"memo", "reference", "labels", "value_date", "currency", "expires_in_ms", "never_expires", "hold", "rest"}
     | {"beyond_hold"}  # `_end_hold` accepts only a capture that its hold covers.
@@ -62,9 +62,10 @@ class NewRows:
             if legs > 1:
                 self._insert_header(start)
         # Each row inherits its transaction's values (`notes`), unless the leg overrides them.
-        for at, notes in compress(enumerate(sent.notes), sent.notes):
+        for at, notes in compress(enumerate(sent.notes), sent.notes):  # only the transactions that have notes
             for row in range(self.starts[at], self.starts[at + 1]):
-                self.values[row] = {**notes, **leg_values} if (leg_values := self.values[row]) else notes
+                leg_values = self.values[row]
+                self.values[row] = {**notes, **leg_values} if leg_values else notes
 
     def _insert_header(self, row: int) -> None:
         self.kinds.insert(row, _HEADER)
@@ -93,10 +94,11 @@ class FastPath:
         starts, kinds, sources, targets, amounts = rows.starts, rows.kinds, rows.sources, rows.targets, rows.amounts
         for at in transactions:
             for row in range(starts[at], starts[at + 1]):
-                if (kind := kinds[row]) is _HEADER:
+                kind = kinds[row]
+                if kind is _HEADER:
                     continue
                 source, target = sources[row], targets[row]
-                currency = self._read_values(row) if rows.values[row] else DEFAULT_NUMBER
+                currency = self._currency_if_simple(row) if rows.values[row] else DEFAULT_NUMBER
                 if not currency_of[source] == currency_of[target] == currency:
                     break
                 if kind is _CAPTURE and not self._end_hold(row, source, target):
@@ -115,7 +117,7 @@ class FastPath:
             self._take_back(range(starts[at], row))
             yield at
 
-    def _read_values(self, row: int) -> int | None:
+    def _currency_if_simple(self, row: int) -> int | None:
         """Return the number of the currency that a row names, or None if one of its values needs the rules."""
         values = self._rows.values[row]
         if not _FAST_PATH_VALUES.issuperset(values):
@@ -135,15 +137,18 @@ class FastPath:
         amount, values = rows.amounts[row], rows.values[row]
         if not holds.has_room(caller) or max(accounts.held[source], accounts.incoming[target]) + amount > BALANCE_MAX:
             return False
-        # `counts` says that velocity limits apply to the hold on both sides, because it is not forced.
-        held, captured, parts, counts = amount, 0, 0, True
+        # The arguments are positional for speed.
+        held = amount
+        captured = parts = 0  # `parts` counts the captures and releases.
+        counts_out = counts_in = True  # The velocity limits of both accounts apply, because the hold is not forced.
         hold = OpenHold(
             rows.ids[row], caller, expiry_ns(time_ns, values), holds.placed, source, target, amount, held, captured,
-            time_ns, parts, counts, counts,
+            time_ns, parts, counts_out, counts_in,
         )  # fmt: skip
         holds.place(hold)
         self._undo_holds.append((row, holds.undo_place, hold))
-        rows.amounts[row], rows.values[row] = 0, {**values, "held": amount, "asked": amount}
+        rows.amounts[row] = 0  # A hold moves no money.
+        rows.values[row] = {**values, "held": amount, "asked": amount}
         return True
 
     def _end_hold(self, row: int, source: int, target: int) -> bool:
@@ -159,7 +164,8 @@ class FastPath:
         holds.remove(hold)
         self._undo_holds.append((row, holds.add, hold))
         ended: Values = {"held": 0, "released": hold.held - amount} if amount < hold.held else {"held": 0}
-        rows.amounts[row], rows.values[row] = amount, {**values, **ended}
+        rows.amounts[row] = amount
+        rows.values[row] = {**values, **ended}
         return True
 
     def _take_back(self, accepted: range) -> None:

@@ -50,8 +50,8 @@ from bankd.wire.reads import Read
 from bankd.wire.requests import Write, decode_request
 from bankd.wire.transactions import version_of_legs
 
-# The GetBalance request that tests a token. Its result is not used, so it does not pin the client's cluster id to a
-# node that has no leader.
+# The GetBalance request that tests a token. Even a node without a leader answers this stale read. So it is sent with
+# `binds=False`, which keeps the client from pinning that node's cluster id.
 TOKEN_PROBE: Final = encode_get_balance(OPENING_ACCOUNT, Stale())
 HISTORY_CALLS: Final = frozenset({Method.LIST_TRANSFERS, Method.LIST_CHANGES})
 
@@ -59,7 +59,8 @@ _log = logging.getLogger("bankd.gateway.service")
 
 T = TypeVar("T")
 
-GATHERED_BYTES_MAX: Final = REQUEST_BYTES_MAX // GATHERED_LEGS_MAX  # for one call, so that all fit into a request
+# A larger call is not batched with others. So even GATHERED_LEGS_MAX calls of one leg each fit into one request.
+GATHERED_BYTES_MAX: Final = REQUEST_BYTES_MAX // GATHERED_LEGS_MAX
 
 
 @attrs.define(eq=False)
@@ -146,11 +147,12 @@ class BankGateway:
         match request:
             case Refusal():
                 answer(request)
-                return nothing
+                return nothing  # a function that does nothing, since there is nothing to cancel
             case Read(query=query):
                 is_probe = body is TOKEN_PROBE
                 features = RPCS[method].needed_features(query)
-                body = _with_suffix_apart(method, body) if method in HISTORY_CALLS else body
+                body = _split_cursor_suffix(method, body) if method in HISTORY_CALLS else body
+                # With `bytes` as its decoder, a call returns the response unchanged.
                 read = ClientCall(method, body, bytes, features=features, binds=not is_probe)
                 return self._forward(read, timeout_s, answer)
             case Write(command=SubmitTransfers() as columns) if method is Method.TRANSFER:
@@ -183,7 +185,7 @@ class BankGateway:
         give_up_at = trio.current_time() + timeout_s
         cancel_retry = list[Forget]()  # empty until the retry has started
 
-        def take(response: bytes | Refusal) -> None:
+        def answer_or_retry(response: bytes | Refusal) -> None:
             if (
                 isinstance(response, Refusal)
                 and response.code is Code.PERMISSION_DENIED
@@ -195,7 +197,7 @@ class BankGateway:
             else:
                 answer(response)
 
-        cancel_first = self._create_account(command, body, timeout_s, take)
+        cancel_first = self._create_account(command, body, timeout_s, answer_or_retry)
         return lambda: (cancel_retry[0] if cancel_retry else cancel_first)()
 
     def _create_account(self, command: CreateAccount, body: bytes, timeout_s: float, answer: Answer) -> Forget:
@@ -204,23 +206,23 @@ class BankGateway:
             idempotency_key = command.request_id
         else:
             idempotency_key = self._id_prefix + self._client.make_id()
-            body += request_id_field(idempotency_key)
+            body += request_id_field(idempotency_key)  # In protobuf, appending an encoded field sets it.
         opening = _write(Method.CREATE_ACCOUNT, body, idempotency_key)
         pending = self._client.submit(opening, timeout_s)
-        return self._wait(pending, partial(_create_account_response, command, pending), answer)
+        return self._answer_when_done(pending, partial(_create_account_response, command, pending), answer)
 
     def _submit_for_batching(self, row: AnyRow, timeout_s: float, answer: Answer) -> Forget:
         self._client.submit_row(row, timeout_s)
-        return self._wait(row, row.take, answer)
+        return self._answer_when_done(row, row.take, answer)
 
     def _forward(self, call: ClientCall[bytes], timeout_s: float, answer: Answer) -> Forget:
         pending = self._client.submit(call, timeout_s)
-        return self._wait(pending, pending.take, answer)
+        return self._answer_when_done(pending, pending.take, answer)
 
-    def _wait(self, pending: Pending[Any], read: Callable[[], bytes | Refusal], answer: Answer) -> Forget:
-        """Have `read` make the answer once the client has the outcome."""
+    def _answer_when_done(self, pending: Pending[Any], read: Callable[[], bytes | Refusal], answer: Answer) -> Forget:
+        """Arrange for `answer(read())` to be called once the client has the outcome. This does not block."""
         waiter = _Waiter(read, self._note_error, answer)
-        if pending.done:  # its time is over, or the client is closed
+        if pending.done:  # Its deadline has passed already, or the client is closed.
             waiter.set()
             return nothing
         pending.event = waiter
@@ -263,7 +265,7 @@ def _create_account_response(command: CreateAccount, pending: Pending[bytes]) ->
         raise OutcomeUnknown(create_account_unknown(command, error.refusal)) from None
 
 
-def _with_suffix_apart(method: Method, body: bytes) -> bytes:
+def _split_cursor_suffix(method: Method, body: bytes) -> bytes:
     """Move the suffix of a position or page token into its own field, so that older nodes can read the request.
 
     The suffix is the letters after the hyphen, which tie the cursor to one bank's history (wire/page_token.py).

@@ -16,7 +16,7 @@ import attrs
 from bankd.server.http2.header_fields import FIELD_EXTRA_BYTES, FIELDS_BYTES_MAX, Fields
 
 HEADS_KEPT: Final = 128  # Go clients need many: they send slightly different values for the same timeout.
-TIMEOUT_CHARS_MAX: Final = 9
+TIMEOUT_CHARS_MAX: Final = 9  # gRPC allows eight digits and a unit.
 
 # Seconds in a unit of grpc-timeout.
 _UNITS: Final = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
@@ -40,7 +40,7 @@ class HeadTooLarge(Exception):
     """The fields have more than FIELDS_BYTES_MAX bytes. Nothing is kept of them."""
 
 
-@attrs.define(eq=False, repr=False)  # The fields have a token.
+@attrs.define(eq=False, repr=False)  # A repr would reveal the caller's token.
 class RequestHead:
     """The parsed headers of a request. Do not modify them, because calls share them through the cache."""
 
@@ -60,7 +60,8 @@ def read_head(listed: Fields) -> RequestHead:
         raise HeadTooLarge
     fields = dict(listed)
     repeating = listed if len(fields) < len(listed) else ()
-    get = (joined(listed) if repeating else fields).get
+    combined = joined(listed) if repeating else fields
+    get = combined.get
     method, path, length = get(b":method", b""), get(b":path"), get(b"content-length")
     names = tuple(name for name, _ in listed) if repeating else tuple(fields)
     if not _is_request(names, method, get(b":scheme"), path, get(b":authority"), get(b"host"), get(b"te")):
@@ -105,6 +106,7 @@ def _is_request(
         return True  # the remaining rules are those of http and https
     hosts = {name.lower().removesuffix(default_port) for name in (authority, host) if name is not None}
     has_path = _PATH.fullmatch(path) is not None or (method, path) == (b"OPTIONS", b"*")
+    # `:authority` and `host` must agree, and `:authority` must not have a user name (8.3.1).
     return has_path and len(hosts) <= 1 and b"@" not in (authority or b"")
 
 

@@ -62,7 +62,8 @@ class Effect:
 
     def __attrs_post_init__(self) -> None:
         self.changes = {}
-        self.accounts = tuple(dict.fromkeys(name for row in self.rows for name in row[:2] if name != OPENING_ACCOUNT))
+        names = (name for source, target, _, _, _ in self.rows for name in (source, target) if name != OPENING_ACCOUNT)
+        self.accounts = tuple(dict.fromkeys(names))
         for source, target, amount, status, _ in self.rows:
             if status in (None, TransferStatus.COMMITTED_OK, OPENED):
                 self.changes[source] = self.changes.get(source, 0) - amount
@@ -71,7 +72,8 @@ class Effect:
     @property
     def reads(self) -> bool:
         """Whether this is a read of a balance. A read sees the state after the whole entry at its index."""
-        return self.rows[0][3] in (BALANCE_READ, NO_ACCOUNT_READ)
+        _, _, _, status, _ = self.rows[0]
+        return status in (BALANCE_READ, NO_ACCOUNT_READ)
 
     @property
     def seen(self) -> tuple[AccountId, int] | None:
@@ -120,9 +122,8 @@ class IdAnswers:
             self.returned, self.first = call.return_ns, call
         if outcome is None:
             return
-        if self.outcome_call is not None and (
-            self.outcome != outcome or (self.available != available and None not in (self.available, available))
-        ):
+        balances_differ = self.available != available and None not in (self.available, available)
+        if self.outcome_call is not None and (self.outcome != outcome or balances_differ):
             raise Contradiction("M3", "two answers give two outcomes of one id", self.outcome_call, call)
         self.outcome, self.outcome_call = outcome, call
         self.available = available if self.available is None else self.available
@@ -134,19 +135,24 @@ def effects_of(part: Part) -> list[Effect]:
     _check_accounts(part)
     ids: dict[Key, IdAnswers] = {}
     for call in part.calls:
-        for row, key, asked in asked_by(call):
-            ids.setdefault(key, IdAnswers()).senders.setdefault(asked, (call, row))  # the calls come in their order
+        for row_number, key, asked in asked_by(call):
+            known = ids.setdefault(key, IdAnswers())
+            known.senders.setdefault(asked, (call, row_number))  # The calls are sorted, so this keeps the earliest.
     for call in part.calls:
         _add_answers(call, ids)
-    rows: dict[int, list[tuple[int, Key, DecidedRow]]] = {}  # by the call that decides them
+    # By the number of a call: the row number, the id and the outcome of each row that it may have decided.
+    rows: dict[int, list[tuple[int, Key, DecidedRow]]] = {}
     for key, known in ids.items():
         if known.first is not None and known.absent is not None and known.absent.call_ns > known.returned:
             raise Contradiction("S1", f"{key[0]} {key[1]} had been answered, but a later read did not find it",
                                 known.first, known.absent)  # fmt: skip
-        for asked, (call, row) in known.senders.items():
-            if known.outcome is None or known.outcome[0] == asked:
-                status = None if known.outcome is None else known.outcome[1]
-                rows.setdefault(call.number, []).append((row, key, (*asked, status, known.available)))
+        for asked, (call, row_number) in known.senders.items():
+            status: int | None = None  # Without a known outcome, any sender may have decided the id.
+            if known.outcome is not None:
+                recorded, status = known.outcome
+                if recorded != asked:  # This sender reused the id with other fields, and had no effect.
+                    continue
+            rows.setdefault(call.number, []).append((row_number, key, (*asked, status, known.available)))
     effects: list[Effect] = []
     for call in part.calls:
         if isinstance(call.operation, Balance):
@@ -239,5 +245,5 @@ def _write_effect(
     returned = min(id_answers.returned for id_answers in known)
     index = next((id_answers.index for id_answers in known if id_answers.index), None)
     keys = tuple(key for _, key, _ in rows)
-    return Effect(number, call, keys, tuple(row for _, _, row in rows), called,
-                  None if returned == NEVER else returned, index)  # fmt: skip
+    decided_rows = tuple(row for _, _, row in rows)
+    return Effect(number, call, keys, decided_rows, called, None if returned == NEVER else returned, index)

@@ -7,8 +7,10 @@ the accounts whose balance is therefore uncertain.
 A decision is a command with its answer: the tuple (source, target, amount, status, available, record number, log
 index). The decisions of an index are first tried in the order of their records, which is nearly always right and costs
 a few dict operations. If that order fails, `entry_order` tries other orders, and `hypotheses` adds writes of unknown
-outcome. After a wrong answer, the replay applies the answer anyway and stops checking its accounts, so one wrong answer
-gives one finding.
+outcome. After a wrong answer, the replay applies the answer anyway and *gives up* its accounts: it stops checking them,
+so that one wrong answer gives one finding.
+
+A read is a decision, too. Its source, `decision[0]`, is the account, and its amount is the balance that it saw.
 """
 
 from collections.abc import Mapping, Sequence
@@ -44,17 +46,16 @@ class Replay:
         for part in independent_parts(group, self.hypotheses):
             has_order = fits_in_some_order(part, index, self.hypotheses)
             if has_order is None:  # There were too many orders to try.
-                doubtful = misfits(part, self.hypotheses)
-                self.hypotheses.give_up(
-                    {account for decision in doubtful for account in decision[:2]} - {OPENING_ACCOUNT}
-                )
+                doubtful = misfits(part, self.hypotheses)  # those that fail in the order of their records
+                self.hypotheses.give_up(_customer_accounts(doubtful))
             for decision in part:
                 if moves(decision):
-                    move_money(self.balances, *decision[:3])
+                    source, target, amount = decision[:3]
+                    move_money(self.balances, source, target, amount)
             if has_order is False:
                 self._report_impossible(index, part)
-            elif self.hypotheses.given_up:
-                self.unjudged += sum(not self.hypotheses.given_up.isdisjoint(decision[:2]) for decision in part)
+            elif given_up := self.hypotheses.given_up:
+                self.unjudged += sum(source in given_up or target in given_up for source, target, *_ in part)
 
     def read(self, index: int, reads: Sequence[Decision]) -> None:
         """Check the reads that saw the state after this index."""
@@ -62,7 +63,8 @@ class Replay:
         special = self.hypotheses.special
         for decision in reads:
             account, _, amount, status, _, _, _ = decision
-            if balance_of(account) != (None if status == NO_ACCOUNT_READ else amount) or account in special:
+            seen_balance = None if status == NO_ACCOUNT_READ else amount
+            if balance_of(account) != seen_balance or account in special:
                 self._check_reads(index, reads)
                 return
 
@@ -77,7 +79,7 @@ class Replay:
         if uncertain and not self._check_together(index, uncertain):
             for decision in uncertain:
                 if not self._check_together(index, [decision]):
-                    hypotheses.give_up(decision[:1])
+                    hypotheses.give_up([decision[0]])
         self.unjudged += sum(decision[0] in hypotheses.given_up for decision in reads)
         for decision in reads:
             if not hypotheses.touches(decision[0]) and not hypotheses.fits(decision, self.balances.get):
@@ -130,16 +132,20 @@ class Replay:
 
     def _report_impossible(self, index: int, decisions: Sequence[Decision]) -> None:
         """Report these decisions as impossible, and stop checking their accounts."""
-        accounts = sorted({account for decision in decisions for account in decision[:2]} - {OPENING_ACCOUNT})
+        accounts = sorted(_customer_accounts(decisions))
         before = ", ".join(f"{account} {self._balance(account)}" for account in accounts[:SHOWN_MAX])
         shown = "; ".join(described(decision) for decision in decisions[:SHOWN_MAX])
         more = f" and {len(decisions) - SHOWN_MAX} more" if len(decisions) > SHOWN_MAX else ""
         text = f"at index {index} this cannot be: {shown}{more} (then the log has {before})"
-        self.findings.append(
-            Finding("R1", text, tuple(self.record_of.get(decision[5], decision[5]) for decision in decisions))
-        )
+        records = tuple(self.record_of.get(record, record) for _, _, _, _, _, record, _ in decisions)
+        self.findings.append(Finding("R1", text, records))
         self.hypotheses.give_up(accounts or [OPENING_ACCOUNT])
 
     def _balance(self, account: AccountId) -> str:
         balance = self.balances.get(account)
         return "not open" if balance is None else str(balance)
+
+
+def _customer_accounts(decisions: Sequence[Decision]) -> set[AccountId]:
+    """Return the sources and targets of these decisions, without `@opening`."""
+    return {account for decision in decisions for account in decision[:2]} - {OPENING_ACCOUNT}

@@ -33,16 +33,19 @@ class _Transaction:
     _known: dict[str, bool] = attrs.Factory(dict)  # cached results of `uses_table`, except "never had a row"
 
     def uses_table(self, table: str) -> bool:
-        """Return whether the database has this table, unless it provably never had a row."""
+        """Return whether the database has this table, unless it provably never had a row.
 
-        def finds_row(query: str) -> bool:
-            with connection.cursor() as cursor:
-                cursor.execute(query.replace(":name", "%s"), [name])
-                return cursor.fetchone() is not None
-
+        A replica could have no row of such a table either, so a read of it can keep its usual route.
+        """
         if table not in self._known:
             connection = connections[self.alias]
             name = connection.ops.quote_name(table)
+
+            def finds_row(query: str) -> bool:
+                with connection.cursor() as cursor:
+                    cursor.execute(query.replace(":name", "%s"), [name])
+                    return cursor.fetchone() is not None
+
             if never_had_a_row(connection.vendor, name, finds_row):
                 return False
             self._known[table] = finds_row(in_dialect(_HAS_TABLE, connection.vendor))
@@ -56,7 +59,8 @@ class _Router(threading.local):
         self.open: dict[str, _Transaction] = {}  # this thread's open outbox transactions, by database alias
 
     def db_for_read(self, model: Any, **hints: Any) -> str | None:
-        if not (opened := self.open):
+        opened = self.open
+        if not opened:
             return None
         self.open = {}  # Disable this router while `_route` calls the routers, or it would recurse.
         try:
@@ -99,7 +103,8 @@ def reading_own_writes(alias: str, routing: Routing) -> Iterator[None]:
     """Route this thread's reads from replicas to the database `alias`, for one transaction of the outbox."""
     # Even without a router, Django refreshes an object from the database that it came from, which may be a replica.
     is_needed = router.routers or routing.replicas
-    if is_needed and _ROUTER not in router.routers[:1]:  # A test that overrides the setting replaces the list.
+    # Check every time that our router is the first, because a test that overrides DATABASE_ROUTERS replaces the list.
+    if is_needed and _ROUTER not in router.routers[:1]:
         router.routers = [_ROUTER, *(other for other in router.routers if other is not _ROUTER)]
     outer = _ROUTER.open
     _ROUTER.open = {**_ROUTER.open, alias: _Transaction(alias, routing)}
@@ -116,7 +121,7 @@ def check_routers() -> None:
         def db_for_read(self, model: object, **hints: object) -> str:
             return "probe"
 
-    probed = type(router)([])
+    probed = type(router)([])  # a new ConnectionRouter, so that the real one stays untouched
     probed.routers = [Probe()]
     if not hasattr(type(router), "routers") or probed.db_for_read(None) != "probe":
         raise Misconfigured(

@@ -64,14 +64,18 @@ def extend_history(
       DiskFull: there is no room. What was written stays.
     """
     spilled = state.spilled
-    files = {kind: of_kind(() if spilled is None else spilled.files, kind) for kind in RowKind}
+    old_files = () if spilled is None else spilled.files
+    files = {kind: of_kind(old_files, kind) for kind in RowKind}
     # For each kind, a range with the first row of each file to write. Its step is the number of rows in a file.
-    due = {kind: _rows_due(state, kind, len(files[kind]), kind.file_rows(file_rows)) for kind in spilled_kinds(version)}
+    due = {
+        kind: _due_file_starts(state, kind, len(files[kind]), kind.file_rows(file_rows))
+        for kind in spilled_kinds(version)
+    }
     total = sum(len(file_starts) * file_starts.step for file_starts in due.values())
     # Several files are due, as after an upgrade. Check that all fit, because writing only some would use up the disk
     # space that client writes need.
     if total > file_rows:
-        yield from io_step(lambda: store.require_room(total, () if spilled is None else spilled.files))
+        yield from io_step(lambda: store.require_room(total, old_files))
     done = 0
     for kind, file_starts in due.items():
         write: Callable[[range], Work[Written]] = partial(_write_requests, store, state)
@@ -81,20 +85,23 @@ def extend_history(
         for first in file_starts:
             file, ids = yield from write(range(first, first + file_starts.step))
             files[kind] += (file,)
-            spilled = yield from indexer.add(
-                [file for listed in files.values() for file in listed], collected={file: ids}
-            )
+            all_files = [one for of_one_kind in files.values() for one in of_one_kind]
+            # `collected` hands over the new file's ids, so that the indexer need not read them back.
+            spilled = yield from indexer.add(all_files, collected={file: ids})
             done += file_starts.step
             report("rows written to history files", done, total)
     return spilled
 
 
-def _rows_due(state: FrozenState, kind: RowKind, files: int, file_rows: int) -> range:
-    """Return the first rows of the files that are complete, and not among the first `files`."""
-    is_transfers = kind is RowKind.TRANSFERS
-    first, end = (state.first_row, state.head.transfers) if is_transfers else (state.first_request, state.head.requests)
+def _due_file_starts(state: FrozenState, kind: RowKind, files_written: int, file_rows: int) -> range:
+    """Return the first row of each further file that the rows in memory can fill."""
+    if kind is RowKind.TRANSFERS:
+        first, end = state.first_row, state.head.transfers
+    else:
+        first, end = state.first_request, state.head.requests
     # Stop at the last full file. The id index and the snapshot header also limit how many rows can be spilled.
-    due = range(files * file_rows, min(end, ROWS_END, HISTORY_FILES_MAX * file_rows) - file_rows + 1, file_rows)
+    last_start = min(end, ROWS_END, HISTORY_FILES_MAX * file_rows) - file_rows
+    due = range(files_written * file_rows, last_start + 1, file_rows)
     assert not due or due.start == first, f"history files end with row {due.start}, and memory begins with {first}"
     return due
 
@@ -114,12 +121,15 @@ def _write_transfers(store: HistoryStore, state: FrozenState, balances: Balances
     table = yield from io_step(partial(columns.table, rows.start, balances))
     del columns  # they are as large as the table
     encode = partial(_encode_transfers, state, rows, table)
-    return (yield from _write_file(store, RowKind.TRANSFERS, rows, table.format, encode)), ids
+    file = yield from _write_file(store, RowKind.TRANSFERS, rows, table.format, encode)
+    return file, ids
 
 
 def _write_requests(store: HistoryStore, state: FrozenState, rows: range) -> Work[Written]:
     ids = TableBuilder(rows.start)
-    return (yield from _write_file(store, RowKind.REQUESTS, rows, 1, partial(_encode_requests, state, rows, ids))), ids
+    encode = partial(_encode_requests, state, rows, ids)  # It also fills `ids`.
+    file = yield from _write_file(store, RowKind.REQUESTS, rows, format_=1, encode=encode)
+    return file, ids
 
 
 def _write_file(
@@ -128,7 +138,8 @@ def _write_file(
     writer = yield from io_step(lambda: HistoryWriter(store, kind, rows.start, len(rows), format_))
     try:
         yield from encode(writer)
-        return (yield from io_step(lambda: writer.seal(rows.start // len(rows))))
+        file_number = rows.start // len(rows)
+        return (yield from io_step(lambda: writer.seal(file_number)))
     except DiskFailed:
         yield from io_step(writer.abandon)
         raise
@@ -163,8 +174,8 @@ def _blocks(rows: range) -> list[tuple[int, int]]:
 def restore_newest(store: SnapshotStore, indexer: Indexer, report: Report = no_report) -> Restored | None:
     """Restore the newest intact snapshot, and mark any newer ones as damaged in the store. This blocks.
 
-    A snapshot needs only the ids of its history files. The files themselves are read later: if one is damaged, this
-    node gets it from another one.
+    A restore needs only the index of the ids in the history files. The files themselves are read later: if one is
+    damaged, this node gets it from a peer.
 
     Raises:
       DataDirForeign: a newer program, or another cluster, wrote it.

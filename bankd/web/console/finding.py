@@ -49,7 +49,7 @@ async def fill(
 ) -> Found[T]:
     """Call `read` until the page is full, or this `time_share` of SEARCH_S has passed.
 
-    `read` takes a position and the number of missing rows. It returns at most that many rows, and the next position.
+    `read` takes a cursor and the number of missing rows. It returns at most that many rows, and the next cursor.
     """
     deadline = anyio.current_time() + SEARCH_S * time_share
     rows: list[T] = []
@@ -62,7 +62,9 @@ async def fill(
 
 def truncate_page(rows: Sequence[T], count: int, next_after: str, key: Callable[[T], str]) -> tuple[Sequence[T], str]:
     """Shorten a page that is sorted by key. Return it, and the key after which the next page begins."""
-    return rows[:count], key(rows[count - 1]) if len(rows) > count else next_after
+    if len(rows) > count:
+        next_after = key(rows[count - 1])
+    return rows[:count], next_after
 
 
 async def find_accounts(
@@ -100,8 +102,11 @@ def has_name(account: Account, name: str) -> bool:
 def owner_of(account: Account, name: str) -> str:
     """Return `wallet:ann:` for `wallet:ann:paid` and the name `ann`, or the whole id if it ends with the name."""
     parts = account.account.split(":")
-    starts = (":".join(parts[:count]) + ":" for count in range(1, len(parts)))
-    return next((start for start in starts if f":{start}".casefold().endswith(f":{name}:".casefold())), account.account)
+    for count in range(1, len(parts)):
+        prefix = ":".join(parts[:count]) + ":"
+        if f":{prefix}".casefold().endswith(f":{name}:".casefold()):
+            return prefix
+    return account.account
 
 
 async def find_named(
@@ -119,23 +124,27 @@ async def find_named(
         page = await bank.list_accounts(after=after, limit=ROWS)
         # Collect the prefixes below which to look for the name: the top-level prefix of each id on this page, and every
         # prefix of the id at its end. For `shop:credit:42`, those are `shop:` and `shop:credit:`.
-        heads = {one.account.partition(":")[0] + ":" for one in page.accounts if ":" in one.account}
-        heads.update(accumulate(f"{part}:" for part in page.next_after.split(":")[:-1]))
+        prefixes = {one.account.partition(":")[0] + ":" for one in page.accounts if ":" in one.account}
+        prefixes.update(accumulate(f"{part}:" for part in page.next_after.split(":")[:-1]))
         rows: dict[str, Account] = {}
         if not after:
-            heads.add("")  # An id may begin with the name.
-        for head, spelling in product(heads, spellings):
+            prefixes.add("")  # An id may begin with the name.
+        for prefix, spelling in product(prefixes, spellings):
             with suppress(ValueError, InvalidArgument, NotAllowed):  # too long for an id, or not the tenant's
-                listed = await bank.list_accounts(prefix=head + spelling, limit=count)
+                listed = await bank.list_accounts(prefix=prefix + spelling, limit=count)
                 rows.update((one.account, one) for one in listed.accounts if keep(one))
-        head, colon, _ = page.next_after.partition(":")
+        if not page.more:
+            return [*rows.values()], ""
+        top_level, colon, _ = page.next_after.partition(":")
         # ";" sorts directly after ":", so the cursor `wallet;` skips all ids that begin with `wallet:`.
-        return [*rows.values()], "" if not page.more else f"{head};" if colon else head
+        cursor = f"{top_level};" if colon else page.next_after
+        return [*rows.values()], cursor
 
     scanned = await find_accounts(bank, keep=keep, limit=limit, time_share=time_share)
     if not scanned.timed_out:
         return scanned
-    by_id = {one.account: one for one in (*scanned.rows, *(await fill(read, "", limit, time_share)).rows)}
+    looked_up = await fill(read, "", limit, time_share)
+    by_id = {one.account: one for one in (*scanned.rows, *looked_up.rows)}
     return attrs.evolve(scanned, rows=[by_id[account] for account in sorted(by_id)[:limit]])
 
 
@@ -152,6 +161,7 @@ async def find_holds(
 
     async def read(after: str, count: int) -> tuple[Sequence[tuple[Hold, str]], str]:
         page = await bank.list_holds(account, after=after, limit=count, at_least=at_least)
+        # Only a hold's row has its memo. Read the rows from a state as new as the page, with the default timeout.
         reader = PaymentReader(NodeReads(bank, AtLeast(LogIndex(page.index)), lambda: None))
         await reader.read_rows([hold.id for hold in page.holds])
         return [(hold, reader.rows[hold.id].memo) for hold in page.holds], page.next_after

@@ -42,21 +42,35 @@ from bankd.types import LINEARIZABLE, Currency
 OTHER_BOOKINGS: Final = Column("other_bookings", Kind(json=lambda bookings: [*map(dict, bookings)], cell=str))
 SUMS: Final = (Column("file", MONEY), Column("ledger", MONEY), Column("difference", MONEY))
 ITEMS: Final = (
-    *(Column("status", WORD), Column("reference", EXACT_TEXT), *SUMS),
-    *(Column("line", INT), Column("tx_id", EXACT_TEXT, "TX ID", aside=True), Column("note", WORD, aside=True)),
-    *(Column("file_rows", INT, in_table=False), Column("ledger_rows", INT, in_table=False)),
-    *(Column("day", WORD, in_table=False), Column("other_day", WORD, in_table=False), *CURRENCY),
+    Column("status", WORD),
+    Column("reference", EXACT_TEXT),
+    *SUMS,
+    Column("line", INT),
+    Column("tx_id", EXACT_TEXT, "TX ID", aside=True),  # `aside` moves it below its row in a narrow terminal.
+    Column("note", WORD, aside=True),
+    Column("file_rows", INT, in_table=False),
+    Column("ledger_rows", INT, in_table=False),
+    Column("day", WORD, in_table=False),
+    Column("other_day", WORD, in_table=False),
+    *CURRENCY,
 )
 TOTALS: Final = (Column("status", WORD), Column("items", INT), *SUMS, *CURRENCY)
 HEAD: Final = (
-    *(Column("account", EXACT_TEXT), Column("since", TIME), Column("until", TIME), Column("timezone", WORD)),
-    *(Column("by", WORD), Column("index", INT), Column("signs", WORD), Column("open", INT)),
+    Column("account", EXACT_TEXT),
+    Column("since", TIME),
+    Column("until", TIME),
+    Column("timezone", WORD),
+    Column("by", WORD),
+    Column("index", INT),
+    Column("signs", WORD),
+    Column("open", INT),
 )
 NEVER_PAIRED: Final = (
     "rows without a reference are never paired, so they stay open even if they are booked: {lines} (do not book them "
     'twice; see "Rows without a reference" in docs/finance/reconcile.md)'
 )
-LEDGER_SIGNS: Final = {"same": (1,), "opposite": (-1,), None: (1, -1)}  # by --signs
+# For each value of --signs, the factors that may turn an amount of the file into one of the ledger.
+LEDGER_SIGNS: Final = {"same": (1,), "opposite": (-1,), None: (1, -1)}
 
 
 def reconcile(
@@ -106,21 +120,24 @@ def reconcile(
 
     @cache
     def bookings() -> list[Booking]:
-        """Read the period a second time, at the same log index. Only fees with a doubtful sign need that."""
+        """Return the period's bookings, by comparing them with an empty file.
+
+        This is a second read at the same log index. It is needed only if the sign of the fees is in doubt.
+        """
         return [booking for item in compare((), "same").items for booking in item.bookings]
 
-    evidence = Evidence(bookings, LEDGER_SIGNS[signs], minus)
+    evidence = Evidence(bookings, LEDGER_SIGNS[signs], minus)  # for deciding what a minus means in a column
     codes = [one.code for one in lookups.currencies()]
-    reader = FileReader(currency, skip_other_currencies, fees, (), evidence, codes)
+    reader = FileReader(currency, skip_other_currencies, fees, booked=(), evidence=evidence, codes=codes)
 
-    def rows(booked: Collection[str]) -> list[tuple[str, int, int]]:
+    def parse_file(booked: Collection[str]) -> list[tuple[str, int, int]]:
         """Parse the file. `books.reconcile` calls this with the ledger's references, which help to classify rows."""
         progress.hide()  # Reading the file may print warnings.
         reader.booked = booked
         return [(row.reference, row.amount, row.line) for row in read_rows(context, file, source, flags, reader)]
 
     try:
-        result = compare(rows, signs or "auto")
+        result = compare(parse_file, signs or "auto")
     except InvalidArgument as error:
         if error.reason != "SIGNS_UNCLEAR":
             raise
@@ -164,7 +181,8 @@ def open_file(context: CommandContext, file: str, flags: FileFlags, fees: Fees) 
     """Load the file. With --column net=amount, the file's own column `amount` is renamed and ignored."""
     stated = Naming(flags["ignore"], flags["column"])
     replaced = {name: f"{name}_" for name in stated.renamed.values() if name in COLUMNS}
-    columns, ignored = {**replaced, **stated.renamed}, [*stated.ignored, *replaced.values()]
+    columns = {**replaced, **stated.renamed}
+    ignored = [*stated.ignored, *replaced.values()]
     return read_source(context, file, layout_with(fees), {**flags, "column": columns, "ignore": ignored})
 
 
@@ -178,9 +196,11 @@ def read_rows(
         rows = reader.read(source)
     except BatchInvalid as error:
         raise refuse_file(context, file, error, layout) from None
-    for warning in (*attrs.evolve(source, naming=stated).ignored_options(layout), *reader.warnings):
+    as_stated = attrs.evolve(source, naming=stated)  # Warn only of the user's flags, not of those from `open_file`.
+    for warning in (*as_stated.ignored_options(layout), *reader.warnings):
         context.printer.warn(warning)
-    if unread := sorted(set(source.keys(layout)).difference(layout.columns, source.naming.ignored, [""])):
+    unread = sorted(set(source.keys(layout)) - {*layout.columns, *source.naming.ignored, ""})
+    if unread:
         context.printer.note(f"columns that are not read: {words(unread)}")
     return rows
 
@@ -191,8 +211,10 @@ def warn_of_signs(
     """Warn if the direction of the amounts was inferred without --signs, or if --minus would match more rows."""
     if is_assumed:
         context.printer.warn(assumed_signs(account, result))
-    if result.open and (advice := reader.advise_on_signs([one for item in result.items for one in item.bookings])):
-        context.printer.warn(advice)
+    if result.open:
+        bookings = [booking for item in result.items for booking in item.bookings]
+        if advice := reader.advise_on_signs(bookings):
+            context.printer.warn(advice)
 
 
 def assumed_signs(account: str, result: Reconciliation) -> str:
@@ -254,7 +276,8 @@ def row_of(item: ReconciledItem, status: Status) -> Row:
         row |= {"file": item.in_file, "line": item.rows[0].line}
     if item.bookings:
         row |= {"ledger": item.in_ledger, "tx_id": item.bookings[0].tx_id, "day": str(item.bookings[0].day)}
-    if others := item.other_bookings:
+    others = item.other_bookings  # bookings with this reference outside the period
+    if others:
         fields = [{"tx_id": one.tx_id, "day": str(one.day), "amount": str(item.sign * one.amount)} for one in others]
         row |= {"other_bookings": tuple(tuple(booking.items()) for booking in fields)}
     other_days = sorted({str(booking.day) for booking in others})

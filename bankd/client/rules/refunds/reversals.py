@@ -56,7 +56,7 @@ def conflict_with_partial(tx_id: str, original: str) -> IdConflict:
 def plan_reversal(
     part: Part, refund: Refund, recorded: Transaction | None, reservation: Transaction | None = None
 ) -> Plan:
-    """Return what a refund pays back of the legs that it has selected.
+    """Return how much a refund pays back of each selected leg that moved money (`part.paid`).
 
     `recorded` is the transaction that already has the id of this refund, if any. `reservation` is the one that the
     original may have settled. The caller has checked `needs_pro_rata`.
@@ -75,9 +75,10 @@ def plan_reversal(
     left = _all_that_is_left(part, refund)
     if refund.payer is not None and not refund.pro_rata:
         left = [(leg, rest) for leg, rest in left if leg.source in payers and leg.target not in payers]
-    most = _net_refund(payers, left)
     # `most` is the largest amount that the payers can still get back.
-    if most <= 0 and (refund.pro_rata or refund.payer is not None or part.party != WHOLE_BANK):
+    most = _net_refund(payers, left)
+    names_account_or_prefix = part.party != WHOLE_BANK
+    if most <= 0 and (refund.pro_rata or refund.payer is not None or names_account_or_prefix):
         who = "the payers" if refund.payer is None else "the payer"
         raise not_reversed(part.original.tx_id, f"{who} of {part.name} would get nothing back", refund.amount)
     if refund.amount is None:
@@ -117,7 +118,7 @@ def _all_that_is_left(part: Part, refund: Refund) -> Plan:
         return left
     elif part.paid and not has_all_legs(part.original):
         why = "was reversed already as far as this caller can see"
-    elif part.paid and part.staying:
+    elif part.paid and part.staying:  # `staying` has the legs that this refund never reverses.
         why = "was reversed already, apart from the legs that are no part of the price"
     elif part.paid:
         raise not_reversed(
@@ -178,8 +179,9 @@ def settled_hold(part: Part) -> str:
 def _sort_by_source(left: Plan, settlement: Transaction, reservation: Transaction | None) -> Plan:
     """Sort the legs of a settlement by the sources of its reservation, last first. Leave other legs as they are.
 
-    The transfers of an excess follow all captures, and begin at the first source again. So in the order of the legs,
-    a customer would get free credit back before the credit that she has paid for.
+    Suppose that the sources are free credit and then paid credit. The settlement captures both, and then takes the
+    excess with a transfer from free credit again. Refunding its last leg first would return free credit before the
+    credit that the customer has paid for.
     """
     holds = [leg for leg in reservation.legs if leg.kind is LegKind.HOLD] if reservation else []
     hold_positions = {hold.tx_id: hold.leg for hold in holds}
@@ -195,12 +197,13 @@ def _sort_by_source(left: Plan, settlement: Transaction, reservation: Transactio
             # The settlement ends with one transfer for each source. So the n-th leg from its end belongs to the n-th
             # hold from the end of the reservation. In a row, `leg` is its number, and `legs` the count in its
             # transaction.
-            positions[leg.tx_id] = holds[0].legs - (leg.legs - leg.leg)
+            from_end = leg.legs - leg.leg
+            positions[leg.tx_id] = holds[0].legs - from_end
         elif leg.kind in (LegKind.TRANSFER, LegKind.EMPTY):
             positions[leg.tx_id] = next((hold.leg for hold in later_holds if hold.source == leg.source), None)
-    if None in positions.values():
+    if None in positions.values():  # A leg matches no hold, so this is no settlement of that reservation.
         return left
-    return sorted(left, key=lambda rest: positions[rest[0].tx_id] or 0, reverse=True)
+    return sorted(left, key=lambda leg_and_amount: positions[leg_and_amount[0].tx_id] or 0, reverse=True)
 
 
 def check_left(original: Transfer, amount: int) -> None:
@@ -216,6 +219,7 @@ def with_reversal_limit(original: Transfer, refused: Transfer, error: BankError)
     The ledger records only that nothing could be returned. Any other error is returned unchanged.
     """
     rest = original.amount - original.reversed
+    # The limit is the cause if the ledger reports nothing left (`error.left`), although the transfer has a rest.
     if not isinstance(error, InvalidReversal) or error.left or not rest or len(original.reversals) < REVERSALS_MAX:
         return error
     message = f"transfer {original.tx_id} has {REVERSALS_MAX} reversals already, which is the limit for one transfer"

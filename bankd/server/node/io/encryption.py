@@ -73,7 +73,7 @@ class Encryption:
         self._credentials = load_credentials(config)
         self._dials_tls = config.tls.dials
         self._takes_plaintext = config.tls.takes_plaintext
-        self.mode = config.tls.mode or "require" if config.tls.certificate else "off"
+        self.mode = (config.tls.mode or "require") if config.tls.certificate else "off"
         self.takes_remote_plaintext = self._takes_plaintext and not is_loopback(config.listen.address)
         self._connect = connect
         self._check_node = require_node(config.cluster.name)

@@ -50,7 +50,7 @@ def _row(status: NodeStatus, member: MemberStatus, versions: Mapping[NodeId, str
     row = {
         "node": member.node_id,
         "address": member.address,
-        "role": status.role if is_self and not status.refilling else _role_of_other(status, member),
+        "role": status.role if is_self and not status.refilling else _role_of_member(status, member),
         "voter": member.voter,
         "connected": member.connected,
         **_nonempty(
@@ -62,10 +62,10 @@ def _row(status: NodeStatus, member: MemberStatus, versions: Mapping[NodeId, str
             version=versions.get(member.node_id),
         ),
     }
-    return row | _own_row(status) if is_self else row
+    return (row | _own_row(status)) if is_self else row
 
 
-def _role_of_other(status: NodeStatus, member: MemberStatus) -> str:
+def _role_of_member(status: NodeStatus, member: MemberStatus) -> str:
     if member.outside:  # The last handshake between it and this node was refused.
         return "outside"
     if member.refilling:  # It has lost data, and does not vote until the leader has resent it.

@@ -29,9 +29,9 @@ leaves out has its default.
 - `old-version` is the newest cluster version that the old release reads. Nodes run the old release unless the plan
   lists them as `upgraded`, or upgrades them later.
 - `idle` is how long the cluster runs on after the last call. Another node is asked to lead for that time.
-- `transaction_text` explains the calls `submit` and `ask`.
+- transaction_text.py explains the calls `submit` and `ask`.
 
-The word of a fault and its fields follow from its class (`words`), so a new fault needs nothing here. Plans of gossip
+The word of a fault and its fields follow from its class (words.py), so a new fault needs nothing here. Plans of gossip
 clusters are written in the same way (`gossip/plan.py`).
 """
 
@@ -102,10 +102,12 @@ class PlanFormat(Generic[P]):
     def dumps(self, plan: P) -> str:
         """Return the text of a plan. It ends with a newline."""
         # The last of these lines is `stays-down`, which goes after the faults and calls.
-        *first, last = (self._line(word, getattr(plan, field)) for word, field in self.lines.items())
-        return "\n".join(filter(None, [*first, *_traits(plan), *_timed_lines(plan), last])) + "\n"
+        *settings, stays_down = (self._line(word, getattr(plan, field)) for word, field in self.lines.items())
+        lines = [*settings, *_traits(plan), *_timed_lines(plan), stays_down]
+        return "\n".join(filter(None, lines)) + "\n"
 
     def _line(self, word: str, value: object) -> str:
+        """Return the line of one setting, or "" if it is left out."""
         match value:
             case int() if value == self.fields[self.lines[word]].default and word in ("old-version", "idle"):
                 return ""
@@ -208,22 +210,24 @@ class Reader(Generic[P]):
             raise WordInvalid(f"there is no fault {kind!r}{one_of(self._format.faults)}")
         fault = self._format.faults[kind]
         fields = attrs.fields_dict(fault)
-        if ("for_ns" in fields) != ("for_ns" in timing):
-            raise WordInvalid(f"{kind} {'needs' if 'for_ns' in fields else 'has no'} `for`, how long it lasts")
+        needs_duration = "for_ns" in fields
+        if needs_duration != ("for_ns" in timing):
+            raise WordInvalid(f"{kind} {'needs' if needs_duration else 'has no'} `for`, how long it lasts")
         given = {**timing, **words.read_fields(fault, kind, rest)}
         for name, value in given.items():
-            self._require_known(fields[name].type, value)
+            self._require_known_nodes(fields[name].type, value)
         missing = [name for name, field in fields.items() if field.default is attrs.NOTHING and name not in given]
         if missing:
             raise WordInvalid(f"{kind} needs {' and '.join(map(words.key_of, missing))}")
         self._faults.append(fault(**given))
 
-    def _require_known(self, type_: object, value: Any) -> None:
+    def _require_known_nodes(self, type_: object, value: Any) -> None:
         if type_ is NodeId:
             self._known_node(value)
         elif type_ in (tuple[Link, ...], tuple[NodeId, ...]):
             for item in value:
-                for node in [item] if isinstance(item, str) else item:
+                nodes = [item] if isinstance(item, str) else item  # A link is a pair of nodes.
+                for node in nodes:
                     self._known_node(node)
 
     def _known_node(self, node: str) -> NodeId:
@@ -298,6 +302,7 @@ def read_request(kind: str, rest: Sequence[str]) -> Request:
 
 
 def _move(rows: Sequence[Sequence[str]], caller: str = "") -> plans.Move:
+    """Build a batch of transfers. Each row has the words TX-ID SOURCE TARGET AMOUNT, and then any NAME=TEXT."""
     given = [dict(word.split("=", 1) for word in row[ROW_WORDS:]) for row in rows]
     memos, references, reverses, currencies = (
         tuple(words.read_name(texts.get(name, "")) for texts in given) for name in TEXTS
@@ -316,7 +321,7 @@ def _move(rows: Sequence[Sequence[str]], caller: str = "") -> plans.Move:
 
 
 def _rows(rest: Sequence[str]) -> list[list[str]] | None:
-    """Split the words into those of each transfer. Return None if some are missing."""
+    """Split the words into those of each transfer. Return None if the last transfer is incomplete."""
     rows: list[list[str]] = []
     for word in rest:
         if rows and (len(rows[-1]) < ROW_WORDS or _is_next_text(word, rows[-1])):
@@ -328,8 +333,10 @@ def _rows(rest: Sequence[str]) -> list[list[str]] | None:
 
 def _is_next_text(word: str, row: Sequence[str]) -> bool:
     """Whether a word gives a text that this row does not have yet."""
-    name, is_given, _ = word.partition("=")
-    return bool(is_given) and name in TEXTS and not any(earlier.startswith(f"{name}=") for earlier in row[ROW_WORDS:])
+    name, equals_sign, _ = word.partition("=")
+    if not equals_sign or name not in TEXTS:
+        return False
+    return not any(earlier.startswith(f"{name}=") for earlier in row[ROW_WORDS:])
 
 
 def _mode_word(mode: ReadMode) -> str:
