@@ -99,7 +99,9 @@ def _refusal_of(message: str, fields: Mapping[str, Any]) -> Refusal:
     """Undo `_fields_of`. Another version may have written the fields, so some may be missing or unknown."""
     known = {name: fields[name] for name in attrs.fields_dict(Refusal) if name in fields}
     code = Code.__members__.get(fields.get("code", ""), Code.UNKNOWN)
-    return Refusal(**{"reason": "UNKNOWN", **known, "code": code, "message": message})
+    known.setdefault("reason", "UNKNOWN")
+    known.update(code=code, message=message)
+    return Refusal(**known)
 
 
 def _reduce(error: Exception) -> tuple[object, ...]:
@@ -123,8 +125,12 @@ def without_tokens(text: str) -> str:
     """
     if "bank_" not in text:
         return text
-    # The lookaheads require the length of a whole or shortened token, an upper-case letter and a lower-case letter.
-    token = r"bank_(?=[\w-]{35}(?:[\w-]{7}[AEIMQUYcgkosw048])?(?![\w-]))(?=[\w-]*[A-Z])(?=[\w-]*[a-z])[\w-]+"
+    token = (
+        r"bank_"
+        r"(?=[\w-]{35}(?:[\w-]{7}[AEIMQUYcgkosw048])?(?![\w-]))"  # exactly 35 or 43 characters follow
+        r"(?=[\w-]*[A-Z])(?=[\w-]*[a-z])"  # they include an upper-case and a lower-case letter
+        r"[\w-]+"
+    )
     return re.sub(token, "bank_[hidden]", text, flags=re.ASCII)
 
 
@@ -266,10 +272,12 @@ class InsufficientFunds(TransferRefused):
     def shortfall(self) -> int:
         """How much more money would have been enough, or 0 if that is not known.
 
-        It is `needed` less `available`, plus how far the source was below its floor. Of several sources, that is the
-        last one that could give the rest. With `to_ceiling`, `needed` is what the targets would have taken. The client
-        reads the floor and the targets after the refusal of a single call. If it has not read the targets, `needed` is
-        the amount offered, and `metadata` has "needed_is_max".
+        It is `needed` less `available`, plus how far the source was below its floor. If the payment had several
+        sources, this refers to the last source that could give the rest.
+
+        With `to_ceiling`, `needed` is what the targets would have taken. To learn that and the floor, the client reads
+        the accounts after a single call is refused. If it has not read the targets, `needed` is the amount offered,
+        which is only an upper bound, and `metadata` has "needed_is_max".
         """
         return int(self.metadata.get("shortfall", 0))
 
@@ -328,7 +336,7 @@ class AccountExpired(LimitExceeded, InsufficientFunds):
 class CeilingExceeded(LimitExceeded):
     """The target would have passed its ceiling: `needed` was to arrive, and only `room` was left (in minor units).
 
-    In a waterfall, `room` is what all targets could take together.
+    A waterfall fills several targets in order, each up to its ceiling. Its `room` is what they could take together.
 
     A tenant is not told the figures of an account that it may not read. In that case `metadata` has no "available", and
     `room` is 0.
@@ -336,9 +344,17 @@ class CeilingExceeded(LimitExceeded):
 
     @property
     def left_over(self) -> int | None:
-        """How much of a waterfall or a single transfer was too much. It is None for other legs, or without `room`."""
-        is_known = "left_over" in self.metadata or ("available" in self.metadata and "leg" not in self.metadata)
-        return self.needed - self.room if is_known and "needed_is_max" not in self.metadata else None
+        """The part of a waterfall or of a single transfer that did not fit: `needed` less `room`.
+
+        It is None for any other leg of a transaction, and if one of the two amounts is not known exactly.
+        """
+        if "needed_is_max" in self.metadata:
+            return None
+        is_waterfall = "left_over" in self.metadata
+        is_single_transfer = "leg" not in self.metadata
+        if is_waterfall or (is_single_transfer and "available" in self.metadata):
+            return self.needed - self.room
+        return None
 
     @property
     def room(self) -> int:
@@ -431,8 +447,8 @@ class PeriodNotOver(LimitExceeded):
 class VelocityExceeded(LimitExceeded):
     """A velocity limit of `account` was reached. `exceeded` has the limit, how much of it is used, and when it resets.
 
-    What is used includes the earlier legs of the transaction. After a single call, the client takes the earlier legs of
-    a waterfall out again. If it cannot, `metadata` has "needed_is_max".
+    The ledger counts the earlier legs of the refused transaction as used. But the legs of a waterfall are one payment,
+    so after a single call the client subtracts them from what is used. If it cannot, `metadata` has "needed_is_max".
 
     A tenant is not told the limits of an account that it may not read. In that case `account` is empty, and `exceeded`
     is None.

@@ -54,8 +54,8 @@ class Layout:
     required: tuple[str, ...]
     amounts: tuple[str, ...]  # the columns with money, the main one first
     item: str  # what a row is, as in "a payment"
-    advice: str = ""  # what an unknown column may have been meant for
-    is_record: bool = False  # bankctl wrote the file, so its rows have ids, which may be nothing but spaces
+    advice: str = ""  # a hint for a file that has an unknown column, and lacks the main column with money
+    is_record: bool = False  # bankctl exported the file from the ledger, so even an id of only spaces is a real id
     # A bank or a processor wrote the file, and nothing of it is sent. It may have any title, other columns and totals.
     is_foreign: bool = False
     takes_total: bool = False  # Its command has --expect-total.
@@ -95,7 +95,8 @@ AS_NAMED: Final = Naming()  # no flag renames, ignores or supplies a column
 def find_unknown_columns(keys: Sequence[str], layout: Layout, ignored: Collection[str]) -> str | None:
     """Return an error message if a column is unknown or appears twice, and otherwise None.
 
-    A file without its ids pays all rows again once it is edited. So never advise dropping a column that may hold ids.
+    Never advise dropping a column that may hold ids. Without it the ids are computed from the file's content, so an
+    edited file would pay all its rows again.
     """
     if twice := next((key for key in keys if keys.count(key) > 1), None):
         return f"{twice} appears twice"
@@ -107,9 +108,9 @@ def find_unknown_columns(keys: Sequence[str], layout: Layout, ignored: Collectio
         if key := next(filter(_ID_HEADING.fullmatch, unknown), None):
             return f"unknown column {key!r} (to use these ids, call it tx_id, or add --column {key}=tx_id)"
         advice = "if a column has the ids of the payments, call it tx_id; otherwise "
-    if "value_date" in layout.columns and "value_date" not in keys:
-        for key in [key for key in unknown if _DAY_HEADING.search(key)][:1]:
-            advice = f"for the day on which a row counts, add --column {shell_word(f'{key}=value_date')}; {advice}"
+    lacks_value_date = "value_date" in layout.columns and "value_date" not in keys
+    if lacks_value_date and (key := next(filter(_DAY_HEADING.search, unknown), None)):
+        advice = f"for the day on which a row counts, add --column {shell_word(f'{key}=value_date')}; {advice}"
     columns = "column" if len(unknown) == 1 else "columns"
     names = ", ".join(map(repr, unknown))
     return f"unknown {columns} {names} ({advice}delete, or add --ignore {shell_word(','.join(unknown))})"

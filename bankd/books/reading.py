@@ -113,7 +113,10 @@ def _period(month: Month, options: PeriodOptions, report: str) -> Period:
 
 
 def period_before(period: Period) -> PeriodOptions:
-    """Return the previous period: as many calendar months, or else as many days, or else as long in local time."""
+    """Return the period of the same length that ends where this one begins, such as February for March.
+
+    The length counts in calendar months if possible, otherwise in days, and otherwise in local time.
+    """
     if period.until_ns is None:
         raise ValueError(
             "compare needs a period with an end: give a month, or an until such as the first day of next year"
@@ -133,7 +136,7 @@ def period_before(period: Period) -> PeriodOptions:
 
 
 def _first_day_before(since: date, until: date) -> date:
-    """Return the first day of the period before that from `since` to before `until`.
+    """Return the first day of the period that precedes [since, until) and has as many months, or else as many days.
 
     Whole months may begin on any day of the month. If a month is too short for that day, its last day counts instead.
     """
@@ -167,14 +170,14 @@ async def _currency(client: Client, code: str | None, turnover: Turnover, option
     currencies = await read_currencies(client, AtLeast(LogIndex(turnover.index)), options.get("timeout_s"))
     if code is None:
         code = _code_in_use(turnover, currencies[0])
-    chosen = next((currency for currency in currencies if currency.code == code), None if code else currencies[0])
-    if chosen is None:
-        known = (
-            ", ".join(currency.code for currency in currencies if currency.code)
-            or "only a default currency without a code"
-        )
-        raise ValueError(f"the bank has no currency {code!r}: it has {known}")
-    return chosen
+    for currency in currencies:
+        if currency.code == code:
+            return currency
+    if not code:
+        return currencies[0]
+    codes = [currency.code for currency in currencies if currency.code]
+    known = ", ".join(codes) or "only a default currency without a code"
+    raise ValueError(f"the bank has no currency {code!r}: it has {known}")
 
 
 def _code_in_use(turnover: Turnover, default: Currency) -> str:

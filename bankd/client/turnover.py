@@ -37,8 +37,9 @@ class TurnoverLine:
 
     `days` is filled only for groups, with `daily`. It has the credits less the debits of each day on which they differ.
 
-    `funded_account` is filled only for groups. It is the group's oldest account whose opening balance counts, and
-    whose closing balance is above 0. In a group of assets, that is a mistake.
+    `funded_account` is filled only for groups. It is the group's oldest account that was opened with an initial balance
+    which these figures include, and whose closing balance is above 0. In a group of assets such an account is a
+    mistake, because an asset has a debit balance, which is below 0.
     """
 
     name: str  # of the account or the group; empty in `totals` and `unmatched`
@@ -216,7 +217,7 @@ class TurnoverOperations(Client, Protocol):
         query = _with_daily_splits(query, period, days)
         lines_max = None if limit is None else _positive("limit", limit)
         page = await _read_pages(self, query, lines_max, read_mode(read, None, LINEARIZABLE), timeout_s)
-        if not (page.totals or page.lines or after):
+        if not (page.totals or page.lines or after):  # Nothing matched, perhaps because the prefix has a "*".
             warn_of_wildcard(prefix)
         return _turnover_of(page, query, period, days)
 
@@ -231,12 +232,13 @@ def _period(month: str | date | None, since: TimeLike | None, until: TimeLike | 
 
 def _query_of(period: Period, by: str, has_beginning: bool) -> GetTurnover:
     """Return the query for all accounts in a period."""
-    by_value_date = one_of("by", by, ("time", "value-date")) == "value-date"
+    checked_by = one_of("by", by, ("time", "value-date"))
+    by_value_date = checked_by == "value-date"
     if by_value_date:
         period.check_whole_days()
     return GetTurnover(
-        since=_boundary(period, period.since_ns, by_value_date) if has_beginning else None,
-        until=None if period.until_ns is None else _boundary(period, period.until_ns, by_value_date),
+        since=_boundary(period, period.since_ns, begins_day=by_value_date) if has_beginning else None,
+        until=None if period.until_ns is None else _boundary(period, period.until_ns, begins_day=by_value_date),
         by_value_date=by_value_date,
     )
 
@@ -281,7 +283,8 @@ async def _read_pages(
         if not page.next_after or len(lines) == limit:
             return attrs.evolve(first, lines=tuple(lines), next_after=page.next_after)
         # Read all further pages at the same log index, from any node that has applied it.
-        query, mode = attrs.evolve(query, after=page.next_after, at_index=page.index), AtLeast(LogIndex(page.index))
+        query = attrs.evolve(query, after=page.next_after, at_index=page.index)
+        mode = AtLeast(LogIndex(page.index))
 
 
 def _boundary(period: Period, time_ns: int, begins_day: bool) -> Boundary:
@@ -318,7 +321,8 @@ def _days(period: Period, query: GetTurnover) -> list[date]:
 
 
 def _positive(name: str, given: IntLike) -> int:
-    if not 0 < (number := whole(name, given)) < 2**64:
+    number = whole(name, given)
+    if not 0 < number < 2**64:
         raise ValueError(f"{name} must be 1 or more, and fit into 64 bits, unlike {number}")
     return number
 

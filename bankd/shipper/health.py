@@ -37,7 +37,7 @@ class Health:
     failure_counts: Counter[str] = attrs.field(factory=Counter)  # by the name of the job
     working_since_s: float = inf  # when this process became the active shipper, or last had a conflict; inf before
     asked_at_s: float = inf  # when `ship` sent the request that is in flight; inf if there is none
-    warns_of_conflict: bool = True  # False while a command may end with the conflict as its error
+    warns_of_conflict: bool = True  # False while the command may still report the conflict itself, by failing
     _failures: dict[str, Exception] = attrs.field(factory=dict)  # of the jobs whose last round failed
     _failing_since_s: float = inf
     # The type of the conflict at the last warning, and the time of that warning. None once the backup has recovered.
@@ -60,8 +60,9 @@ class Health:
 
     def progress(self) -> Progress:
         failure = self.failure
-        # An error from the bank may only be an election, so `_why_behind` reports it after a delay.
-        error = self._core.joiner.conflict or (None if isinstance(failure, BankError) else failure)
+        if isinstance(failure, BankError):
+            failure = None  # It may only be an election, so `_why_behind` reports it after a delay.
+        error = self._core.joiner.conflict or failure
         problem = self._why_behind() if error is None else describe(error)
         return Progress(self._core.covered, problem, self._clocks.wall_ns(), self._core.lost_ns)
 
@@ -74,13 +75,13 @@ class Health:
             return describe(failure)
         if now_s >= self.asked_at_s + HANG_S:
             return f"a request for {self._location} has had no answer for over {HANG_S:g} s"
-        # `covered` is the newest state that can be restored. Lag from before this shipper took over does not count.
+        # `covered` is the newest state that can be restored. If the archive has lost it, count from when that was seen.
         age_s = (self._clocks.wall_ns() - (self._core.lost_ns if covered is None else covered.seen_ns)) / 1e9
-        behind_s = min(age_s, now_s - self.working_since_s)
+        behind_s = min(age_s, now_s - self.working_since_s)  # Lag from before this shipper took over does not count.
         if behind_s <= self._interval_s + BEHIND_S:
             return None
         shipment = self._core.shipment
-        if shipment and not shipment.base:
+        if shipment and not shipment.base:  # The base is the snapshot from which a restore starts.
             cause = "its base is still on the way"
         else:
             cause = "check the speed of the store, and of the connection to the bank"
@@ -101,11 +102,15 @@ class Health:
             self._inform(f"the backup to {self._location} works again")
 
     def _warn_rarely(self, warning: str) -> None:
-        kind = type(self._core.joiner.conflict)
+        """Warn, unless the last warning was about the same kind of problem, and less than WARN_AGAIN_S ago."""
+        kind = type(self._core.joiner.conflict)  # NoneType if the backup is only behind
         now_s = self._clocks.monotonic_s()
-        if self._warned is None or self._warned[0] is not kind or now_s >= self._warned[1] + WARN_AGAIN_S:
-            self._warned = kind, now_s
-            self._warn(warning)
+        if self._warned is not None:
+            warned_kind, warned_at_s = self._warned
+            if warned_kind is kind and now_s < warned_at_s + WARN_AGAIN_S:
+                return
+        self._warned = kind, now_s
+        self._warn(warning)
 
     def _report_timeline(self) -> None:
         if (shipment := self._core.shipment) is not None and shipment.timeline != self._timeline:

@@ -27,9 +27,8 @@ V = TypeVar("V")
 ADDRESS_BYTES_MAX: Final = 259  # a host name of 253, a colon, a port
 
 _ONE_BYTE: Final = tuple(bytes((number,)) for number in range(0x80))
-_ADDRESS: Final = re.compile(
-    r"[A-Za-z0-9._%:\[\]-]+:[0-9]{1,5}"
-)  # every character that bankd/base/text/address.py allows
+# The host may have every character that bankd/base/text/address.py allows.
+_ADDRESS: Final = re.compile(r"[A-Za-z0-9._%:\[\]-]+:[0-9]{1,5}")
 
 
 def parse(message_class: type[M], body: bytes) -> M:

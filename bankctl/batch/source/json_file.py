@@ -39,7 +39,7 @@ def only_object(text: str) -> object | None:
     try:
         value, end = json.JSONDecoder(object_pairs_hook=dict_without_duplicates).raw_decode(text, first)
     except (ValueError, RecursionError) as error:
-        return not_json(error) if _LONE_BRACE.match(text, first) else None  # JSON lines have a fault for each line.
+        return not_json(error) if _LONE_BRACE.match(text, first) else None  # `line_values` reports each bad line.
     return value if skip_whitespace(text, end) == len(text) else None
 
 
@@ -49,11 +49,12 @@ def listed_lines(text: str, key: str) -> Iterator[int]:
     members = starts_within(text, text.index("{"))
     # Zipping one iterator with itself pairs each key with its value.
     pairs = zip(members, members, strict=True)
-    opening = next(value for name, value in pairs if decoder.raw_decode(text, name)[0] == key)
+    opening = next(value_at for key_at, value_at in pairs if decoder.raw_decode(text, key_at)[0] == key)
     line = 1
     counted_until = 0
     for offset in starts_within(text, opening):
-        line, counted_until = line + text.count("\n", counted_until, offset), offset
+        line += text.count("\n", counted_until, offset)
+        counted_until = offset
         yield line
 
 
@@ -91,7 +92,8 @@ def array_values(text: str) -> Iterator[tuple[int, object]]:
         delimiter, offset = "]", offset + 1
     while delimiter == ",":
         offset = skip_whitespace(text, offset)
-        line, counted_until = line + text.count("\n", counted_until, offset), offset
+        line += text.count("\n", counted_until, offset)
+        counted_until = offset
         try:
             value, end = decoder.raw_decode(text, offset)
         except (ValueError, RecursionError) as error:
@@ -127,7 +129,8 @@ def dict_without_duplicates(pairs: list[tuple[str, object]]) -> dict[str, object
 def not_json(error: Exception) -> ValueError:
     if not isinstance(error, json.JSONDecodeError):
         return ValueError(f"this cannot be read as JSON: {error}")
-    before, after = error.doc[max(error.pos - 9, 0) : error.pos].rstrip(), error.doc[error.pos : error.pos + 1]
+    before = error.doc[max(error.pos - 9, 0) : error.pos].rstrip()  # enough for a comma and a little whitespace
+    after = error.doc[error.pos : error.pos + 1]
     # From 3.13 on, Python names this fault itself, and points at the comma instead of the bracket.
     is_trailing_comma = "trailing comma" in error.msg or (before.endswith(",") and after in ("]", "}"))
     message = "a comma too many" if is_trailing_comma else error.msg
@@ -144,9 +147,10 @@ def to_cells(value: object, layout: Layout, naming: Naming) -> Cells | ValueErro
             return ValueError(wrong)
         value = dict(zip(keys, value.values(), strict=True))
     missing = naming.missing(value, layout)
-    # In an export, a row that is not a payment has no accounts and no amount.
+    # In a file that bankctl has exported (`is_record`), a row that is not a payment has no accounts and no amount.
     if missing and not layout.is_record:
         return ValueError(f"{' and '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing")
-    if isinstance(tx_id := value.get("tx_id"), str) and not tx_id.strip() and not layout.is_record:
+    tx_id = value.get("tx_id")
+    if isinstance(tx_id, str) and not tx_id.strip() and not layout.is_record:
         return ValueError("tx_id: is empty, as if a variable were unset (leave it out where there is none)")
     return [value.get(column) for column in layout.columns]

@@ -14,8 +14,8 @@ is refused, too. Only `bankctl reconcile` (`layout.is_foreign`), which pays noth
 table, with a warning.
 
 Older releases read some cells differently: 0.3.0 kept escapes such as _x000D_, and up to 0.4.0 a date in a
-locale-specific format was a plain number. The old values are kept, so that rows which were sent with them are not paid
-again.
+locale-specific format was a plain number. A `Cell` keeps these old values as `escaped` and `plain`, so that rows which
+were sent with them are not paid again.
 
 Limits: those of `xlsx_parts`, and `_csv_bytes_max`.
 """
@@ -87,11 +87,16 @@ def to_csv(source: Source, layout: Layout, sheet_name: str | None, warn: Warn) -
     if converter.has_whole_amounts and not (source.units or converter.shows_decimals):
         raise Unreadable("does not say what its amounts count, because none is shown with decimals", UNITS_ADVICE)
     units = source.units or "major"
-    present = attrs.evolve(source, content=content, form="csv", units=units, shown_signs=converter.signs)
-    present = attrs.evolve(
-        present, cell_faults=converter.cell_faults, format_faults=[*converter.format_faults.values()]
+    as_csv = attrs.evolve(
+        source,
+        content=content,
+        form="csv",
+        units=units,
+        shown_signs=converter.signs,
+        cell_faults=converter.cell_faults,
+        format_faults=list(converter.format_faults.values()),
     )
-    return FileVersions(present, converter.rows_in_0_3_0)
+    return FileVersions(as_csv, converter.rows_in_0_3_0)
 
 
 def _choose_sheet(sheets: Sequence[Sheet], name: str | None, has_columns: Callable[[Sheet], bool], warn: Warn) -> Sheet:
@@ -126,7 +131,7 @@ def _csv_bytes_max(source: Source) -> int:
 def _header_of(sheet: Sheet, layout: Layout, source: Source) -> Header:
     """Find the header among the first rows of a sheet. Raises BatchInvalid."""
     rows = ((row.number, _headings(row, source.naming)) for row in islice(sheet.rows(), TITLE_ROWS_MAX))
-    text = _encode_csv(rows, 0, _csv_bytes_max(source)).decode()
+    text = _encode_csv(rows, width=0, bytes_max=_csv_bytes_max(source)).decode()
     try:
         return find_header(text, layout, source.naming)
     except ValueError as error:
@@ -140,11 +145,11 @@ def _headings(row: Row, naming: Naming) -> Texts:
     """
     texts: Texts = {}
     for column, cell in row.cells.items():
-        old_key = None if cell.escaped is None else to_key(_plain(cell.escaped))
+        old_key = None if cell.escaped is None else to_key(_one_line(cell.escaped))
         if old_key is not None and (old_key in naming.renamed or old_key in naming.ignored):
-            texts[column] = _plain(cell.escaped)
+            texts[column] = _one_line(cell.escaped)
         elif not is_blank(cell.value):
-            texts[column] = _plain((cell.plain or cell).value)
+            texts[column] = _one_line((cell.plain or cell).value)
     return texts
 
 
@@ -155,12 +160,12 @@ class _Converter:
         """Prepare the conversion of a sheet. Raises BatchInvalid if the sheet has no header."""
         self.has_whole_amounts = False  # some amount other than 0 is shown without decimals
         self.shows_decimals = False  # some amount is shown with decimals, which implies major units
-        self.signs: dict[int, str] = {}  # of the currency that the format of an amount shows, by row
+        self.signs: dict[int, str] = {}  # by row, the currency sign that the format of its amount shows
         self.rows_in_0_3_0: dict[int, RowIn030] = {}
-        self.cell_faults: dict[int, str] = {}  # by row, if the file is only compared
+        self.cell_faults: dict[int, str] = {}  # by row; for `reconcile`, which decides itself whether they matter
         self.format_faults: dict[int, Fault] = {}  # by row, for cells in a locale-specific format
         self._bytes_max = _csv_bytes_max(source)
-        self._handled_bytes = 0  # of texts that may not get into the CSV
+        self._bytes_outside_csv = 0  # the size of old readings and of refused cells, which `_bytes_max` limits, too
         self._sheet = sheet
         self._naming = source.naming
         self._mark = source.mark or "."
@@ -179,7 +184,11 @@ class _Converter:
         self._totals = Totals(sheet, self._used_columns)
 
     def convert(self) -> bytes:
-        """Convert the sheet to CSV. Raises BatchInvalid, unless all faults are in `rows_in_0_3_0`."""
+        """Convert the sheet to CSV. Raises BatchInvalid if it has faults.
+
+        A faulty row that bankctl 0.3.0 accepted may be paid already. If only such rows have faults, nothing is raised,
+        and the caller finds the faults in `rows_in_0_3_0`.
+        """
         rows = ((row.number, self._convert_row(row)) for row in self._sheet.rows())
         content = _encode_csv(rows, self._width, self._bytes_max)
         self._check_merged_cells()
@@ -194,12 +203,13 @@ class _Converter:
         if self._layout.is_foreign and (table := self._totals.table_of(row)) is not None:
             self._warn(f"line {row.number} is the total row of the table {table!r}, and is left out")
             return {}
-        total = None if self._layout.is_foreign else self._totals.fault_of(row)
-        texts, faults = ({}, [total]) if total else self._texts(row)
+        total_row_fault = None if self._layout.is_foreign else self._totals.fault_of(row)
+        texts, faults = ({}, [total_row_fault]) if total_row_fault else self._convert_cells(row)
         if faults and self._layout.is_foreign and not row.is_hidden:  # The row may be a notice or a balance.
             self.cell_faults[row.number] = faults[0].sentence
-            return {column: _plain(cell.value) for column, cell in row.cells.items() if not is_blank(cell.value)}
-        if not self._keep_row_of_0_3_0(row, faults, is_total=total is not None):
+            return {column: _one_line(cell.value) for column, cell in row.cells.items() if not is_blank(cell.value)}
+        is_kept_with_faults = self._keep_row_of_0_3_0(row, faults, is_total=total_row_fault is not None)
+        if not is_kept_with_faults:
             self._faults += faults
         return {} if faults else texts
 
@@ -212,7 +222,7 @@ class _Converter:
         }
         if self._layout.is_foreign or not (escaped or is_total):
             return False
-        texts, old_faults = self._texts(attrs.evolve(row, cells={**row.cells, **escaped}))
+        texts, old_faults = self._convert_cells(attrs.evolve(row, cells={**row.cells, **escaped}))
         if old_faults:
             return False
         csv = _encode_csv([(1, texts)], self._width, self._bytes_max)
@@ -221,11 +231,11 @@ class _Converter:
         return True
 
     def _count_toward_limit(self, size: int) -> None:
-        self._handled_bytes += size
-        if self._handled_bytes > self._bytes_max:
+        self._bytes_outside_csv += size
+        if self._bytes_outside_csv > self._bytes_max:
             raise too_large(self._bytes_max)
 
-    def _texts(self, row: Row) -> tuple[Texts, list[Fault]]:
+    def _convert_cells(self, row: Row) -> tuple[Texts, list[Fault]]:
         """Convert the cells of a data row, and return them with the row's errors."""
         texts: Texts = {}
         faults = [Fault(row.number, HIDDEN)] if row.is_hidden else []
@@ -237,7 +247,7 @@ class _Converter:
                 unnamed.append(column)
             elif name := self._used_columns.get(column):
                 try:
-                    texts[column] = self._text(name, cell, row.number)
+                    texts[column] = self._cell_text(name, cell, row.number)
                 except ValueError as error:
                     self._count_toward_limit(len(str(cell.value)))
                     fault = Fault(row.number, f"{name}: cell {row.name_of(column)} {error}")
@@ -247,7 +257,7 @@ class _Converter:
                     else:
                         faults.append(fault)
             else:  # An older version may have sent this column, and computed the ids from its plain numbers.
-                texts[column] = _plain((cell.plain or cell).value)
+                texts[column] = _one_line((cell.plain or cell).value)
         if unnamed:
             message = f"cell {row.name_of(unnamed[0])} has a value, and its column has no name"
             faults.append(Fault(row.number, message))
@@ -257,20 +267,22 @@ class _Converter:
         """Return the plain number that bankctl 0.4.0 may have sent for a cell with a local format."""
         if cell.plain is not None and not self._layout.is_foreign:
             with suppress(ValueError):
-                return self._text(name, cell.plain, line)
+                return self._cell_text(name, cell.plain, line)
         return None
 
-    def _text(self, name: str, cell: Cell, line: int) -> str:
+    def _cell_text(self, name: str, cell: Cell, line: int) -> str:
         """Return a cell as CSV has it. Raises ValueError."""
         value = cell.value
         if cell.is_uncalculated:
             raise ValueError("has a formula without a stored value (calculate the workbook in a spreadsheet, and save)")
         if cell.is_error:
             raise ValueError(f"has the error {value}")
-        if isinstance(value, str) and _LINE_BREAK.search(value := value.strip("\r\n")):
-            raise ValueError("has a line break")
-        if isinstance(value, str) and not value.isascii() and _SURROGATE.search(value):
-            raise ValueError("has a damaged character (type the value again)")
+        if isinstance(value, str):
+            value = value.strip("\r\n")
+            if _LINE_BREAK.search(value):
+                raise ValueError("has a line break")
+            if not value.isascii() and _SURROGATE.search(value):
+                raise ValueError("has a damaged character (type the value again)")
         if name in self._layout.amounts:
             if not isinstance(value, str) and (sign := _sign_of(cell.number_format)):
                 self.signs[line] = sign
@@ -282,16 +294,16 @@ class _Converter:
     def _amount(self, value: object, number_format: str) -> str:
         """Return an amount as text, and note whether the sheet shows it with decimals. Raises ValueError."""
         if isinstance(value, str):
-            text, has_zeros = value, False
+            text, format_has_decimals = value, False
         elif isinstance(value, int | float) and not isinstance(value, bool):
-            has_zeros = ".0" in number_format
+            format_has_decimals = ".0" in number_format
             try:
                 text = exact_text(float(value)).replace(".", self._mark)  # A spreadsheet has only floats.
             except ValueError:
                 raise ValueError(f"has {value!r}, which may not be the amount that was meant (use ROUND)") from None
         else:
             raise ValueError(f"has {value}, which is not an amount (format the column as a number, and type it again)")
-        if is_whole(text) and not has_zeros:
+        if is_whole(text) and not format_has_decimals:
             self.has_whole_amounts |= bool(text.strip("0. "))
         else:
             self.shows_decimals |= any(map(str.isdigit, text))
@@ -313,8 +325,9 @@ class _Converter:
 @lru_cache
 def _sign_of(number_format: str) -> str:
     """Return the currency that the format of an amount shows, or "". Raises ValueError: it shows a percentage."""
-    # Collect the literal text of the format's first section, which is the one for positive numbers.
-    shown = "".join(map("".join, _FORMAT_PART.findall(number_format.partition(";")[0]))).strip()
+    format_of_positives = number_format.partition(";")[0]
+    literal_texts = ["".join(groups) for groups in _FORMAT_PART.findall(format_of_positives)]
+    shown = "".join(literal_texts).strip()
     if "%" in shown:
         raise ValueError("shows a percentage, which is not an amount")
     # In a built-in format, $ stands for the currency of the computer that shows the sheet.
@@ -334,7 +347,7 @@ def _digits(value: object, number_format: str) -> str:
     return str(int(value))
 
 
-def _plain(value: object) -> str:
+def _one_line(value: object) -> str:
     """Return a value as one line of limited length, for a heading or a cell that is not interpreted."""
     return _LINE_BREAK.sub(" ", str(value)[:PLAIN_CHARS_MAX])
 

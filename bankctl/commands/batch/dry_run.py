@@ -54,14 +54,16 @@ from bankd.types import LINEARIZABLE, AtLeast, Linearizable, LogIndex, ReadMode,
 
 HEAD: Final = (Column("dry_run", YES_NO), Column("as_of_index", INT), Column("read", TEXT), Column("age_ms", INT))
 ROWS: Final = (*FIRST_COLUMNS, Column("available", MONEY), *LATER_COLUMNS)
-# If one request of a file was sent before, `sample` picks this many of its ids on average. The odds that it picks none
-# are e**-20, or 1 in 500 million. Such a miss only makes the dry run wrong: sending the file pays no row twice.
+# A file is sent in chunks of CHUNK_ROWS rows. If one chunk was sent before, `sample` picks this many of its ids on
+# average. The odds that it picks none are e**-20, or 1 in 500 million. Such a miss only makes the dry run wrong:
+# sending the file pays no row twice.
 SAMPLE_HITS_EXPECTED: Final = 20
 DENIED: Final = (
     "PERMISSION_DENIED: this caller may not send this file, and the outcomes are those for a caller that may"
 )
 CORRECT_IN_PLACE: Final = "correct the file or the accounts, and run the same command again"
-# A mistyped row matches no payment, so only its correction can show that an undo has left it paid.
+# The advice if all earlier payments that match the file were refunded. A row with a mistyped account matches nothing,
+# so once it is corrected, it may still turn out to duplicate a payment that was not refunded.
 CORRECT_AND_CHECK: Final = f"{CORRECT_IN_PLACE}, first with --dry-run to check the corrected rows for duplicates"
 MAY_BE_PAID: Final = (
     "rows of this file may have been paid before: for a correction, send only the unpaid rows; "
@@ -112,16 +114,19 @@ def print_dry_run(
     for line in summary:
         context.printer.note(line)
     verdict.enforce()
-    if verdict.free_batch_id:
+    if verdict.free_batch_id:  # The file has a --batch-id that is not recorded yet.
         require_every_row(context, file, plan, dry_result, verdict, refunds)
-    if verdict.free_batch_id and (unpaid := paid_before(plan, dry_result, refunds)):
-        context.printer.warn(f"this run would not pay {unpaid}")
+    already_paid = paid_before(plan, dry_result, refunds) if verdict.free_batch_id else ""
+    if already_paid:
+        context.printer.warn(f"this run would not pay {already_paid}")
     else:
         refunds.warn()
-    return max((exit_code(one.error) if one.error else Exit.OK for one in results), key=SEVERITY.index, default=Exit.OK)
+    exit_codes = (exit_code(result.error) if result.error else Exit.OK for result in results)
+    return max(exit_codes, key=SEVERITY.index, default=Exit.OK)
 
 
 def find_refunds(context: CommandContext, plan: Plan, dry_result: DryRunResult) -> Refunds:
+    """Look up which of the steps that may have been paid before were refunded since."""
     refunds = Refunds(context, dry_result.last_index)
     steps = zip(plan.steps(), cast("Sequence[Result]", dry_result.results), strict=True)
     refunds.add_steps(step for step, result in steps if may_be_paid_before(result, is_repeated=result.repeated))
@@ -146,8 +151,11 @@ def require_every_row(
     results = cast("Sequence[Result]", dry_result.results)
     faults = []
     for step, result in zip(plan.steps(), results, strict=True):
-        if not step.payments[0].tx_id and (result.repeated or isinstance(result.error, IdConflict)):
-            return  # --run has begun this file. A correction would change its ids, and pay the paid rows again.
+        has_computed_id = not step.payments[0].tx_id
+        if has_computed_id and (result.repeated or isinstance(result.error, IdConflict)):
+            # An earlier command with --run has sent a part of this file. Do not ask for a correction: it would
+            # change the computed ids, and so the paid rows would be paid again.
+            return
         if not result.ok:
             faults.append(fault_of(step, result, refunds))
     if faults:
@@ -156,13 +164,16 @@ def require_every_row(
             error.warning = CORRECT_AND_CHECK
         else:
             error.warning = MAY_BE_PAID if verdict.warnings else CORRECT_IN_PLACE
-        raise refuse_moved_ids(context, plan, dry_result.index) or refuse_file(context, file, error)
+        # If an edit has shifted the file's ids to other rows, report that in place of the single faults.
+        moved_ids_error = refuse_moved_ids(context, plan, dry_result.index)
+        raise moved_ids_error or refuse_file(context, file, error)
 
 
 def paid_before(plan: Plan, dry_result: DryRunResult, refunds: Refunds) -> str:
     """Say how much of a new batch is paid already under the ids of its rows, or return "" if nothing is."""
     steps = zip(plan.steps(), cast("Sequence[Result]", dry_result.results), strict=True)
-    if not (rows := [row for step, result in steps if result.ok and result.repeated for row in step.payments]):
+    rows = [row for step, result in steps if result.ok and result.repeated for row in step.payments]
+    if not rows:
         return ""
     totals = totals_of(plan.payments)
     parts = [f"{money(amount, unit)} of {money(totals[unit], unit)}" for unit, amount in totals_of(rows).items()]
@@ -254,7 +265,8 @@ def decide_here(
     while wanted:  # Follow the links between transfers and their reversals, in both directions.
         found = [one for one in ledger.transfers(wanted, at_least=index).values() if one.index <= index]
         recorded |= {one.tx_id: one for one in found}
-        wanted = {id_ for one in found for id_ in (one.reverses, *one.reversals) if id_} - recorded.keys() - wanted
+        linked = {tx_id for one in found for tx_id in (one.reverses, *one.reversals) if tx_id}
+        wanted = linked - recorded.keys() - wanted
     return decide_locally(requests, index, balances, list(recorded.values()))
 
 
@@ -262,7 +274,7 @@ def sample(ids: Sequence[str]) -> Sequence[str]:
     """Return a sample of a file's computed ids. If no sampled id is recorded, the file counts as never sent.
 
     These ids belong to this file alone. If it was sent before, its first CHUNK_ROWS rows were recorded together, so the
-    first id shows it. If its rows had another order then, and the run ended after that first request, the other ids of
+    first id shows it. If its rows had another order then, and the run ended after that first chunk, the other ids of
     the sample all miss it with a probability of e**-SAMPLE_HITS_EXPECTED.
     """
     count = 0 if len(ids) <= CHUNK_ROWS else math.ceil(SAMPLE_HITS_EXPECTED * len(ids) / CHUNK_ROWS)

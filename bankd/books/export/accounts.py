@@ -82,7 +82,7 @@ class Accounts:
     def finish(self, head: StateHead) -> None:
         """Build the arrays after the last block. `head` describes the state that this block came from."""
         self.head = head
-        # `catch_up` needs the rows from here on. Account 1 was read first, so it reflects the fewest rows.
+        # `catch_up` needs the rows from here on. Account 1, if any, was read first, so it reflects the fewest rows.
         self.first_new_row = min([head.transfers, *self._known_rows[1:2]])
         self.ids = pa.concat_arrays(self._id_blocks)
         self._id_blocks.clear()
@@ -129,7 +129,10 @@ class Accounts:
         ceilings = _view(self._ceilings)
         spend_untils = _view(self._spend_untils)
         labels = arrays.labels(pa.array([*filter(None, self._labels)], pa.string()))
+        with_labels = np.flatnonzero([*map(bool, self._labels)])
+        with_spend_until = np.flatnonzero(spend_untils != NO_END)
         customers = np.arange(1, count)  # all accounts except `@opening`, which has no creation time or index
+        # `spread` puts values at the given account numbers, and null everywhere else.
         columns = [
             self.ids,
             currencies["currency"],
@@ -141,11 +144,9 @@ class Accounts:
             pa.array(floors, mask=floors == NO_FLOOR),
             pa.array(ceilings, mask=ceilings == NO_CEILING),
             pa.array(self._states, pa.string()),
-            arrays.spread(labels, np.flatnonzero([*map(bool, self._labels)]), count),
+            arrays.spread(labels, with_labels, count),
             np.full(count, self.head.applied_index),
-            arrays.spread(
-                arrays.times(spend_untils[spend_untils != NO_END]), np.flatnonzero(spend_untils != NO_END), count
-            ),
+            arrays.spread(arrays.times(spend_untils[with_spend_until]), with_spend_until, count),
         ]
         return pa.table(columns, schema=ACCOUNTS)
 

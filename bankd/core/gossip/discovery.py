@@ -60,14 +60,18 @@ class Discovery:
             self._request_table()
 
     def handle_ack(self, sender: Claim, sequence: int, was_unknown: bool) -> None:
-        """Note a seed's ack, and send it our table if it `was_unknown`: dead here, or not mentioned by any member."""
-        if sequence == self._pinged_seed[0]:
-            self._seeds[self._pinged_seed[1]] = sender.node_id
+        """Note which node has answered at a seed's address, and send our table to any sender that `was_unknown`.
+
+        A sender was unknown if this node took it for dead, or if no member had mentioned it.
+        """
+        seed_sequence, seed_address = self._pinged_seed
+        if sequence == seed_sequence:
+            self._seeds[seed_address] = sender.node_id
         if was_unknown:
             self._push_pulls.send_table(sender)
 
     def restart(self, former_addresses: list[str]) -> None:
-        """Begin again after this node has forgotten all members. It may also ask at their addresses."""
+        """Note the addresses of the members that this node has just forgotten. To join again, it asks there, too."""
         self._former_addresses = former_addresses
 
     def _request_table(self) -> None:
@@ -77,9 +81,10 @@ class Discovery:
 
     def _ping_seed(self) -> None:
         if address := self._next([seed for seed in self._seeds if not self._is_live(seed)]):
-            self._pinged_seed = (self._state.next_sequence(), address)
+            sequence = self._state.next_sequence()
+            self._pinged_seed = (sequence, address)
             # The empty target lets any node at that address answer.
-            self._state.send_to_seed(address, Ping(self._pinged_seed[0], NodeId("")))
+            self._state.send_to_seed(address, Ping(sequence, NodeId("")))
 
     def _ping_dead_member(self) -> None:
         state = self._state

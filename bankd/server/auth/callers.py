@@ -39,7 +39,7 @@ _PREFIX_BYTES_MAX: Final = {
     "id_prefixes": ID_PREFIX_BYTES_MAX,
     "target_prefixes": ID_BYTES_MAX,
 }
-# The keys whose values are lists. `_caller` relies on this being the order of the fields of `Rights`.
+# The keys whose values are lists. Each is also a field of `Rights`.
 _LISTS: Final = ("accounts", "prefixes", *_PREFIX_BYTES_MAX)
 _TOKENS: Final = ("token", "old_token")
 _KEYS: Final = ("role", *_LISTS, *_TOKENS)
@@ -139,11 +139,12 @@ def _faults(name: str, body: object) -> Iterator[str]:
             yield f'[{name}] {key}: is not a list of texts (as in ["shop"])'
         elif texts and body.get("role") not in [role.value for role in WITH_ACCOUNTS]:
             yield f"[{name}] {key}: is for tellers and managers only (remove it)"
-    for key in filter(body.__contains__, _PREFIX_BYTES_MAX):
-        if fault := fault_of_prefixes(key, body[key], body.get("role")):
+    for key in _PREFIX_BYTES_MAX:
+        if key in body and (fault := fault_of_prefixes(key, body[key], body.get("role"))):
             yield f"[{name}] {key}: {fault}"
     for key in _TOKENS:
-        if not isinstance(token := body.get(key, ""), str) or (token and not _HASH.fullmatch(token)):
+        token = body.get(key, "")
+        if not isinstance(token, str) or (token and not _HASH.fullmatch(token)):
             yield f"[{name}] {key}: is no hash of a token (bankd token add makes one)"
     if body.get("old_token") and not body.get("token"):
         yield f"[{name}] old_token: needs a token beside it (remove it, or rename it to token)"
@@ -173,8 +174,16 @@ def fault_of_prefixes(key: str, prefixes: object, role: object) -> str:
 
 def _caller(name: str, body: Mapping[str, object]) -> Caller:
     """Build a caller from its TOML table, which must already be validated."""
-    accounts, prefixes, *limits = (tuple(map(str, _list(body.get(key)))) for key in _LISTS)
-    rights = Rights(Role(body["role"]), frozenset(map(AccountId, accounts)), prefixes, name, *limits)
+    lists = {key: tuple(map(str, _list(body.get(key)))) for key in _LISTS}
+    rights = Rights(
+        role=Role(body["role"]),
+        accounts=frozenset(map(AccountId, lists["accounts"])),
+        prefixes=lists["prefixes"],
+        caller=name,
+        read_prefixes=lists["read_prefixes"],
+        id_prefixes=lists["id_prefixes"],
+        target_prefixes=lists["target_prefixes"],
+    )
     return Caller(name, rights, str(body.get("token", "")), str(body.get("old_token", "")))
 
 

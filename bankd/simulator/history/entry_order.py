@@ -8,8 +8,7 @@ Two things keep the search short. Every answer says whether money moved, so the 
 decisions placed so far: each set is examined once. And a decision that moved nothing and fits now can be placed now.
 
 `replay.py` calls this module when the decisions of an entry, its `group`, do not fit in the order in which the history
-lists them. A decision is a tuple: `[:2]` are its accounts, `[3]` is its status, and `[5]` is the number of its record
-in the history, which the rows of a batch share. To *place* a decision is to append it to the order.
+lists them. To *place* a decision is to append it to the order.
 """
 
 from collections import deque
@@ -26,6 +25,10 @@ EXTENSIONS_MAX: Final = 1_000  # A search that also inserts unknown writes tries
 
 UNKNOWN: Final = None  # All decisions on accounts with unknown writes share this key, so they form one part.
 
+# Positions in a `Decision`, which is a tuple that begins with its source and its target.
+_STATUS: Final = 3
+_RECORD: Final = 5  # the number of its record in the history, which the rows of a batch share
+
 Balances = dict[AccountId, int | None]
 
 
@@ -40,10 +43,12 @@ def fits_in_some_order(group: Sequence[Decision], index: int, hypotheses: Hypoth
 
 def misfits(group: Sequence[Decision], hypotheses: Hypotheses) -> list[Decision]:
     """Decisions that do not fit in the order of the records. That is not a finding: another order may be right."""
-    return [decision for hypothesis in hypotheses.hypotheses for decision in _misfits(group, hypothesis, hypotheses)]
+    return [
+        decision for hypothesis in hypotheses.hypotheses for decision in _misfits_under(group, hypothesis, hypotheses)
+    ]
 
 
-def _misfits(group: Sequence[Decision], hypothesis: Hypothesis, hypotheses: Hypotheses) -> Iterator[Decision]:
+def _misfits_under(group: Sequence[Decision], hypothesis: Hypothesis, hypotheses: Hypotheses) -> Iterator[Decision]:
     balances = _balances(group, hypotheses.view(hypothesis))
     for decision in group:
         if not hypotheses.fits(decision, balances.__getitem__):
@@ -56,7 +61,7 @@ def _fitting(
     group: Sequence[Decision], index: int, hypothesis: Hypothesis, hypotheses: Hypotheses
 ) -> list[Hypothesis] | None:
     """Return the hypothesis if some order fits it, or else its extensions that fit. None means the search gave up."""
-    if next(_misfits(group, hypothesis, hypotheses), None) is None:
+    if next(_misfits_under(group, hypothesis, hypotheses), None) is None:
         return [hypothesis]  # nearly always the order of the records is right
     ordered = Search(group, hypotheses).any_order(hypotheses.view(hypothesis))
     if ordered is None:
@@ -71,9 +76,9 @@ class Search:
         self._group = group
         self._hypotheses = hypotheses
         self._looks_left = LOOKS_MAX
-        self._rows: dict[int, deque[int]] = {}  # by record: its decisions that are not placed yet
+        self._unplaced: dict[int, deque[int]] = {}  # by record: its decisions that are not placed yet
         for number, decision in enumerate(group):
-            self._rows.setdefault(decision[5], deque()).append(number)
+            self._unplaced.setdefault(decision[_RECORD], deque()).append(number)
         self._placed = 0
         self._seen: set[int] = set()
         self._balances: Balances = {}
@@ -89,15 +94,15 @@ class Search:
                 return True
             number = next(choices, None)
             if number is not None:
-                self._rows[self._group[number][5]].popleft()
-                self._post(number, 1)
+                self._unplaced[self._group[number][_RECORD]].popleft()
+                self._place(number, 1)
                 self._seen.add(self._placed)
                 path.append((number, choices))
                 choices = self._choices()
             elif path:
                 number, choices = path.pop()
-                self._rows[self._group[number][5]].appendleft(number)
-                self._post(number, -1)
+                self._unplaced[self._group[number][_RECORD]].appendleft(number)
+                self._place(number, -1)
             else:
                 return False
         return None
@@ -105,16 +110,16 @@ class Search:
     def _choices(self) -> Iterator[int]:
         """Return the decisions that fit next. If one of them moves no money, it is the only choice needed."""
         moving: list[int] = []
-        for rows in self._rows.values():
+        for rows in self._unplaced.values():
             if rows:
                 self._looks_left -= 1
                 if self._hypotheses.fits(self._group[rows[0]], self._balances.__getitem__):
                     if not moves(self._group[rows[0]]):
                         return iter((rows[0],))
                     moving.append(rows[0])
-        return (number for number in moving if self._placed | 1 << number not in self._seen)
+        return (number for number in moving if (self._placed | (1 << number)) not in self._seen)
 
-    def _post(self, number: int, sign: int) -> None:
+    def _place(self, number: int, sign: int) -> None:
         """Place a decision (1), or take it back (-1)."""
         self._placed ^= 1 << number
         if moves(self._group[number]):
@@ -125,7 +130,10 @@ def post(decision: Decision, sign: int, balances: Balances) -> None:
     """Apply a successful decision to the balances if `sign` is 1, or undo it if `sign` is -1."""
     source, target, amount, status, _, _, _ = decision
     balances[source] = (balances[source] or 0) - sign * amount
-    balances[target] = None if status == OPENED and sign < 0 else (balances[target] or 0) + sign * amount
+    if status == OPENED and sign < 0:
+        balances[target] = None  # The account does not exist before its opening.
+    else:
+        balances[target] = (balances[target] or 0) + sign * amount
 
 
 def _balances(group: Sequence[Decision], balance_of: BalanceOf) -> Balances:
@@ -137,8 +145,8 @@ def rows_before(group: Sequence[Decision]) -> list[int]:
     last: dict[int, int] = {}
     before: list[int] = []
     for number, decision in enumerate(group):
-        before.append(last.get(decision[5], 0))
-        last[decision[5]] = 1 << number
+        before.append(last.get(decision[_RECORD], 0))
+        last[decision[_RECORD]] = 1 << number
     return before
 
 
@@ -169,9 +177,9 @@ def _extended(
             extensions = hypotheses.extensions(tried, [decision], index, view)
             if extensions is None or attempts > EXTENSIONS_MAX:
                 return None
-            fresh = [(placed | 1 << number, extension) for extension in extensions]
-            stack += [state for state in fresh if (state[0], state[1].added) not in seen]
-            seen |= {(state[0], state[1].added) for state in fresh}
+            placed_next = placed | (1 << number)
+            stack += [(placed_next, one) for one in extensions if (placed_next, one.added) not in seen]
+            seen |= {(placed_next, one.added) for one in extensions}
     return extended
 
 
@@ -190,10 +198,10 @@ def _view_after(group: Sequence[Decision], placed: int, balance_of: BalanceOf) -
 
 def independent_parts(group: Sequence[Decision], hypotheses: Hypotheses) -> list[list[Decision]]:
     """Split the decisions into parts that share no account and no record, and that no unknown write can connect."""
-    names = [_connecting_keys(decision, hypotheses) for decision in group]
-    if OPENING_LIMIT_EXCEEDED not in [decision[3] for decision in group]:
-        names = [ties - {OPENING_ACCOUNT} for ties in names]  # Its balance matters only at its limit.
-    return [[group[position] for position in part] for part in connected(names)]
+    key_sets = [_connecting_keys(decision, hypotheses) for decision in group]
+    if OPENING_LIMIT_EXCEEDED not in [decision[_STATUS] for decision in group]:
+        key_sets = [keys - {OPENING_ACCOUNT} for keys in key_sets]  # Its balance matters only at its limit.
+    return [[group[position] for position in part] for part in connected(key_sets)]
 
 
 def _connecting_keys(decision: Decision, hypotheses: Hypotheses) -> set[object]:

@@ -53,6 +53,7 @@ class _Sessions(Database[S]):
         self._routing = Routing(checked_replicas(named_replicas, (sa.Engine, AsyncEngine), "engines"))
 
     def _patch_binds(self, session: Session) -> None:
+        """Keep a new session away from replicas, which lag, and from the pool that the application's requests use."""
         replicas.read_own_writes(session, self._routing)
         pools.use_second_pool(session)
 
@@ -64,26 +65,23 @@ class _Sessions(Database[S]):
 
     def open_session(self) -> Any:
         caller = current_caller()
-        return next(
-            (
-                opened.session
-                for opened in _open_transactions.get()
-                if opened.database is self and opened.caller == caller
-            ),
-            None,
-        )
+        for opened in _open_transactions.get():
+            if opened.database is self and opened.caller == caller:
+                return opened.session
+        return None
 
     def guard_block(self, session: S) -> AbstractContextManager[None]:
         return self._scopes.in_block(session)
 
     @contextmanager
     def _entered(self, session: S) -> Iterator[None]:
-        """Refuse a second transaction of the same caller, which could wait forever for the locks of the first."""
+        """Register a transaction as open. Refuse a nested one, which could wait forever for the outer one's locks."""
         outer = _open_transactions.get()
         if any(opened.database is self for opened in outer):
             message = "in a block of begin or a handler, only add and has work (make this call after the commit)"
             raise _NotCommitted(message)
-        _open_transactions.set(inner := [*outer, _OpenTransaction(self, session, current_caller())])
+        inner = [*outer, _OpenTransaction(self, session, current_caller())]
+        _open_transactions.set(inner)
         try:
             with self._scopes.in_transaction(session):
                 yield
@@ -100,12 +98,14 @@ class BlockingDatabase(_Sessions[Session]):
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Session]:
-        self._patch_binds(session := self._factory())
+        session = self._factory()
+        self._patch_binds(session)
         with self._entered(session), session, session.begin():
             yield session
 
     async def execute(self, session: Session, statement: Statement, /, **parameters: object) -> Rows:
-        if not isinstance(session := self.session_behind(session), Session):
+        session = self.session_behind(session)
+        if not isinstance(session, Session):
             raise TypeError(f"session must be a Session, not {type(session).__name__}")
         return _execute(session, statement, parameters)
 
@@ -137,14 +137,16 @@ class AsyncDatabase(_Sessions[AsyncSession]):
                 yield session
 
     async def execute(self, session: AsyncSession, statement: Statement, /, **parameters: object) -> Rows:
-        if not isinstance(session := self.session_behind(session), AsyncSession):
+        session = self.session_behind(session)
+        if not isinstance(session, AsyncSession):
             raise TypeError(f"session must be an AsyncSession, not {type(session).__name__}")
         return await session.run_sync(_execute, statement, parameters)
 
     async def call_handler(self, session: AsyncSession, handler: Handler, outcome: object, data: object) -> None:
         with self._scopes.in_handler(session), _around_handler(session.sync_session):
+            result = handler(session, outcome, data)
             # A plain function cannot await its queries, so the payment would be recorded without them.
-            if not isawaitable(result := handler(session, outcome, data)):
+            if not isawaitable(result):
                 raise TypeError("the handler of an AsyncOutbox must be async, and await its queries")
             await result
             await session.flush()
@@ -166,7 +168,10 @@ _open_transactions: ContextVar[Sequence[_OpenTransaction]] = ContextVar("bankd.s
 
 
 def _check_patches() -> None:
-    """Refuse a SQLAlchemy on which a patch has no effect. Requests would hang there, or handlers would lose changes."""
+    """Refuse a version of SQLAlchemy in which a patch of replicas.py, pools.py or scopes.py has no effect.
+
+    Requests would hang with that version, or handlers would lose changes.
+    """
     for names, probe in (replicas.PROBES | pools.PROBES | scopes.PROBES).items():
         try:
             has_effect = probe()
@@ -181,7 +186,8 @@ def _check_factory(sessions: Any, kind: type[Any]) -> None:
         raise TypeError(f"sessions must be made by {kind.__name__}(engine), and is a {type(sessions).__name__}")
     if (bind := sessions.kw.get("bind")) is not None:
         check_dialect(bind.dialect.name)
-        if isinstance(engine := getattr(bind, "sync_engine", bind), sa.Engine):
+        engine = getattr(bind, "sync_engine", bind)
+        if isinstance(engine, sa.Engine):
             _check_schema(engine.get_execution_options())
     elif sessions.kw.get("binds"):
         raise Misconfigured("`binds` does not say which database has the bankd_ tables: pass its engine as `bind`, too")
@@ -189,7 +195,9 @@ def _check_factory(sessions: Any, kind: type[Any]) -> None:
 
 
 def _check_schema(options: Mapping[str, Any]) -> None:
-    if (schema := (options.get("schema_translate_map") or {}).get(None)) is not None:
+    translations = options.get("schema_translate_map") or {}
+    schema = translations.get(None)  # The key None stands for tables that name no schema, such as ours.
+    if schema is not None:
         raise Misconfigured(
             f"bankd.sql cannot follow schema_translate_map to the schema {schema!r}, so all schemas would share its "
             "tables: give each schema an engine whose connections have it as their search_path"
@@ -223,7 +231,8 @@ _skipping_release = WeakSet[sa.Connection]()  # A session drops its `Connection`
 def _skip_release(connection: object, cursor: object, sql: str, parameters: object, *_: object) -> tuple[str, object]:
     """Leave a savepoint of SQLite open until the transaction ends, which changes nothing that a query can see.
 
-    Python's sqlite3 sends no BEGIN before a SAVEPOINT. Releasing that savepoint would commit the entry.
+    Python's sqlite3 sends no BEGIN before a SAVEPOINT. Releasing that savepoint would commit a payment that was added
+    to the outbox, even if the transaction rolls back later. So this turns the RELEASE into an SQL comment.
     """
     return ("-- " + sql if sql.startswith("RELEASE SAVEPOINT ") else sql), parameters
 

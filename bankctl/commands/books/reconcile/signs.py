@@ -43,7 +43,7 @@ ONLY_CREDITS: Final = "only credits are marked, as with CR, so the amounts witho
 # Japanese and Korean code pages have the sign of the currency at the byte 5C, which Python decodes as a backslash.
 _BACKSLASH_SIGNS: Final = {"JPY": "¥", "KRW": "₩"}
 _PLAIN: Final = re.compile(r"-?[0-9][0-9.,]*")
-_WITHOUT_ZERO: Final = re.compile(
+_WITHOUT_LEADING_ZERO: Final = re.compile(
     r"""
     \A (                                               # .47
        | [^0-9]* [-+( \N{MINUS SIGN}\N{EN DASH}]       # -.47 and Fr. .47, but not Fr.47
@@ -104,12 +104,13 @@ def with_leading_minus(cell: str, code: str) -> tuple[str, bool]:
         text = text.replace("\\", _BACKSLASH_SIGNS[code])
     if _PLAIN.fullmatch(text) or len(text) > AMOUNT_CHARS_MAX:
         return text, False
-    text = _WITHOUT_ZERO.sub(r"\g<1>0\2", text)
+    text = _WITHOUT_LEADING_ZERO.sub(r"\g<1>0\2", text)
     if text.strip(f"$€£¥￥₩ {code}") in ZERO_DASHES:
         return "0", False
     mark = _MARK.search(text)
     side = side_of(mark[1]) if mark and mark[1].upper() != code else None
-    parts = _AROUND_DIGITS.fullmatch((text[: mark.start()] if mark and side else text).translate(_DASHES))
+    without_mark = text[: mark.start()] if mark and side else text
+    parts = _AROUND_DIGITS.fullmatch(without_mark.translate(_DASHES))
     if parts is None:
         return text, False
     before, number, after = parts.groups()
@@ -118,11 +119,16 @@ def with_leading_minus(cell: str, code: str) -> tuple[str, bool]:
     if signs not in _LEADING or (side and any(signs)) or is_without_cents:
         return text, False
     unsigned = f"{_SIGN.sub('', before)}{number}{_SIGN.sub('', after)}".strip()
-    return ("-" if side == DEBIT else _LEADING[signs]) + unsigned, side is not None
+    leading_sign = "-" if side == DEBIT else _LEADING[signs]
+    return leading_sign + unsigned, side is not None
 
 
 def resolve_signs(entries: Sequence[Entry], evidence: Evidence, warn: Warn) -> Advise:
-    """Set `amount` of each entry to its signed net amount, including its debit and credit. Raises BatchInvalid."""
+    """Set `amount` of each entry to its signed net amount, including its debit and credit. Raises BatchInvalid.
+
+    `evidence` helps to decide whether -30 in a debit column is an ordinary debit or a correction. Return a function to
+    call after the comparison with the ledger, which suggests --minus flags that would match more rows.
+    """
     if any(entry.direction for entry in entries):
         _apply_directions(entries, warn)
     elif _marks_only_credits(entries):
@@ -140,7 +146,9 @@ def resolve_signs(entries: Sequence[Entry], evidence: Evidence, warn: Warn) -> A
 
 
 def _signs_of_debits_and_credits(entries: Sequence[Entry], evidence: Evidence, warn: Warn) -> tuple[Reading, Advise]:
-    debits, credits = [entry.debit for entry in entries], [entry.credit for entry in entries]
+    """Return the signs, 1 or -1, with which the file writes an ordinary debit and credit, and the advice on --minus."""
+    debits = [entry.debit for entry in entries]
+    credits = [entry.credit for entry in entries]
     columns = [
         Column(
             "debit",
@@ -160,10 +168,10 @@ def _apply_directions(entries: Sequence[Entry], warn: Warn) -> None:
     if any(entry.amount < 0 or entry.marked for entry in moving):
         _check_signs_against_directions(moving, warn)
         return
-    unmarked = [entry for entry in moving if not entry.direction]
-    if unmarked and {side_of(entry.direction) for entry in moving if entry.direction} == {CREDIT}:
+    without_direction = [entry for entry in moving if not entry.direction]
+    if without_direction and {side_of(entry.direction) for entry in moving if entry.direction} == {CREDIT}:
         warn(ONLY_CREDITS)
-        for entry in unmarked:
+        for entry in without_direction:
             entry.direction = "debit"
     _require_sides("direction", [(entry.line, entry.direction) for entry in moving])
     for entry in entries:
@@ -204,7 +212,11 @@ def _marks_only_credits(entries: Sequence[Entry]) -> bool:
 
 
 def signed_fees(entries: Sequence[Entry], fees: Fees, evidence: Evidence, warn: Warn) -> list[tuple[int, int]]:
-    """Return the line and the sum of the fees of each entry that has any, below 0 if charged. Raises BatchInvalid."""
+    """Return the line and the sum of the fees of each entry that has any. Raises BatchInvalid.
+
+    A sum is negative if it was charged, and positive if it was refunded. If the fees have directions and are all
+    written with the same sign, the directions decide which it is. Otherwise the written signs decide.
+    """
     with_fees = [entry for entry in entries if any(entry.fees)]
     sides = {side_of(entry.fee_direction) for entry in with_fees if entry.fee_direction}
     has_one_sign = len({fee > 0 for entry in with_fees for fee in entry.fees if fee}) == 1
@@ -212,8 +224,10 @@ def signed_fees(entries: Sequence[Entry], fees: Fees, evidence: Evidence, warn: 
         if sides != {CREDIT}:  # Where only credits are marked, the other fees are charged.
             _require_sides("fee_direction", [(entry.line, entry.fee_direction) for entry in with_fees])
         return [(entry.line, abs(sum(entry.fees)) * (side_of(entry.fee_direction) or DEBIT)) for entry in with_fees]
-    signs = _signs_of_fees(entries, fees, evidence, warn) if with_fees else ()
-    sums = [(entry, -sum(fee * sign for fee, sign in zip(entry.fees, signs, strict=True))) for entry in with_fees]
+    signs_of_charges = _signs_of_fees(entries, fees, evidence, warn) if with_fees else ()
+    sums = [
+        (entry, -sum(fee * sign for fee, sign in zip(entry.fees, signs_of_charges, strict=True))) for entry in with_fees
+    ]
     if conflicts := [entry for entry, amount in sums if amount * (side_of(entry.fee_direction) or 0) < 0]:
         warn(f"the sign of the fee in line {conflicts[0].line} contradicts its direction, and the signs are used")
     return [(entry.line, amount) for entry, amount in sums]

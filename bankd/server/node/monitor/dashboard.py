@@ -1,12 +1,12 @@
 """The dashboard: a page at `/` that shows the whole cluster, live, as the node that serves it sees it.
 
-The page and its two files hold no data. The data comes from `/events` as server-sent events, one each second:
+The page and its two files hold no data. The data comes from `/events` as one server-sent message each second:
 
     cluster   the present state: the checks of `bankctl cluster health`, and /status of each node that answers
     samples   [time in ms, leader, transfers per second, p50 and p99 of the commit time in us], one every 5 seconds
     events    [time in ms, kind, message]
 
-The first event has all samples and events that the node remembers, and each later one has only the new ones. To take
+The first message has all samples and events that the node remembers, and each later one has only the new ones. To take
 the samples, the node asks the others for their status every 5 seconds, even while no page is open: an operator who
 opens the page after an incident wants to see what led to it.
 """
@@ -110,17 +110,18 @@ class Dashboard:
         """Yield the server-sent events for one reader, until the node ends."""
         self._readers += 1
         self._reader_arrived.set()
-        sample: Sample | None = None  # the last one that the reader has
-        event: TimelineEvent | None = None
+        last_sample: Sample | None = None  # the last one that the reader has
+        last_event: TimelineEvent | None = None
         try:
             while True:
                 await self._polled.wait()
                 node = self._health.node
                 if node is None:
                     return
-                samples, events = _after(sample, self._samples), _after(event, node.timeline.events)
-                sample = samples[-1] if samples else sample
-                event = events[-1] if events else event
+                samples = _after(last_sample, self._samples)
+                events = _after(last_event, node.timeline.events)
+                last_sample = samples[-1] if samples else last_sample
+                last_event = events[-1] if events else last_event
                 rows = [(one.time_ns // NS_PER_MS, one.kind, one.text) for one in events]
                 yield b'data: {"cluster": %b, "samples": %b, "events": %b}\n\n' % (
                     self._cluster, _json(samples), _json(rows),
@@ -144,7 +145,7 @@ class Dashboard:
         now_s, now_ms = trio.current_time(), self._wall_ns() // NS_PER_MS
         leader = view.leader
         counts = self._transfer_counts
-        # What the others did while this node was cut off must not look like a peak.
+        # Drop old counts. Otherwise, after a partition, the transfers that this node has missed would show as a peak.
         while counts and now_s - counts[0][0] > RATE_S_MAX:
             counts.popleft()
         if leader is None:
@@ -164,7 +165,8 @@ class Dashboard:
 def view_of_node(own: NodeStatus, others: Sequence[NodeStatus]) -> ClusterView:
     """Return the cluster as one node sees it, given the statuses of the other nodes that answered it."""
     silent = Refusal(Code.UNAVAILABLE, "NODE_UNREACHABLE", f"{own.node_id} got no answer from it", retryable=True)
-    return view_of([("", own), *(("", status) for status in others)], silent)
+    no_address = ""  # `view_of` finds the address of each member in the statuses.
+    return view_of([(no_address, status) for status in (own, *others)], not_asked=silent)
 
 
 def cluster_object(node_id: str, view: ClusterView, mesh: MeshStatus, sample: Sample) -> dict[str, object]:
@@ -214,7 +216,8 @@ def _warnings(view: ClusterView) -> Iterator[Check]:
 
 def _after(last: T | None, remembered: deque[T]) -> list[T]:
     """Return the items after `last`, by position and not by time. Return all if `last` is None or forgotten."""
-    return [*takewhile(lambda one: one is not last, reversed(remembered))][::-1]
+    newest_first = list(takewhile(lambda one: one is not last, reversed(remembered)))
+    return newest_first[::-1]
 
 
 def _json(value: object) -> bytes:

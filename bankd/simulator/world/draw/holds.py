@@ -56,7 +56,7 @@ FIRST_DAYS: Final = (date(2024, 3, 13), date(2024, 3, 18), date(2024, 3, 1), dat
 OFFSETS_MINUTES: Final = (0, 0, 60, -300, 345, 840, -720)
 LIFETIMES_MS: Final = (1, 5, 30, 100, 300, 1_000, 1_000, 3_000, 3_000)
 # Most holds are between these accounts. Few other legs change them, so they refuse fewer holds than the others do.
-CARD_ACCOUNTS: Final = ("c0", "c1", "cx")
+CARD_ACCOUNTS: Final = ("c0", "c1", "cx")  # In this module, an account whose name ends in "x" has no floor.
 HOLDS_RECENT_MAX: Final = 5
 RACES_NS: Final = (MS, 5 * MS, 30 * MS)  # A capture that races with an expiry is at most one of these away from it.
 LIMITED_PPM: Final = (0, 300_000, 700_000)  # Each run picks one as the share of its settings with velocity limits.
@@ -76,39 +76,39 @@ def with_holds(plan: Plan, count_max: int | None, kind: "type[HoldTeller]") -> P
     safety_ns = plan.safety_ns
     clients = stream.pick(CLIENTS)
     teller = kind(calls_stream, plan.faults)
+
     # Follow-ups add about half as many calls again, and `count_max` is for all of them.
-    moments = draw_moments(stream, clients, safety_ns, plan.faults, count_max and count_max * 2 // 3)
+    moments_max = None if count_max is None else count_max * 2 // 3
+    moments = draw_moments(stream, clients, safety_ns, plan.faults, moments_max)
     pause_start_ns = stream.between(safety_ns // 4, safety_ns)
-    pause_length_ns = stream.pick((0, safety_ns // 5))
+    pause_end_ns = pause_start_ns + stream.pick((0, safety_ns // 5))
     operations = list(teller.operations(safety_ns // 12, moments, clients))
-    operations = [
-        operation
-        for operation in operations
-        if not pause_start_ns <= operation.at_ns < pause_start_ns + pause_length_ns
-    ]
-    if (backlog := Stream(plan.seed, "swarm backlog")).chance(BACKLOG_PPM):
-        operations += _backlog(backlog, backlog.between(safety_ns // 4, safety_ns), clients)
+    operations = [operation for operation in operations if not pause_start_ns <= operation.at_ns < pause_end_ns]
+
+    backlog_stream = Stream(plan.seed, "swarm backlog")
+    if backlog_stream.chance(BACKLOG_PPM):
+        operations += _backlog(backlog_stream, backlog_stream.between(safety_ns // 4, safety_ns), clients)
         plan = attrs.evolve(plan, limits=attrs.evolve(plan.limits, history_file_rows=BACKLOG_FILE_ROWS))
     else:
         plan = with_hasty_leader(plan)
-    midnight_ns = (stream.pick(FIRST_DAYS) - date(1970, 1, 1)).days * DAY_NS - teller.offset_minutes * 60 * S
+
+    midnight_wall_ns = (stream.pick(FIRST_DAYS) - date(1970, 1, 1)).days * DAY_NS - teller.offset_minutes * 60 * S
     midnight_at_ns = stream.between(safety_ns // 4, safety_ns)
     # Shift all wall clocks, so that they show the chosen midnight at the simulated time `midnight_at_ns`.
-    shift_ns = midnight_ns - EPOCH_NS - midnight_at_ns
+    shift_ns = midnight_wall_ns - EPOCH_NS - midnight_at_ns
     operations += _overnight(Stream(plan.seed, "overnight"), midnight_at_ns, teller.offset_minutes, clients)
+
     idle_ns = IDLE_NS + IDLE_ELECTION_TIMEOUTS * plan.product.election_timeout_ns if stream.chance(IDLE_PPM) else 0
     if idle_ns:
-        operations.append(_last_hold(safety_ns * 9 // 10, client=clients))  # The others may still be busy.
+        # A new client places the last hold, because the other clients may still be busy.
+        operations.append(_last_hold(safety_ns * 9 // 10, client=clients))
         clients += 1
+
+    operations = [operation for operation in operations if operation.at_ns < safety_ns]
     return attrs.evolve(
         plan,
         clients=clients,
-        operations=tuple(
-            sorted(
-                (operation for operation in operations if operation.at_ns < safety_ns),
-                key=lambda operation: operation.at_ns,
-            )
-        ),
+        operations=tuple(sorted(operations, key=lambda operation: operation.at_ns)),
         traits=tuple(attrs.evolve(traits, wall_offset_ns=traits.wall_offset_ns + shift_ns) for traits in plan.traits),
         idle_ns=idle_ns,
     )
@@ -133,17 +133,22 @@ def _last_hold(at_ns: int, client: int) -> Operation:
     return Operation(at_ns, client, Submit((Transaction(TxId("last"), (*opening, hold)),)))
 
 
-def _overnight(stream: Stream, midnight_ns: int, offset_minutes: int, clients: int) -> Iterator[Operation]:
+def _overnight(stream: Stream, midnight_at_ns: int, offset_minutes: int, clients: int) -> Iterator[Operation]:
     """Yield calls that reserve money under velocity limits before midnight, and use the holds until after it.
 
     Random calls seldom do these steps in this order. The calls use two accounts of their own, and also try to close the
     payee while the holds are open.
     """
     client = stream.below(clients)
-    step_ns = min(midnight_ns // 5, 200 * MS)
-    limits = [pack_limits(Limit(way, period, 9, 4, offset_minutes) for period in PERIODS) for way in DIRECTIONS]
-    payer = make_leg(LegKind.OPEN, "ox", floor=NO_FLOOR, velocity=limits[0])
-    payee = make_leg(LegKind.OPEN, "o0", velocity=limits[1])
+    step_ns = min(midnight_at_ns // 5, 200 * MS)
+    payer_limits, payee_limits = [
+        pack_limits(
+            Limit(direction, period, amount=9, count=4, utc_offset_minutes=offset_minutes) for period in PERIODS
+        )
+        for direction in DIRECTIONS
+    ]
+    payer = make_leg(LegKind.OPEN, "ox", floor=NO_FLOOR, velocity=payer_limits)
+    payee = make_leg(LegKind.OPEN, "o0", velocity=payee_limits)
     hold = make_leg(LegKind.HOLD, "ox", "o0", 3, expires_in_ms=stream.pick(LIFETIMES_MS[-4:]))
     # Each key is the number of steps from midnight. "o-4#3" is the id of the third leg of step -4: the first hold.
     steps = {
@@ -155,7 +160,7 @@ def _overnight(stream: Stream, midnight_ns: int, offset_minutes: int, clients: i
         2: [make_leg(LegKind.RELEASE, "ox", "o0", 1, hold="o-4#4")],
     }
     for step, legs in steps.items():
-        yield Operation(midnight_ns + step * step_ns, client, Submit((Transaction(TxId(f"o{step}"), tuple(legs)),)))
+        yield Operation(midnight_at_ns + step * step_ns, client, Submit((Transaction(TxId(f"o{step}"), tuple(legs)),)))
 
 
 def _backlog(stream: Stream, at_ns: int, clients: int) -> Iterator[Operation]:
@@ -198,7 +203,9 @@ class HoldTeller(Teller):
 
     def first_calls(self) -> list[Request]:
         """Return calls that open all accounts. Later calls do so again, because these may be lost."""
-        return [self.request(), Submit((self._remember(Transaction(self._new_id(), tuple(self._card_setup()))),))]
+        first_request = self.request()
+        card_setup = self._remember(Transaction(self._new_id(), tuple(self._card_setup())))
+        return [first_request, Submit((card_setup,))]
 
     def request_at(self, at_ns: int) -> Request:
         self._now_ns = at_ns
@@ -228,10 +235,12 @@ class HoldTeller(Teller):
         return self._stream.below(min(lifetime_ns, S) + 1)
 
     def _remember(self, transaction: Transaction) -> Transaction:
+        """Note the holds and transfers of a transaction, so that later calls can refer to them, and return it."""
         legs = list(zip(transaction.row_ids[-len(transaction.legs) :], transaction.legs, strict=True))
         self._holds += [(leg_id, leg) for leg_id, leg in legs if leg.kind is LegKind.HOLD]
         self._placed_by |= {leg_id: transaction for leg_id, leg in legs if leg.kind is LegKind.HOLD}
-        for leg_id, leg in legs:  # Reversals name captures, and sometimes holds and releases, which moved nothing.
+        # Reversals are drawn from `_transfers`. Some should try to reverse a hold or a release, which moved no money.
+        for leg_id, leg in legs:
             if leg.kind is LegKind.CAPTURE or (leg.kind in (LegKind.HOLD, LegKind.RELEASE) and self._one_in(4)):
                 self._transfers.append((leg_id, attrs.evolve(leg, amount=leg.amount or self._unit)))
         return super()._remember(transaction)
@@ -308,6 +317,7 @@ class HoldTeller(Teller):
         if self._one_in(15):
             hold = self._plain_transfer(source=hold.source if self._one_in(2) else "")
         amount = self._stream.pick((0, 0, self._unit, self._unit, hold.amount, self._amount()))
+        # A leg with `rest` has no amount, and takes all that the hold has left.
         values: dict[str, Any] = {"currency": hold.values.get("currency"), "rest": not amount}
         values["hold"] = self._row_id() if self._one_in(30) else hold_id
         if self._one_in(3):
@@ -337,14 +347,18 @@ class HoldTeller(Teller):
 
     def _row(self) -> tuple[TxId, Leg]:
         if self._one_in(3):
-            return self._remember(Transaction(self._new_id(), (leg := self._card_transfer(),))).tx_id, leg
+            tx_id = self._new_id()
+            leg = self._card_transfer()
+            return self._remember(Transaction(tx_id, (leg,))).tx_id, leg
         return super()._row()
 
     def _changed(self, leg: Leg) -> Leg:
         """Vary a leg, for a call that reuses the id of its transaction."""
         if leg.kind is LegKind.HOLD:
-            lasting = given(**{**leg.values, "expires_in_ms": 7, "never_expires": False})
-            return attrs.evolve(leg, values=lasting) if self._one_in(2) else attrs.evolve(leg, amount=self._amount())
+            if self._one_in(2):
+                with_other_expiry = {**leg.values, "expires_in_ms": 7, "never_expires": False}
+                return attrs.evolve(leg, values=given(**with_other_expiry))
+            return attrs.evolve(leg, amount=self._amount())
         if leg.kind in (LegKind.CAPTURE, LegKind.RELEASE):
             return self._taking(leg.values["hold"], attrs.evolve(leg, amount=leg.amount or self._unit))
         if "velocity" in leg.values:
@@ -358,7 +372,8 @@ class HoldTeller(Teller):
 
     def _limits(self) -> str:
         kinds = self._stream.shuffled([(direction, period) for direction in DIRECTIONS for period in PERIODS])
-        count = 5 if self._one_in(300) else self._stream.pick((0, 1, 1, 2, 2, 4))  # Nodes must refuse five.
+        # An account may have at most four limits, so nodes must refuse a call with five.
+        count = 5 if self._one_in(300) else self._stream.pick((0, 1, 1, 2, 2, 4))
         return pack_limits([self._limit(*kind) for kind in kinds[:count]])
 
     def _limit(self, direction: str, period: str) -> Limit:
