@@ -58,7 +58,9 @@ class Journal:
 
     def lines(self) -> Iterator[str]:
         first, last = self._parts[0], self._parts[-1]
-        first_day, last_day = _span(first)[0], _span(last)[1] - timedelta(days=1)
+        first_day, _ = _span(first)
+        _, day_after = _span(last)
+        last_day = day_after - timedelta(days=1)
         day_before = first_day - timedelta(days=1)
         # Render the body first. That fills `_used` and `_posted`, which the header needs.
         body = list(self._body(day_before))
@@ -98,8 +100,9 @@ class Journal:
             self._posted.add(currency)
             yield ""
             yield f'{day} * "{narration}"'
-            for name in filter(amounts.get, amounts):
-                yield f"  {self._posting(name, amounts[name], currency)} {_commodity(currency)}"
+            for name, amount in amounts.items():
+                if amount:
+                    yield f"  {self._posting(name, amount, currency)} {_commodity(currency)}"
 
     def _assertions(self, part: Turnover) -> Iterator[str]:
         """Return the balance assertions. Beancount checks an assertion at the beginning of its day.
@@ -124,7 +127,7 @@ def account_names(classes: Iterable[str]) -> dict[str, str]:
     """
     paths = {name: tuple(name.split(":")) for name in classes}
     parents = {path[:length] for path in paths.values() for length in range(1, len(path))}
-    # No word of a class has a colon, so these paths differ from those of all classes.
+    # The colon keeps ":Other" and ":Unmapped" apart from real classes with these names. `_component` drops it later.
     paths |= {name: (*path, ":Other") for name, path in paths.items() if path in parents or len(path) == 1}
     paths[UNMAPPED] = (EQUITY, ":Unmapped")
     accounts: dict[tuple[str, ...], str] = {(section,): section for section in SECTIONS}
@@ -162,7 +165,8 @@ def _changes(part: Turnover, day: date, currency: Currency) -> Amounts:
 def _span(part: Turnover) -> tuple[date, date]:
     """Return the first day of a period, and that of the next."""
     assert part.until is not None, "a journal has an end"
-    return date(1970, 1, 1) if part.since is None else part.since.date(), part.until.date()
+    first_day = date(1970, 1, 1) if part.since is None else part.since.date()
+    return first_day, part.until.date()
 
 
 def _commodity(currency: Currency) -> str:

@@ -53,7 +53,8 @@ class Payment:
     its state, `refunded` and texts come from these. `transaction` always has all legs.
 
     With an `account`, `amount` has a sign: it is what the account got, less what it paid. Otherwise it is the total of
-    the whole payment, in which money that is passed on counts once. Its currency is the first one of `legs`.
+    the whole payment, in which money that is passed on counts once. If alice pays a shop 100, of which the shop pays a
+    fee of 3, the total is 100, and the shop's `amount` is 97. The currency is the first one of `legs`.
 
     For an open hold, `amount` is what is still held. For a refused payment or an ended hold, it is what would have
     moved. So add up only the payments that have `moved`. A refund is a payment of its own, and changes no `amount`.
@@ -93,7 +94,7 @@ class Payment:
     value_date: date | None = None
     refunded: int = 0  # in `currency`, and without a sign
     account: str = ""
-    passed_on: int = 0  # what the account both got and paid, as a card does whose `amount` is 0
+    passed_on: int = 0  # what the account both got and paid; if it passed all of it on, `amount` is 0
     balance: int | None = None  # in the list of an account, its balance after this payment
     # Comparisons ignore these two, which follow from the legs and from the list's account or prefix.
     net_amounts: Mapping[str, int] = attrs.field(default=NO_FIELDS, eq=False, repr=False)
@@ -108,7 +109,7 @@ class Payment:
 
     @property
     def is_part(self) -> bool:
-        """Whether the line shows only a part of its payment, as that of one seller of two does.
+        """Whether the line shows only a part of its payment, such as one seller's share of a split payment.
 
         `tx_id` still means the whole payment. For a tenant, this is also true if any leg is hidden.
         """
@@ -148,7 +149,8 @@ class Payment:
 class PaymentsPage(Page[Payment]):
     """A page of the payments that were recorded up to the log index `index`.
 
-    It is full, or it is the last one and has no `next_page_token`. Only with `search_s` can it have `stopped_early`.
+    It is full, or it is the last one and has no `next_page_token`. The exception is a page that has `stopped_early`,
+    because the time limit `search_s` of `list_payments` ran out.
     """
 
     _ITEMS = "payments"

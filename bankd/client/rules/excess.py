@@ -4,7 +4,8 @@ A *reservation* is a transaction with one hold for each of several source accoun
 `beyond_hold` may charge more than is held. `force` lets the last source go into debt. A *row* is a leg as the ledger
 has recorded it. A *tenant* is a caller that may read only the accounts with certain prefixes.
 
-The holds pay first. The part of the amount that they do not cover is the *excess*. It is collected in one of two ways:
+The holds pay first. The part of the amount that they do not cover is the *excess*: if 50 are held and 60 are charged,
+it is 10. A source pays its `part` from its hold, and its `share` of the excess. That is collected in one of two ways:
 
 - With `force`, or with a single source, the client can compute each source's share. Each source then pays with one
   `beyond_hold` capture, so that its velocity limits count one payment. The ledger accepts such a capture even if the
@@ -94,7 +95,8 @@ class Charge:
             captured_before = hold.captured if hold else 0
             if row.tx_id in expired:
                 hold = None
-            # A hold that was captured or released gets a part, too, so that the ledger refuses the charge.
+            # A hold that was captured or released has nothing `held`. It still gets a part, by its original amount, so
+            # that the ledger refuses the charge.
             part = min(missing, hold.held or hold.amount) if hold else 0
             cap = None if row.at_most is None else max(row.at_most - captured_before - part, 0)
             sources.append(Source(row, hold, part, cap))
@@ -107,8 +109,9 @@ class Charge:
     def plan(self, sources: Sequence[Source], accounts: Mapping[str, Account]) -> list[Leg]:
         """Return the legs of the charge. A forced excess needs the `accounts` of all sources but the last."""
         endings = [ending_leg(source.row, source.part, self.force) for source in sources if source.hold]
-        if not (excess := self.excess(sources)):
-            # If an expired reservation is settled with the amount 0, a check records the id.
+        excess = self.excess(sources)
+        if not excess:
+            # If an expired reservation is settled with the amount 0, a check that always passes records the id.
             return endings or [legs.check(self.rows[0].source, balance_max=BALANCE_MAX)]
         shares = self._shares(sources, accounts) if self.force or len(sources) == 1 else None
         if shares is not None and not self.must_transfer:
@@ -141,7 +144,7 @@ class Charge:
     # The excess in captures
 
     def _captures(self, sources: Sequence[Source], shares: Sequence[int], accounts: Mapping[str, Account]) -> list[Leg]:
-        """Return a capture for each source that pays. They are in the order of the sources, which a refund reverses."""
+        """Return a capture for each source that pays. Keep their order, because a refund begins with the last."""
         new_legs = []
         for source, share in zip(sources, shares, strict=True):
             row, hold, amount = source.row, source.hold, source.part + share
@@ -149,7 +152,8 @@ class Charge:
                 new_legs += [ending_leg(row, amount, self.force)] if hold else []
                 continue
             if hold:
-                new_legs.append(guard := self._guard(row, hold))
+                guard = self._guard(row, hold)
+                new_legs.append(guard)
                 amount -= guard.amount  # The guard may itself be a capture.
             if source is not sources[-1]:
                 new_legs.append(_funds_check(accounts[row.source], share, amount))
@@ -164,7 +168,9 @@ class Charge:
         # The hold has reached its limit of extensions, so capture one minor unit as the guard. If it has also reached
         # its limit of partial captures and releases, the guard must be a final capture of all that is held.
         can_stay_open = len(hold.rows) <= HOLD_EXTENSIONS_MAX + HOLD_PARTS_MAX
-        return self._capture(row, 1 if can_stay_open else hold.held or 1, beyond_hold=False, final=not can_stay_open)
+        if can_stay_open:
+            return self._capture(row, 1, beyond_hold=False, final=False)
+        return self._capture(row, hold.held or 1, beyond_hold=False, final=True)
 
     def _capture(self, row: Transfer, amount: int, *, beyond_hold: bool, final: bool) -> Leg:
         return legs.capture(
@@ -206,6 +212,7 @@ class Charge:
         memo = LATE_CHARGE_MEMO + row.tx_id
         if as_check:
             return legs.check(row.source, balance_max=BALANCE_MAX, memo=memo)
+        # A transfer must ask for some amount, and `at_most=0` lowers it to nothing.
         return legs.transfer(
             row.source, row.target, 1, currency=row.currency, to_ceiling=True, at_most=0, memo=memo,
             reference=self._reference,
@@ -228,7 +235,8 @@ class Charge:
         inherited = {key: value for key, value in self.reservation.labels.items() if key not in OUTBOX_LABELS}
         merged = inherited | unpack_labels(packed_labels(labels))
         fits = bool(inherited) and labels_fit(pack_labels(merged))
-        return self.reservation.memo if memo == "" else memo, merged if fits else labels
+        chosen_memo = self.reservation.memo if memo == "" else memo
+        return chosen_memo, (merged if fits else labels)
 
     @property
     def _reference(self) -> str:
@@ -249,11 +257,12 @@ class Charge:
         link = []
         # A real link has a memo of its own, and not one that it has inherited from the transaction.
         if len(rows) > 1 and charged_hold(rows[-1]) and rows[-1].memo != sent.memo:
-            link = [self._link(as_check=rows.pop().kind is LegKind.CHECK)]
+            link_row = rows.pop()
+            link = [self._link(as_check=link_row.kind is LegKind.CHECK)]
         chain = [row for row in rows if _is_in_chain(row)]
         others = [row for row in rows if not _is_in_chain(row)]
-        has_captures = any(row.beyond_hold for row in others)
-        new_legs = [step for row in others if (step := self._rebuild_leg(row, has_captures))]
+        captures_excess = any(row.beyond_hold for row in others)
+        new_legs = [leg for row in others if (leg := self._rebuild_leg(row, captures_excess))]
         excess = self.amount - sum([row.amount for row in others])
         # Every leg must have been rebuilt, and there must be a chain exactly if the other legs leave an excess.
         if len(new_legs) < len(others) or excess < 0 or bool(excess) != bool(chain):
@@ -265,16 +274,18 @@ class Charge:
             return []
         return new_legs + self._chain(excess, [row.at_most for row in chain]) + link
 
-    def _rebuild_leg(self, row: Transfer, has_captures: bool) -> Leg | None:
+    def _rebuild_leg(self, row: Transfer, captures_excess: bool) -> Leg | None:
         """Return the leg of a recorded row that is in no chain, or None if this charge cannot have such a leg."""
         if hold_id := row.hold or row.named_hold:
-            if (placed := next((one for one in self.rows if one.tx_id == hold_id), None)) is None:
+            placed = next((one for one in self.rows if one.tx_id == hold_id), None)
+            if placed is None:
                 return None
-            if not has_captures:
+            if not captures_excess:
                 return ending_leg(placed, row.amount, self.force)
             if row.kind is LegKind.CAPTURE and row.amount:
                 return self._capture(placed, row.amount, beyond_hold=row.beyond_hold, final=not row.keep_open)
             return _extension(placed)
+        # A leg that names no hold is rebuilt only for a forced charge, as a transfer or a check of one of its sources.
         if not self.force or not self.amount or all(row.source != placed.source for placed in self.rows):
             return None
         if row.kind is LegKind.TRANSFER and row.amount:

@@ -45,13 +45,19 @@ class Suspicions:
     def begin(self, suspect: NodeId, suspected_by: NodeId, others: int, awake_ns: int) -> None:
         """Start a timeout.
 
-        `suspected_by`: the member that got no ack; empty: others call the suspect dead, so the timeout is the shortest
-        immediately. `others`: the number of live members except this node, including the suspect.
+        `suspected_by` is the member that got no ack. It is empty if other members already call the suspect dead, and
+        then the shortest timeout applies. `others` counts the live members, with the suspect but without this node.
         """
         options = self._options
         shortest_ns = int(options.suspicion_mult * max(1.0, log10(others + 1)) * options.period_ns)
         wanted = min(options.confirmations, others - 1) if options.lifeguard and suspected_by else 0
-        suspicion = _Suspicion(awake_ns, shortest_ns, wanted, 0, {suspected_by})
+        suspicion = _Suspicion(
+            since_ns=awake_ns,
+            shortest_ns=shortest_ns,
+            confirmations_wanted=wanted,
+            due_ns=0,
+            suspected_by={suspected_by},
+        )
         suspicion.due_ns = awake_ns + self._timeout_ns(suspicion)
         self._by_suspect[suspect] = suspicion
 

@@ -118,15 +118,15 @@ class Replication:
         active = self.active_members
         return {
             peer: ProgressView(
-                progress.match_index,
-                progress.next_index,
-                progress.state,
-                peer in active,
-                progress.refilling > 0,
-                progress.is_caught_up,
-                0 if progress.snapshot is None else progress.snapshot.size_bytes,
-                0 if progress.snapshot is None else progress.snapshot_received_bytes_max,
-                progress.applies_backlog,
+                match_index=progress.match_index,
+                next_index=progress.next_index,
+                state=progress.state,
+                recent_active=peer in active,
+                refilling=progress.refilling > 0,
+                is_caught_up=progress.is_caught_up,
+                snapshot_size_bytes=0 if progress.snapshot is None else progress.snapshot.size_bytes,
+                snapshot_received_bytes=0 if progress.snapshot is None else progress.snapshot_received_bytes_max,
+                applies_backlog=progress.applies_backlog,
             )
             for peer, progress in self.progress.items()
         }
@@ -192,23 +192,24 @@ class Replication:
     def _with_barrier(self, heartbeat: HeartbeatRequest, progress: Progress) -> HeartbeatRequest:
         """Add the barrier to a refilling member's heartbeat.
 
-        This happens only after a quorum has confirmed that no later term had a leader.
+        This happens only after a quorum has confirmed that no later term had a leader. A member whose disk is an old
+        copy also waits until the barrier is `unanimous`: every other voter has confirmed and reached it (refill.py).
         """
-        state, wanted = self._state, progress.barrier_round
+        state = self._state
+        barrier_round = progress.barrier_round  # 0 until the round that must confirm the barrier has started
         others = {peer: other for peer, other in self.progress.items() if other is not progress}
-        counted = {peer: other.confirmed_round for peer, other in others.items() if not other.refilling}
-        counted[state.node_id] = wanted
-        if not 0 < wanted <= quorum_index(state.configuration, counted):
+        confirmed_rounds = {peer: other.confirmed_round for peer, other in others.items() if not other.refilling}
+        confirmed_rounds[state.node_id] = barrier_round
+        # `quorum_index` returns the highest number that a quorum has reached. Here the numbers are rounds.
+        if not 0 < barrier_round <= quorum_index(state.configuration, confirmed_rounds):
             return heartbeat
         possible = state.possible_voters
         voters = [other for peer, other in others.items() if peer in possible]
+        unanimous = all(
+            voter.confirmed_round >= barrier_round and voter.match_index >= progress.barrier_index for voter in voters
+        )
         return attrs.evolve(
-            heartbeat,
-            refilling=progress.refilling,
-            barrier_index=progress.barrier_index,
-            unanimous=all(
-                voter.confirmed_round >= wanted and voter.match_index >= progress.barrier_index for voter in voters
-            ),
+            heartbeat, refilling=progress.refilling, barrier_index=progress.barrier_index, unanimous=unanimous
         )
 
     def record_confirmed_round(self, peer: NodeId, number: int) -> None:
@@ -239,7 +240,9 @@ class Replication:
         state = self._state
         if not message.accepted:
             agree_index = state.log.find_conflict_by_term(message.hint_index, message.hint_term)
-            if message.match_index > state.log.base_index:  # probe at the base index before sending a snapshot
+            # In a rejection, `match_index` is the index that did not match. If the follower has not rejected the base
+            # index yet, up to which the log is compacted, probe there before sending a snapshot.
+            if message.match_index > state.log.base_index:
                 agree_index = max(agree_index, state.log.base_index)
             progress.record_rejected(message.match_index, agree_index)
         elif message.match_index > state.log.last_index:
@@ -315,7 +318,7 @@ class Replication:
         state = self._state
         log = state.log
         if log.commit_index == log.last_index:
-            return False  # the last acknowledgement of an entry that a quorum has already
+            return False  # All is committed, as when the slowest follower acknowledges the last entry.
         reached = {peer: progress.match_index for peer, progress in self.progress.items() if not progress.refilling}
         reached[state.node_id] = log.stable_index
         index = LogIndex(quorum_index(state.configuration, reached))
@@ -335,7 +338,7 @@ class Replication:
         return first_index
 
     def _record_response(self, message: AppendResponse | HeartbeatResponse | SnapshotResponse) -> Progress | None:
-        """Record that a member responded. If its nonce changed, forget everything else about it."""
+        """Record that a member responded. If its nonce (`refilling`) changed, forget everything else about it."""
         progress = self.progress.get(message.sender)
         if progress is not None and progress.refilling != message.refilling:
             progress = self._reset_progress(message.sender, message.refilling)

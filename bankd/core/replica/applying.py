@@ -101,11 +101,11 @@ class Applier:
         self.restart(ledger, applied)
 
     def restart(self, ledger: Ledger, applied: Applied) -> None:
-        """Continue from this state. It includes the backlog, which is dropped."""
+        """Continue from this state, as from a snapshot. Drop the backlog, whose entries the state already reflects."""
         self.ledger = ledger
         self.backlog.clear()
         self.wanted: RowsWanted | None = None  # the rows from history files that the backlog's first entry waits for
-        self._decoded: dict[LogIndex, Batch] = {}  # entries of the backlog whose ids are known already
+        self._decoded: dict[LogIndex, Batch] = {}  # entries of the backlog that are decoded, but not applied yet
         self._prefetch_from = 0  # prefetching is off for entries before this index
         self._rows_supplied = 0  # rows from history files that are not charged to the time budget yet
         self.digests = DigestRing(ledger.applied_index, ledger.digest)
@@ -170,18 +170,20 @@ class Applier:
         Raises:
           UnknownEntryVersion: this release cannot read the cluster version of the first entry in the backlog.
         """
-        # An entry uses 1 / `entries` of the way to the next snapshot, and a byte 1 / `commands_bytes`. Multiplying by
-        # both limits avoids the fractions, which is why they look swapped. See `SnapshotPolicy.distance_to_next`.
-        distance_per_entry, distance_per_byte = self._policy.commands_bytes, self._policy.entries
+        # With a snapshot every E entries or B bytes, the distance between two snapshots is E * B. So an entry covers B
+        # of it, and a byte covers E. See `SnapshotPolicy.distance_to_next`.
+        distance_per_entry = self._policy.commands_bytes
+        distance_per_byte = self._policy.entries
         reversals_before, legs_before = self.ledger.reversal_count, self.ledger.leg_work
         while self.backlog and budget_ns > 0 and self.distance_left > 0:
             entry = self.backlog[0]
             size = commands = 0
             if entry.type is EntryType.COMMANDS:
-                size, commands = len(entry.body), self._apply_commands(entry, replies)
+                size = len(entry.body)
+                commands = self._apply_commands(entry, replies)
                 if self.wanted is not None:
                     if entry.index >= self._prefetch_from:
-                        self.wanted = self._look_ahead(self.wanted, budget_ns)
+                        self.wanted = self._with_prefetch(self.wanted, budget_ns)
                     break
             else:
                 if entry.type is EntryType.CONFIG:
@@ -209,7 +211,7 @@ class Applier:
                 self._rows_supplied = 0
         return budget_ns
 
-    def _look_ahead(self, wanted: RowsWanted, budget_ns: int) -> RowsWanted:
+    def _with_prefetch(self, wanted: RowsWanted, budget_ns: int) -> RowsWanted:
         """Extend `wanted` to the following entries, as many as could be applied within the budget."""
         for entry in islice(self.backlog, 1, None):
             is_enough = budget_ns <= 0 or len(wanted.ids) + len(wanted.request_ids) > IDS_AHEAD_MAX
@@ -264,7 +266,7 @@ class Applier:
         """Use the configuration of a CONFIG entry. One that cannot be decoded is skipped, as by Raft."""
         codec = self._configuration_codec
         try:
-            body = codec.keep_version(body, self.version)
+            body = codec.keep_version(body, self.version)  # This raises a lower version in the body to ours.
             version = codec.decode(body)[0].version
         except ProtocolError:
             return

@@ -79,7 +79,10 @@ ClockMessage = ClockRequest | ClockResponse
 
 
 class Reading(NamedTuple):
-    """Another node's wall clock, as the interval of times that it shows when this node's monotonic clock shows 0."""
+    """Another node's wall clock, as the interval of times that it shows when this node's monotonic clock shows 0.
+
+    These times are *offsets*: adding the monotonic time gives what that wall clock shows now.
+    """
 
     earliest_ns: int
     latest_ns: int
@@ -102,7 +105,7 @@ def judge(
         return ClockVerdict.AGREES, own_ns
     if agreed:
         return ClockVerdict.WRONG, min(agreed)
-    if any(len(group) == len(readings) for group in groups.values()):
+    if any(len(group) == len(readings) for group in groups.values()):  # All known clocks agree, but are no quorum.
         return ClockVerdict.UNCHECKED, own_ns
     return ClockVerdict.DISPUTED, min(readings[node].earliest_ns for node in _voters(configuration) & readings.keys())
 
@@ -152,8 +155,11 @@ class Clocks:
             return
         wall_ns, asked_ns = message.wall_ns, message.asked_ns
         round_trip_ns_max = max(ROUND_TRIP_NS_MAX, 2 * self._election_timeout_ns)
-        if max(self._valid_from_ns, now_ns - round_trip_ns_max) <= asked_ns <= now_ns:
-            self._readings[message.sender] = Reading(wall_ns - now_ns, wall_ns - asked_ns, now_ns)
+        asked_ns_min = max(self._valid_from_ns, now_ns - round_trip_ns_max)
+        if asked_ns_min <= asked_ns <= now_ns:
+            self._readings[message.sender] = Reading(
+                earliest_ns=wall_ns - now_ns, latest_ns=wall_ns - asked_ns, received_ns=now_ns
+            )
 
     def update(self, wall_ns: int, now_ns: int) -> tuple[ClockMessage, ...]:
         """Set `time_ns` from this node's two clocks, and return the messages to send."""
@@ -191,7 +197,8 @@ class Clocks:
         node_id, configuration = self._raft.node_id, self._raft.configuration
         voters = _voters(configuration)
         if voters == {node_id} and configuration is self._configuration and self._is_settled:
-            # The verdict on the only voter cannot change. In an import, its clock jumps before each entry.
+            # The verdict on the only voter cannot change. This shortcut speeds up an import of old payments, in which
+            # the clock jumps before each entry.
             self._own_ns = self._checked_ns = own_ns
             return
         if voters - _voters(self._configuration):
@@ -210,14 +217,16 @@ class Clocks:
         self._error_ns = own_ns - time_ns
         heard = readings.keys() | {peer for peer, tells_clock in self._tells_clock.items() if not tells_clock}
         # Step 5: which voters are worth waiting for, by verdict.
-        awaited = {ClockVerdict.DISPUTED: voters, ClockVerdict.UNCHECKED: voters.intersection(self._tells_clock)}
-        waits = not heard.issuperset(awaited.get(self._verdict, ())) and now_ns < self._wait_until_ns
+        connected_voters = voters.intersection(self._tells_clock)
+        awaited_by_verdict = {ClockVerdict.DISPUTED: voters, ClockVerdict.UNCHECKED: connected_voters}
+        has_heard_all = heard.issuperset(awaited_by_verdict.get(self._verdict, ()))
+        waits = not has_heard_all and now_ns < self._wait_until_ns
         self._is_settled = has_quorum(configuration, heard) and not waits
         if self._is_settled:
             self._checked_ns = time_ns
 
     def _take_messages(self, now_ns: int) -> tuple[ClockMessage, ...]:
-        # A peer that has not announced these messages would close the connection on the first one.
+        # Send only to peers that report their clocks. An older release would close the connection on such a message.
         node_id, term, tells_clock = self._raft.node_id, self._raft.term, self._tells_clock
         messages: list[ClockMessage] = [
             ClockResponse(request.sender, node_id, term, request.asked_ns, max(self._wall_ns, 0))

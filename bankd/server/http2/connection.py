@@ -97,7 +97,8 @@ class Http2Connection:
     ) -> None:
         """Begin a connection without streams.
 
-        `on_output` is called when output becomes available, and when the connection is finished.
+        `on_output` is called when output becomes available, and when the connection is finished. `find_standing` says
+        whether the token of a call is valid. Callers without a valid one get fewer resources (rights.py).
         """
         self.output: list[bytes] = []
         self.streams: dict[int, Stream] = {}
@@ -118,10 +119,10 @@ class Http2Connection:
         self._credit_max = 0  # an upper bound for the credit of every stream
         self._receive_window = CONNECTION_WINDOW_BYTES
         self._send_window = WINDOW_BYTES_DEFAULT
-        self._stream_window = WINDOW_BYTES_DEFAULT  # the initial send window of a stream
+        self._initial_window = WINDOW_BYTES_DEFAULT  # the initial send window of a stream
         self._frame_bytes_max = FRAME_BYTES_MAX  # of frames that are sent
         self._blocked: dict[int, Stream] = {}  # streams that wait for their own send window
-        self._ready: OrderedDict[int, Stream] = OrderedDict()  # streams that wait for the connection's, in order
+        self._awaiting_connection_window: OrderedDict[int, Stream] = OrderedDict()  # the longest wait first
         self._window_grew = False  # whether the initial window has grown since `_blocked` was last retried
         self._tries = 0  # retries of blocked streams in this second
         self._has_sent_fields = False
@@ -135,7 +136,7 @@ class Http2Connection:
         return self.reader.greeted
 
     def write(self, data: bytes) -> None:
-        """Queue bytes in `output`. The server's SETTINGS precede the first, and a delayed PING ACK follows when due."""
+        """Queue bytes in `output`. Put our SETTINGS before the first bytes, and add a delayed PING ACK if it is due."""
         if not self.output:
             self._on_output()
         if self._greeting:
@@ -162,7 +163,8 @@ class Http2Connection:
     def refuse_streams(self) -> None:
         """Send the final GOAWAY, which names the last stream that will be served, and end all streaming calls."""
         if self._accepts_streams:
-            self._going_away, self._accepts_streams = True, False
+            self._going_away = True
+            self._accepts_streams = False
             self.write(encode_goaway(self._last_stream, ErrorCode.NO_ERROR, "connect again"))
             self._refuses_since_s = self.age_s
             for stream in self._long_lived_streams():
@@ -254,7 +256,7 @@ class Http2Connection:
     def respond(self, stream: Stream, frames: ResponseFrames, data: bytes) -> None:
         """Send a whole response. Nearly always the windows have room for it."""
         size = len(data)
-        has_room = size <= self._send_window and size <= self._stream_window + stream.credit
+        has_room = size <= self._send_window and size <= self._initial_window + stream.credit
         if has_room and size <= self._frame_bytes_max and stream.client_ended and self._has_sent_fields:
             self._send_window -= size
             self.write(frames.encode(stream.number, data))
@@ -272,12 +274,12 @@ class Http2Connection:
         """Send as much of a stream's buffered data as flow control allows."""
         self._stop_waiting(stream)
         while stream.unsent:
-            window = self._stream_window + stream.credit
+            window = self._initial_window + stream.credit
             if window <= 0:
                 self._blocked[stream.number] = stream
                 return
             if self._send_window <= 0:
-                self._ready[stream.number] = stream
+                self._awaiting_connection_window[stream.number] = stream
                 return
             piece = bytes(stream.unsent[: min(self._send_window, window, self._frame_bytes_max)])
             del stream.unsent[: len(piece)]
@@ -290,10 +292,10 @@ class Http2Connection:
         else:
             stream.unsent_drained()
 
-    def _resume_ready(self) -> None:
+    def _use_connection_window(self) -> None:
         """Resume the streams that were waiting for the connection's window, until that is used up again."""
-        while self._ready and self._send_window > 0 and not self.finished:
-            self._send_buffered(next(iter(self._ready.values())))
+        while self._awaiting_connection_window and self._send_window > 0 and not self.finished:
+            self._send_buffered(next(iter(self._awaiting_connection_window.values())))
 
     def _retry_blocked(self) -> None:
         if self._tries + len(self._blocked) > TRIES_MAX:
@@ -305,7 +307,7 @@ class Http2Connection:
 
     def _stop_waiting(self, stream: Stream) -> None:
         self._blocked.pop(stream.number, None)
-        self._ready.pop(stream.number, None)
+        self._awaiting_connection_window.pop(stream.number, None)
 
     def _close(self, stream: Stream) -> None:
         stream.closed = True
@@ -405,7 +407,8 @@ class Http2Connection:
             self._take_data(END_STREAM, number, b"")
         elif not number & 1:
             raise Broken(ErrorCode.PROTOCOL_ERROR, f"stream {number} is not a client's")
-        elif self._accepts_streams and fields and fields[0][0].startswith(b":"):  # not just late trailers
+        elif self._accepts_streams and fields and fields[0][0].startswith(b":"):
+            # A pseudo-header such as :method begins a request, so these are not just late trailers.
             raise Broken(ErrorCode.PROTOCOL_ERROR, f"a second call on stream {number}")
         else:
             self._take_late_frame(number)
@@ -433,7 +436,7 @@ class Http2Connection:
         elif stream.client_ended:
             self.reset(stream, ErrorCode.STREAM_CLOSED)
         elif stream.missing_bytes is not None and not stream.count_content(len(body), flags & END_STREAM != 0):
-            self.reset(stream, ErrorCode.PROTOCOL_ERROR)
+            self.reset(stream, ErrorCode.PROTOCOL_ERROR)  # The data contradicts the request's content-length.
         else:
             stream.client_ended = flags & END_STREAM != 0
             if stream.trailers is None:  # Otherwise the response is already complete.
@@ -452,7 +455,7 @@ class Http2Connection:
                 raise Broken(ErrorCode.PROTOCOL_ERROR, "a window that grows by nothing")
             if self._send_window > WINDOW_BYTES_MAX:
                 raise Broken(ErrorCode.FLOW_CONTROL_ERROR, f"a window of {self._send_window} bytes")
-            self._resume_ready()
+            self._use_connection_window()
             return
         stream = self.streams.get(number)
         if stream is None:
@@ -462,7 +465,7 @@ class Http2Connection:
         self._credit_max = max(self._credit_max, stream.credit)
         if size == 0:
             self.reset(stream, ErrorCode.PROTOCOL_ERROR)
-        elif self._stream_window + stream.credit > WINDOW_BYTES_MAX:
+        elif self._initial_window + stream.credit > WINDOW_BYTES_MAX:
             self.reset(stream, ErrorCode.FLOW_CONTROL_ERROR)
         elif stream.unsent:
             self._send_buffered(stream)
@@ -471,7 +474,7 @@ class Http2Connection:
         settings = read_settings(flags, body)
         if flags & ACK:
             return
-        window = settings.get(Setting.INITIAL_WINDOW_SIZE, self._stream_window)
+        window = settings.get(Setting.INITIAL_WINDOW_SIZE, self._initial_window)
         # A new initial size must not overflow any stream's window (6.9.2). `_credit_max` is only an upper bound, so
         # compute the exact maximum before failing. That visits every stream, and so counts towards TRIES_MAX.
         if window + self._credit_max > WINDOW_BYTES_MAX and self._tries <= TRIES_MAX:
@@ -479,8 +482,8 @@ class Http2Connection:
             self._credit_max = max(map(attrgetter("credit"), self.streams.values()), default=0)
             if window + self._credit_max > WINDOW_BYTES_MAX:
                 raise Broken(ErrorCode.FLOW_CONTROL_ERROR, f"a window of {window + self._credit_max} bytes")
-        self._window_grew |= window > self._stream_window
-        self._stream_window = window
+        self._window_grew |= window > self._initial_window
+        self._initial_window = window
         self._frame_bytes_max = min(settings.get(Setting.MAX_FRAME_SIZE, self._frame_bytes_max), SENT_FRAME_BYTES_MAX)
         self.write(encode_frame(SETTINGS, ACK, 0))
 
@@ -489,8 +492,9 @@ class Http2Connection:
             raise Broken(ErrorCode.FRAME_SIZE_ERROR, f"a ping of {len(body)} bytes")
         if not flags & ACK:
             may_wait = body == BANDWIDTH_PING and not self._pong
-            self._send_pong()
-            self._pong, self._bytes_until_pong = encode_frame(PING, ACK, 0, body), PONG_AFTER_BYTES
+            self._send_pong()  # The delayed ACK of an earlier PING goes first.
+            self._pong = encode_frame(PING, ACK, 0, body)
+            self._bytes_until_pong = PONG_AFTER_BYTES
             if not may_wait:
                 self._send_pong()
         elif body == _GOAWAY_PING:

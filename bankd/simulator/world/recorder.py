@@ -48,43 +48,43 @@ class HistoryRecorder:
     def __init__(self, plan: Plan) -> None:
         submits = [operation.request for operation in plan.operations if isinstance(operation.request, Submit)]
         self.history: list[Record] = []
+        # `unforced` has the accounts that the caller does not manage, which a history cannot express.
         self._is_recording = not any(submit.unforced for submit in submits)
         self._unrecorded = UNRECORDED if submits else UNRECORDED | {"reverses"}
         versions = {first_version_with(transaction) for submit in submits for transaction in submit.transactions}
         self._needs_times = max(versions, default=0) >= HOLDS_SINCE
         legs = (leg for submit in submits for transaction in submit.transactions for leg in transaction.legs)
         self._needs_value_dates = any(leg.kind is LegKind.CLOSE_PERIOD for leg in legs)
-        # This maps the number of a call in progress to its places in the history: one for each transaction.
-        self._record_indexes: dict[int, range] = {}
+        # This maps the number of a call in progress to its positions in the history: one for each transaction.
+        self._positions: dict[int, range] = {}
 
     def called(self, now_ns: int, client: int, number: int, request: Request) -> None:
         operations = self._operations(request) if self._is_recording else []
-        self._record_indexes[number] = range(len(self.history), len(self.history) + len(operations))
+        self._positions[number] = range(len(self.history), len(self.history) + len(operations))
         self.history += [Record(client, operation, now_ns) for operation in operations]
 
     def answered(self, now_ns: int, number: int, result: Result | None) -> LogIndex:
         """Record the end of a call, whose result is None if it is unknown. Return the answer's log index, or 0."""
-        record_indexes = self._record_indexes.pop(number)
+        positions = self._positions.pop(number)
         if isinstance(result, TransactionsDone):
-            for record_index, outcome in zip(record_indexes, result.outcomes, strict=self._is_recording):
-                self._answer(record_index, now_ns, self._transacted(outcome), _times(outcome))
+            for position, outcome in zip(positions, result.outcomes, strict=self._is_recording):
+                self._answer(position, now_ns, self._transacted(outcome), _times(outcome))
             return max(outcome.index for outcome in result.outcomes)
         if result is None or (answer := self._result(result)) is None:
             return LogIndex(0)
         index = result.index if isinstance(result, TransfersDone | ReadDone) else None
-        for record_index in record_indexes:
-            self._answer(
-                record_index, now_ns, answer, _times(result), None if isinstance(answer, records.Refused) else index
-            )
+        recorded_index = None if isinstance(answer, records.Refused) else index
+        for position in positions:
+            self._answer(position, now_ns, answer, _times(result), recorded_index)
         return index or LogIndex(0)
 
     def _answer(
-        self, record_index: int, now_ns: int, result: records.Result | None, times: Times, index: LogIndex | None = None
+        self, position: int, now_ns: int, result: records.Result | None, times: Times, index: LogIndex | None = None
     ) -> None:
         if result is not None:
-            record = self.history[record_index]
+            record = self.history[position]
             times = times if self._needs_times else {}
-            self.history[record_index] = attrs.evolve(record, return_ns=now_ns, result=result, index=index, times=times)
+            self.history[position] = attrs.evolve(record, return_ns=now_ns, result=result, index=index, times=times)
 
     def _operations(self, request: Request) -> list[Operation]:
         match request:
@@ -134,7 +134,7 @@ class HistoryRecorder:
     def _moved(self, done: TransfersDone) -> records.Moved | None:
         details = done.details.items()
         differs = {row: self._recorded_fields(detail.differs) for row, detail in details if detail.differs}
-        # An empty tuple is an id conflict only in fields that the history leaves out.
+        # A row has an empty tuple if its id conflict is only in fields that the history leaves out.
         if not all(differs.values()) or any(map(self._is_unexplained, done.outcomes)):
             return None
         return records.Moved(
@@ -148,7 +148,8 @@ class HistoryRecorder:
     def _transacted(self, done: TransactionDone) -> records.Result | None:
         if done.reason is not None:
             return records.Transacted(done.reason, done.index, done.leg, done.available, done.amounts)
-        return records.Conflict(differs) if (differs := self._recorded_fields(done.differs)) else None
+        differs = self._recorded_fields(done.differs)
+        return records.Conflict(differs) if differs else None
 
     def _recorded_fields(self, fields: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(field for field in fields if field not in self._unrecorded)

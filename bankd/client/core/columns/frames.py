@@ -109,6 +109,9 @@ def _columns(given: Iterable[object]) -> Iterable[tuple[str, _Kind, list[Any]]]:
     for number, row in enumerate(rows):
         if not isinstance(row, wanted):
             raise TypeError(f"rows must be all transfers or all accounts, and row {number} is a {type(row).__name__}")
-    columns = _OF_ACCOUNTS if wanted is Account else _OF_TRANSFERS if rows else {**_OF_TRANSFERS, **_OF_ACCOUNTS}
+    if rows:
+        columns = _OF_ACCOUNTS if wanted is Account else _OF_TRANSFERS
+    else:
+        columns = {**_OF_TRANSFERS, **_OF_ACCOUNTS}
     for name, (kind, value_of) in columns.items():
         yield name, kind, list(map(value_of, rows))

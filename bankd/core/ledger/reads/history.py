@@ -63,7 +63,8 @@ ROWS_READ_MAX: Final = 100_000  # for one part of a page, if one column is searc
 VALUES_READ_MAX: Final = 5_000  # the same if each row is tested, which takes twenty times as long
 PAYMENTS_READ_MAX: Final = 20_000  # the same if texts, or amounts and the ids of accounts are compared
 COLUMN_ROWS_MIN: Final = 5_000  # A small bank does not import numpy for a search.
-# With more reversed rows in memory, their ids are not copied for the driver, and `only_refunded` does not filter files.
+# To filter files by `only_refunded`, the driver needs a copy of the ids that rows in memory reverse. If there are more
+# ids than this, it gets none, and leaves the filtering to the client.
 COPIED_IDS_MAX: Final = 50_000
 # The most accounts of a prefix whose rows are merged. Each takes 10 KB of memory while a history file is read.
 MERGED_ACCOUNTS_MAX: Final = 1_000
@@ -124,16 +125,16 @@ class History:
         first_in_memory = self._transfers.first_row
         in_files = first_in_memory > 0 and not self._is_newer_than_files(number)
         has_work = begin < end or query.position is None  # the first page has a balance, even if no transfer matches
-        # Ask the driver if this part starts in the files: at `end` for newest first, and otherwise at `begin`.
-        if in_files and has_work and (end <= first_in_memory if query.newest_first else begin < first_in_memory):
-            return self._wanted(
-                evolve(query, position=position), number, begin, min(end, first_in_memory), query.position
-            )
+        starts_in_files = end <= first_in_memory if query.newest_first else begin < first_in_memory
+        if in_files and has_work and starts_in_files:
+            positioned = evolve(query, position=position)
+            return self._wanted(positioned, number, begin, min(end, first_in_memory), earlier=query.position)
         plan = Plan.of(query, self._accounts_to_merge(query) if number is None else (number,))
-        matching_rows, part_end, rows_read = self._select(plan, in_page_order(query, max(begin, first_in_memory), end))
+        rows_in_memory = in_page_order(query, max(begin, first_in_memory), end)
+        matching_rows, part_end, rows_read = self._select(plan, rows_in_memory)
         next_row = part_end.next_row
         if next_row is None and in_files and begin < min(end, first_in_memory):
-            next_row = first_in_memory  # newest first: files have the rest
+            next_row = first_in_memory  # The page goes backwards, and continues in the files.
         return TransfersPage(
             records=self._transfers.records_at(matching_rows),
             next=None if next_row is None else Position(position.index, position.rows, next_row),
@@ -156,7 +157,9 @@ class History:
     ) -> PageWanted:
         """Describe the page to read. `earlier` is the position that the caller has sent, or None for the first page."""
         has_balance = number is not None and earlier is None and self._was_open(query, number)
-        [opening] = (0,) if number is None else self._accounts.initial_balances(number, number + 1)
+        opening = 0
+        if number is not None:
+            [opening] = self._accounts.initial_balances(number, number + 1)
         opened_index, _ = self._accounts.created(number or 0)
         reversed_ids = self._transfers.reversed_ids
         # The files' test for reversed rows has false positives, which depend on other callers' rows. That could leak
@@ -192,11 +195,11 @@ class History:
         and if it ends in one, its end may be too late. The driver narrows both bounds.
         """
         transfers = self._transfers
-        # A client sent the position. It may come from another bank, or from this one before an older backup
-        # was restored.
-        begin, end = transfers.first_row_at(query.since_ns), min(position.rows, len(transfers))
+        begin = transfers.first_row_at(query.since_ns)
         if begin == transfers.first_row:
             begin = 0
+        # The client's position may count more rows than exist, if it is from another bank or from before a restore.
+        end = min(position.rows, len(transfers))
         if query.until_ns:
             end = min(end, transfers.first_row_at(query.until_ns))
         if query.until_index:
@@ -205,6 +208,7 @@ class History:
             end = min(end, position.row)
         elif query.position is not None:
             begin = max(begin, position.row)
+        # If the bounds have crossed, return an empty range at the bound where the page starts.
         return (min(begin, end), end) if query.newest_first else (begin, max(begin, end))
 
     def _select(self, plan: Plan, rows: range) -> tuple[Sequence[int], PartEnd, int]:
@@ -239,19 +243,22 @@ class History:
         """
         query = plan.query
         if plan.sifts and self._is_worth_sifting(plan, batch := rows[:SIFTED_ROWS_MAX]):
-            sieve = Sieve(query, self._accounts.ids, partial(map, self._transfers.reversed_ids.__contains__))
+            are_reversed = partial(map, self._transfers.reversed_ids.__contains__)  # gives a bool for each id
+            sieve = Sieve(query, self._accounts.ids, are_reversed)
             kept = sieve.keep(self._transfers, batch)
             numbers = set(plan.accounts or ())
             if numbers:
-                kept = [row for row, *pair, _ in self._transfers.payments_in(kept) if not numbers.isdisjoint(pair)]
+                kept = [
+                    row for row, *accounts, _ in self._transfers.payments_in(kept) if not numbers.isdisjoint(accounts)
+                ]
             return kept, batch, len(batch)
         if plan.accounts is not None:
             account_rows = self._rows_of(plan.accounts, rows)
-            if (
-                not plan.selects_values
-                or len(account_rows := list(islice(account_rows, VALUES_READ_MAX))) < VALUES_READ_MAX
-            ):
+            if not plan.selects_values:
                 return account_rows, rows, 0
+            first_rows = list(islice(account_rows, VALUES_READ_MAX))
+            if len(first_rows) < VALUES_READ_MAX:
+                return first_rows, rows, 0
         is_slow = not plan.selects_values and (query.text or tests_payments(query))
         rows = rows[: PAYMENTS_READ_MAX if is_slow else ROWS_READ_MAX]
         found = self._search(plan, rows)
@@ -277,9 +284,11 @@ class History:
         """Filter `rows` by one condition that can be tested on a whole column. Return None if the query has none."""
         query = plan.query
         rows_with = self._transfers.rows_with
-        if plan.keys:
-            chunks = self._keys.chunks_with([key for _, key in plan.keys], rows[:: rows.step])[:: rows.step]
-            return chain.from_iterable(rows_with(*plan.keys[0], contains, chunk[:: rows.step]) for chunk in chunks)
+        ascending = rows[:: rows.step]
+        if plan.keys:  # The query has a reference or labels. Search for the first, in the chunks that may have all.
+            chunks = self._keys.chunks_with([key for _, key in plan.keys], ascending)[:: rows.step]
+            column, first_key = plan.keys[0]
+            return chain.from_iterable(rows_with(column, first_key, contains, chunk[:: rows.step]) for chunk in chunks)
         if plan.by_value_date:
             day, test = (query.value_date_max, le) if query.value_date_max else (query.value_date_min, ge)
             return rows_with("value_date", day, test, rows)
@@ -288,9 +297,9 @@ class History:
         if query.text and not query.within:
             row_lists = [rows_with(name, query.text.casefold(), has_text, rows) for name in SEARCHED]
             return _merge_rows(row_lists, newest_first=query.newest_first)
-        if tests_moved(query) and len(rows) >= COLUMN_ROWS_MIN:
+        if tests_moved(query) and len(rows) >= COLUMN_ROWS_MIN:  # The query selects amounts, or only refused rows.
             first = min(rows[0], rows[-1])
-            offsets = places_by_moved(query, *self._transfers.amounts_and_statuses(rows[:: rows.step]))
+            offsets = places_by_moved(query, *self._transfers.amounts_and_statuses(ascending))
             return self._matching_payments(query, map(first.__add__, offsets[:: rows.step]))
         if tests_payments(query):
             return self._matching_payments(query, rows)
@@ -311,10 +320,11 @@ class History:
         transfers = self._transfers
         reasons = reasons_of(query.statuses)
         by_payment, by_values = tests_payments(query), tests_values(query, transfers.columns)
-        if by_values and (kinds := deciding_kinds(query)):
+        if by_values and (kinds := deciding_kinds(query)):  # The query filters by nothing but the kind.
             return lambda row: transfers.value(row, "kind") in kinds
         # Drop the rows that a tenant may not see before they count towards the page. If they were removed afterwards,
-        # the short page would reveal that a hidden row matches.
+        # the short page would reveal that a hidden row matches. Only a leg whose amount the ledger may lower, as with
+        # `up_to`, can be hidden here.
         may_be_hidden = query.within and not LOWERING_FLAGS.isdisjoint(transfers.columns)
 
         def matches(row: int) -> bool:
@@ -329,6 +339,7 @@ class History:
         return matches
 
     def _balances(self, number: int, rows: Sequence[int], *, newest_first: bool) -> tuple[int, ...]:
+        """Return the account's balance after each row. The index takes the rows in ascending order."""
         order = slice(None, None, -1 if newest_first else 1)
         return tuple(self._index.balances_after(number, rows[order])[order])
 
@@ -349,8 +360,9 @@ class History:
 
 
 def _starts(query: ListTransfers, position: Position, rows: Iterable[int]) -> tuple[Position, ...]:
-    """Return the position at which to resume from each row. Only a query with hints needs these.
+    """Return the position at which to resume from each row.
 
+    Only a query with hints needs these. Hints are filters such as `only_refunded`, which the client applies again.
     With the newest row first, a page begins before `Position.row`, so 1 is added.
     """
     return tuple([evolve(position, row=row + query.newest_first) for row in rows]) if query.has_hints else ()

@@ -88,7 +88,8 @@ class SortedRuns:
             begin = run.rows.stop
             if begin > end:
                 return
-            del self.by_id[bisect_right(self.by_id, self._by_row.popleft().least, key=_LEAST) - 1]
+            self._by_row.popleft()
+            del self.by_id[bisect_right(self.by_id, run.least, key=_LEAST) - 1]
         yield range(begin, end)
 
 
@@ -122,11 +123,12 @@ class TransferIndex:
     def _find_in_run(self, tx_id: TxId) -> int | None:
         if (rows := self._runs.around(tx_id)) is None:
             return None
-        position = bisect_left(self.ids, tx_id, max(rows.start, self.first) - self.base, rows.stop - self.base)
+        first_kept = max(rows.start, self.first)  # The start of the run may be forgotten.
+        position = bisect_left(self.ids, tx_id, first_kept - self.base, rows.stop - self.base)
         return self.base + position if self.ids[position] == tx_id else None
 
     def has_any(self, tx_ids: Collection[TxId]) -> bool:
-        return self._any_in_dicts(tx_ids) or self._any_in_runs(tx_ids)
+        return self._any_in_shards(tx_ids) or self._any_in_runs(tx_ids)
 
     def _any_in_runs(self, tx_ids: Collection[TxId]) -> bool:
         if not (runs := self._runs.by_id):
@@ -134,7 +136,7 @@ class TransferIndex:
         least, greatest = runs[0].least, runs[-1].greatest
         return True in [self._find_in_run(id_) is not None for id_ in tx_ids if least <= id_ <= greatest]
 
-    def _any_in_dicts(self, tx_ids: Collection[TxId]) -> bool:
+    def _any_in_shards(self, tx_ids: Collection[TxId]) -> bool:
         shards = self._shards
         return True in [id_ in shards[hash(id_) & _SHARD_MASK] for id_ in tx_ids]
 
@@ -145,6 +147,7 @@ class TransferIndex:
         """
         runs = self._runs.by_id
         if runs and tx_ids and min(tx_ids) <= runs[-1].greatest and self._any_in_runs(tx_ids):
+            # Some ids are recorded in runs, where the shards would not notice them. Start again without those ids.
             return add_some(self.add, tx_ids, [self._find_in_run(id_) is None for id_ in tx_ids])
         if tx_ids and (greatest := max(tx_ids)) > self._greatest:
             self._greatest = greatest
@@ -163,7 +166,7 @@ class TransferIndex:
 
     def add_as_run(self, tx_ids: Sequence[TxId]) -> bool:
         """Add all these ids, if they are new and can be a run. Otherwise return False, and add none."""
-        if not self._runs.can_add(tx_ids) or (tx_ids[0] <= self._greatest and self._any_in_dicts(tx_ids)):
+        if not self._runs.can_add(tx_ids) or (tx_ids[0] <= self._greatest and self._any_in_shards(tx_ids)):
             return False
         self._runs.add(tx_ids, len(self))
         self.ids += tx_ids
@@ -188,7 +191,10 @@ class TransferIndex:
         return True
 
     def _renumber(self, first: int) -> None:
-        """Give the ids from row `first` on consecutive rows. Ids that were recorded before left gaps between them."""
+        """Give the ids from row `first` on consecutive rows.
+
+        `add` has offered a row to every id of a batch. Each id that was known already has left its row unused.
+        """
         for row, tx_id in enumerate(self.ids[first - self.base :], first):
             self._shards[hash(tx_id) & _SHARD_MASK][tx_id] = row
 

@@ -74,9 +74,10 @@ class Buffers:
             # Prefer discarding a client's partly received request, which is then refused, to closing its connection. If
             # the connection still holds much after that, it stays in the list for the next iteration.
             connection = victims[-1]
-            if not (connection.is_client and connection.decoder.skip_request()):
+            has_skipped_request = connection.is_client and connection.decoder.skip_request()
+            if not has_skipped_request:
                 victims.pop().sender.close()
-            elif _held_bytes(connection) <= UNCOUNTED_BYTES:
+            elif _held_bytes(connection) <= UNCOUNTED_BYTES:  # Any connection may hold this little.
                 victims.pop()
             self._sum_bytes += _held_bytes(connection) - sizes[connection]
             sizes[connection] = _held_bytes(connection)

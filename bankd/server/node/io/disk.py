@@ -96,9 +96,12 @@ class DiskWriter:
 
     @property
     def shortage(self) -> Shortage | None:
-        """A warning if the last writes were slow. The percentile lags, since a slow disk makes few writes."""
+        """A warning if the last writes were slow. `fsync_p99_us` lags, since a slow disk makes few writes."""
         recent_s = sorted(islice(reversed(self._durations_s), RECENT_WRITES))
-        if len(recent_s) < 2 or (median_s := recent_s[(len(recent_s) - 1) // 2]) < SLOW_WRITE_S:
+        if len(recent_s) < 2:
+            return None
+        median_s = recent_s[(len(recent_s) - 1) // 2]  # Of two writes, this is the faster one.
+        if median_s < SLOW_WRITE_S:
             return None
         text = f"has a slow disk: its last writes to the log took {median_s:.1f} s to sync"
         return Shortage("log", text, refuses_writes=False)
@@ -110,7 +113,7 @@ class DiskWriter:
         return committer
 
     def _on_durable_in_thread(self, write_seq: int, duration_s: float) -> None:
-        self._call_in_event_loop(self._on_durable_soon, write_seq, duration_s)
+        self._call_in_event_loop(self._on_durable_or_fail, write_seq, duration_s)
 
     def _on_failed_in_thread(self, error: Exception) -> None:
         self._call_in_event_loop(self._failed, error)
@@ -121,7 +124,7 @@ class DiskWriter:
         except trio.RunFinishedError:
             pass  # the loop ended while the last write was on its way; no task waits for it
 
-    def _on_durable_soon(self, write_seq: int, duration_s: float) -> None:
+    def _on_durable_or_fail(self, write_seq: int, duration_s: float) -> None:
         try:
             self._on_durable(write_seq, duration_s)
         except Exception as error:  # trio would treat it as an internal error, so the loop's task raises it instead

@@ -50,10 +50,13 @@ class LogOrders(AllOrders):
         super().__init__(placed.part, work_max, WORK_EACH)
         self._claims = placed.claims
         self._refusals = {number for number in placed.claims if _is_refusal(placed.part.calls[number])}
-        self._order_independent_places = set(_certain_positions(placed.part))
+        self._places_with_one_state = set(_find_places_with_one_state(placed.part))
 
     def _latest_ns(self) -> int:
-        return self.part.times.at_index((self.part.returns[self.farthest].return_ns or 0) // 2)[1]
+        """Return the latest time that the log can have had at the first return that no order has passed."""
+        place = self.part.returns[self.farthest].return_ns or 0
+        _, latest_ns = self.part.times.at_index(place // 2)
+        return latest_ns
 
     def _passes_all(self) -> bool:
         try:
@@ -62,10 +65,15 @@ class LogOrders(AllOrders):
             return False
 
     def _states_after(self, number: int, state: State) -> Iterator[State]:
-        """Do not go back before an entry if every order leaves the same bank there."""
+        """Yield the states in which the return with this number can be passed, and prune if all of them fail.
+
+        If it is the first return of a log entry before which every order leaves the same bank, another order of the
+        earlier calls cannot help.
+        """
         yield from super()._states_after(number, state)
-        before, position = (self.part.returns[at].return_ns or 0 for at in (max(number - 1, 0), number))
-        if before < position and position in self._order_independent_places:
+        previous_place = self.part.returns[max(number - 1, 0)].return_ns or 0
+        place = self.part.returns[number].return_ns or 0
+        if previous_place < place and place in self._places_with_one_state:
             raise _NoOrder
 
     def _run_no_ops(self, state: State, in_progress: Sequence[HistoryCall]) -> State:
@@ -89,16 +97,13 @@ def _is_refusal(call: HistoryCall) -> bool:
     return isinstance(call.result, Opened) and not call.result.success
 
 
-def _certain_positions(part: Part) -> Iterator[int]:
-    """Yield the places of the entries before which every order leaves the same state.
-
-    In a placed part, `call_ns` and `return_ns` are the first and the last place that a call can have. The entry at a
-    log index has twice that index as its place, and odd places lie between entries.
-    """
+def _find_places_with_one_state(part: Part) -> Iterator[int]:
+    """Yield the places of the entries before which every order leaves the same state."""
     in_progress_until = -1
-    for position, group in groupby(part.calls, key=lambda call: call.call_ns):
-        if position % 2 == 0 and position > in_progress_until:
-            yield position
+    for place, group in groupby(part.calls, key=lambda call: call.call_ns):
+        is_entry = place % 2 == 0
+        if is_entry and place > in_progress_until:
+            yield place
         calls = list(group)
         if _has_write_without_place(part, calls) or _configure_twice(calls) or _limits_or_holds_depend_on_order(calls):
             return  # From here on, two orders can leave different states.
@@ -125,7 +130,8 @@ def _limits_or_holds_depend_on_order(calls: Sequence[HistoryCall]) -> bool:
     writes = [call for call in calls if not _is_refusal(call)]
     legs = [leg for call in writes if isinstance(call.operation, Transact) for leg in call.operation.legs]
     limited = {("account", leg.source) for leg in legs if leg.velocity or leg.beyond_hold}
-    return any(count > 1 for count in Counter(name for call in writes for name in call.names & limited).values())
+    writes_by_account = Counter(name for call in writes for name in call.names & limited)
+    return any(count > 1 for count in writes_by_account.values())
 
 
 def witnessed(claims: Claims, bounds: Bounds) -> tuple[list[Finding], int]:
@@ -135,7 +141,9 @@ def witnessed(claims: Claims, bounds: Bounds) -> tuple[list[Finding], int]:
         return findings, claims.unindexed
     orders = LogOrders(placed, WITNESS_WORK)
     try:
-        return [] if orders.has_right_order() else [_finding(placed, orders.farthest)], claims.unindexed
+        if orders.has_right_order():
+            return [], claims.unindexed
+        return [_finding(placed, orders.farthest)], claims.unindexed
     except WorkExhausted:
         unchecked = [call for call in placed.part.returns[orders.farthest :] if call.return_ns == call.call_ns]
         return [], claims.unindexed + sum([len(call.together) + call.rows for call in unchecked])
@@ -150,7 +158,7 @@ def _finding(placed: Placed, number: int) -> Finding:
         if related is not stuck and related.call_ns == stuck.return_ns
     ]
     records = [placed.origins[call.number].number for call in calls] + [read.number for read in stuck.together]
-    calls += stuck.together
+    calls += stuck.together  # These reads saw the same state, and were checked as one with it.
     texts = [
         f"{operation_text(related.operation)[:TEXT_MAX]} -> {result_text(related.result)[:TEXT_MAX]}"
         for related in calls[:SHOWN_MAX]
@@ -179,7 +187,8 @@ def proposed_order(part: Part, work_max: int) -> list[HistoryCall]:
     while trail is not None:
         trail, operation = trail
         writes.append(origins[id(operation)])
-    return list(_with_other_calls(part, list(dict.fromkeys(reversed(writes)))))
+    oldest_first = list(dict.fromkeys(reversed(writes)))  # A call with several operations counts once.
+    return list(_with_other_calls(part, oldest_first))
 
 
 def _with_other_calls(part: Part, writes: Sequence[HistoryCall]) -> Iterator[HistoryCall]:

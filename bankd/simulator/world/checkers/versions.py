@@ -34,6 +34,8 @@ HEAD_BYTES = len(encode_batch_head(TimeNs(0)))
 
 
 class Versions:
+    """The checker. The simulator calls the method for each event, which raises a Violation if a rule is broken."""
+
     def __init__(self, plan: Plan, cluster: ClusterRecord) -> None:
         self._cluster = cluster
         self._raises_version = plan.raises_version and not plan.stays_down
@@ -70,7 +72,7 @@ class Versions:
     # Turns
 
     def stepped(self, node: NodeRecord, events: Sequence[Event]) -> None:
-        """A node whose release knows cluster versions stepped these events."""
+        """Check the connections among the events that a node has handled, and note which version each peer reads."""
         reported = self._reported[node.name]
         for event in events:
             if type(event) is PeerUnreachable:
@@ -85,7 +87,7 @@ class Versions:
                     raise node.violation("S5", text)
 
     def appended(self, node: NodeRecord) -> None:
-        """A leader wrote configurations in this turn."""
+        """Check the versions of the configurations that a leader has just appended."""
         before, *others = node.log.configurations_since(node.configuration_index)
         for after in others:
             [entry] = node.log.between(LogIndex(after.index - 1), after.index)
@@ -94,7 +96,8 @@ class Versions:
             if written < min(version, node.version_max):
                 raise node.violation("S5", f"writes cluster version {written} at {entry.index}, after {version}")
             if written > version:
-                self._check_raise(node, written, before.members.members | after.members.members)
+                old_configuration, new_configuration = before.members, after.members
+                self._check_raise(node, written, old_configuration.members | new_configuration.members)
             self._highest_written = max(self._highest_written, written)
             before = after
 
@@ -132,7 +135,7 @@ class Versions:
     # The end
 
     def finish(self, healthy: Collection[NodeId]) -> None:
-        """Check that a version raise, which an operator requested after the repair, has happened if it was possible.
+        """Check that the version was raised if possible. An operator has requested that after the faults ended.
 
         `healthy` are the nodes that run and have lost nothing.
         """
@@ -146,6 +149,7 @@ class Versions:
 
 def _version_needed(entry: Entry) -> int:
     """Return the first cluster version that has all fields in this entry, whatever version it names."""
+    # Give the entry a head with the newest version, so that the decoder ignores none of its fields.
     newest = encode_batch_head(TimeNs(0), CLUSTER_VERSION_NEWEST) + entry.body[HEAD_BYTES:]
     needed = [CLUSTER_VERSION_FIRST]
     for command in decode_batch(newest).commands:

@@ -128,7 +128,12 @@ def storms(draw: Draw) -> Iterator[Fault]:
     below, timeout_ns = draw.stream.below, draw.timeout_ns
     for at_ns, for_ns in draw.times():
         yield Storm(
-            at_ns, for_ns, draw.links(), below(STORM_LOSS_PPM), below(STORM_DUPLICATE_PPM), below(2 * timeout_ns)
+            at_ns,
+            for_ns,
+            draw.links(),
+            loss_ppm=below(STORM_LOSS_PPM),
+            duplicate_ppm=below(STORM_DUPLICATE_PPM),
+            delay_ns_max=below(2 * timeout_ns),
         )
 
 

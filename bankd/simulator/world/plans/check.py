@@ -26,6 +26,7 @@ CLIENTS_MAX: Final = 1_000
 NAME_CHARACTERS_MAX: Final = 64
 YEAR_NS: Final = 365 * DAY_NS
 COUNT_MAX: Final = 2**62
+# The cluster versions at which the simulated old release may end.
 OLD_VERSIONS: Final = (CLUSTER_VERSION_FIRST, *range(TRANSACTIONS_SINCE - 1, CLUSTER_VERSION_NEWEST))
 LIMITS: Final[Mapping[str, tuple[int, int]]] = {
     "heartbeat_ns": (1_000_000, DAY_NS),
@@ -50,7 +51,7 @@ def _broken_rules(plan: Plan) -> Iterator[str]:
         yield f"clients: 0 to {CLIENTS_MAX}, not {plan.clients}"
     if plan.old_version not in OLD_VERSIONS:
         yield f"old-version: {', '.join(map(str, OLD_VERSIONS[:-1]))} or {OLD_VERSIONS[-1]}, not {plan.old_version}"
-    if not 0 < plan.safety_ns <= DAY_NS:
+    if not 0 < plan.safety_ns <= DAY_NS:  # This is the first part of a run, in which faults and calls happen.
         yield "safety: longer than 0s, and a day at most"
     if not 0 <= plan.idle_ns <= DAY_NS:
         yield "idle: 0s to a day"
@@ -72,8 +73,13 @@ def _numbers(name: str, settings: attrs.AttrsInstance) -> Iterator[str]:
         value = getattr(settings, field.name)
         if not isinstance(value, int) or isinstance(value, bool):
             continue
-        units = field.name.split("_")
-        usual = (0, DAY_NS) if "ns" in units else (0, PPM) if "ppm" in units else (1, COUNT_MAX)
+        words = field.name.split("_")
+        if "ns" in words:
+            usual = (0, DAY_NS)
+        elif "ppm" in words:
+            usual = (0, PPM)
+        else:
+            usual = (1, COUNT_MAX)
         low, high = LIMITS.get(field.name, usual)
         if not low <= value <= high:
             yield f"{name}: {field.name} of {low} to {high}, not {value}"
