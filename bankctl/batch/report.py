@@ -49,9 +49,10 @@ FIRST_COLUMNS: Final = (
     Column("error", TEXT),
     Column("repeated", YES_NO),  # recorded before, and nothing moved now; absent: it was not
     Column("missing", TEXT),  # accounts that did not exist, with commas between
-    *optional_columns(TEXT),
+    *optional_columns(TEXT),  # memo, reference and reverses
 )
-# The columns of later releases. They come last, because scripts read CSV columns by position.
+# The columns of later releases. They come last, because scripts read CSV columns by position. A `rare` column is left
+# out of results that have no value for it.
 LATER_COLUMNS: Final = (
     *optional_columns(TEXT, later=True),
     *(one for one in leg_columns(TEXT) if one.key in ("reason", "transaction", "leg", "legs", "value_date", "labels")),
@@ -87,9 +88,11 @@ def unanswered(step: Step, error: BankError) -> Result:
 
 def transfers_of(step: Step, result: Result) -> Sequence[Transfer]:
     """Return the result of each payment of a step. A refused result gets its payment's currency, for the message."""
-    rows = (
-        [result] if isinstance(result, Transfer) else [result.legs[(payment.leg or 1) - 1] for payment in step.payments]
-    )
+    if isinstance(result, Transfer):
+        rows = [result]
+    else:
+        # Legs count from 1. A payment that is alone in its step has the number 0.
+        rows = [result.legs[(payment.leg or 1) - 1] for payment in step.payments]
     if result.error is None:
         return rows
     return [  # an answer has no currency if the request named none
@@ -136,12 +139,13 @@ def refusal_of(transfer: Transfer, missing: tuple[str, ...], result: Result, cau
     # Scripts parse the lines of plain transfers, so for the original reasons (up to INVALID_REVERSAL) these lines name
     # no cause other than missing accounts. Legs and newer reasons get the full cause.
     why = f"{','.join(missing)} did not exist" if missing else ""
-    why = cause(transfer, missing) if transfer.leg or reason > Reason.INVALID_REVERSAL else why
+    if transfer.leg or reason > Reason.INVALID_REVERSAL:
+        why = cause(transfer, missing)
     return f"{refused_words(reason)} ({why})" if why else refused_words(reason)
 
 
 def word_of(result: Result, *, is_repeated: bool) -> str:
-    """Return the outcome in a few words."""
+    """Return the outcome of a real run in a few words. `kind_of` does the same for a dry run."""
     if result.ok:
         return "already paid" if is_repeated else WORDS[result.status]
     if result.reason is None:
@@ -177,8 +181,10 @@ def kind_of(result: Result) -> str:
 def line_of(printer: Printer, row: Row) -> str:
     """Format a result as one line of text. A row without a log index was not recorded, and shows its error."""
     index = printer.details(f"index {row['index']}")
-    words, *details = [row["error"]] if row["index"] is None else [outcome_of(row), *index]
-    outcome = "  ".join([with_refund(words, row), *details])
+    if row["index"] is None:
+        outcome = with_refund(row["error"], row)
+    else:
+        outcome = "  ".join([with_refund(outcome_of(row), row), *index])
     amount = money_in(int(str(row["amount"])), row)
     return f"{row['row']}  {row['from']} -> {row['to']}  {amount}  {outcome}  id {row['tx_id']}{texts_of(row)}"
 
@@ -199,6 +205,7 @@ def texts_of(row: Row) -> str:
 
 
 def outcome_of(row: Row) -> str:
+    """Return the outcome of a recorded row as its line shows it. A repeated row names the day of its record."""
     if not row["repeated"]:
         return str(row["refusal"] or WORDS[TransferStatus.COMMITTED_OK])
     day = TIME.cell(row["time"])[:DAY_CHARS]
@@ -214,7 +221,7 @@ class Sums:
     def add(self, step: Step, words: str) -> None:
         """Add a step's amounts to the totals of its outcome.
 
-        `words` is the outcome of the step. All causes of refusals count as one outcome.
+        `words` is the outcome of the step. The cause after a colon is dropped, so all refusals count as one outcome.
         """
         sums = self._sums[words.partition(":")[0]]
         for payment in step.payments:

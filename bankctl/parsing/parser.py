@@ -9,6 +9,9 @@ An empty value is refused, because it usually comes from an unset shell variable
 get a new id on every retry. The exceptions are flags whose default is "", and arguments with `may_be_empty`. An empty
 environment variable counts as not set, and a note says so.
 
+A *switch* is a flag that takes no value, and so has no `metavar`. A flag's `name` is as in Python (`token_file`), and
+its `word` as on the command line (`--token-file`). `command.typed` is a command's full name, such as "account create".
+
 argparse and cyclopts do not fit: on Python 3.11 argparse cannot combine flags anywhere with optional arguments and
 `--`, and cyclopts adds 35 ms to the start of each command, which should take 100 ms in all.
 """
@@ -95,20 +98,33 @@ def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> 
             f"{command.typed or 'bankctl'} needs one of: {', '.join(grammar.members(command))}", help_hint(command)
         )
     refuse_unknown_flags(grammar, command, given)
-    if command.choose_form is not None:
+    if command.choose_form is not None:  # For example, `reverse` has one form with an id, and one without.
         command = command.choose_form(arguments, given)
-    if "data" in given and (others := [name for name in SERVER_FLAGS if name in given]):
-        raise usage(f"--data opens a folder, and --{others[0].replace('_', '-')} is for a server", "give one of them")
+    server_flags = [name for name in SERVER_FLAGS if name in given]
+    if "data" in given and server_flags:
+        word = f"--{server_flags[0].replace('_', '-')}"
+        raise usage(f"--data opens a folder, and {word} is for a server", "give one of them")
     if command.path == EXPORT:
         refuse_flags_of_other_exports(given)
     environ = without_unused_variables(command, given, environ)
     environ = with_url_settings(grammar, command, given, environ)
     values = argument_values(grammar, command, arguments)
     values |= {flag.name: flag_value(command, flag, typed, environ) for flag in command.flags}
+    options = _global_options(grammar, command, typed, given, environ)
+    consulted = [flag.env for flag in grammar.flags_of(command) if flag.env and flag.name not in given]
+    empty_variables = tuple(name for name in consulted if environ.get(name) == "")
+    return Invocation(command, options, values, empty_variables, typed)
+
+
+def _global_options(
+    grammar: Grammar, command: Command, typed: Typed, given: Mapping[str, str], environ: Mapping[str, str]
+) -> Options:
+    """Parse the flags that every command has. `given` has the last value of each flag in `typed`."""
     options = {flag.name: flag_value(command, flag, typed, environ) for flag in grammar.global_flags}
     if options["timeout"] is None:
-        longer = [flag.timeout_s for flag in command.flags if flag.name in given and flag.timeout_s is not None]
-        options["timeout"] = max(longer, default=command.timeout_s)
+        # A flag may bring its own default timeout, which replaces that of the command.
+        timeouts_s = [flag.timeout_s for flag in command.flags if flag.name in given and flag.timeout_s is not None]
+        options["timeout"] = max(timeouts_s, default=command.timeout_s)
     if "excel" in given and command.path != EXPORT:
         if given.get("output", "csv") != "csv":
             raise usage(f"--excel is for CSV, and --output asks for {given['output']}", "give one of them")
@@ -118,9 +134,7 @@ def parse(grammar: Grammar, argv: Sequence[str], environ: Mapping[str, str]) -> 
     options["given"] = frozenset(
         flag.name for flag in grammar.global_flags if flag.name in given or (flag.env and environ.get(flag.env))
     )
-    consulted = [flag.env for flag in grammar.flags_of(command) if flag.env and flag.name not in given]
-    empty = tuple(name for name in consulted if environ.get(name) == "")
-    return Invocation(command, Options(**options), values, empty, typed)  # type: ignore[arg-type]  # typed by the table
+    return Options(**options)  # type: ignore[arg-type]  # Each flag's parser returns the type of its field.
 
 
 def parse_within(grammar: Grammar, argv: Sequence[str]) -> tuple[Command, dict[str, object]]:
@@ -132,7 +146,9 @@ def parse_within(grammar: Grammar, argv: Sequence[str]) -> tuple[Command, dict[s
         raise usage(f"{first!r} is not one of {', '.join(commands)}{suggestion(first, commands)}")
     typed, words = split_flags(grammar, argv)
     refuse_unknown_flags(grammar, found, typed)
-    if twice := [flag.word for flag in found.flags if not flag.collect and len(set(typed.get(flag.name, ()))) > 1]:
+    single_flags = [flag for flag in found.flags if not flag.collect]
+    twice = [flag.word for flag in single_flags if len(set(typed.get(flag.name, ()))) > 1]
+    if twice:
         raise usage(f"{twice[0]} is given more than once")
     values = argument_values(grammar, found, words[1:])
     return found, values | {flag.name: flag_value(found, flag, typed, {}) for flag in found.flags}
@@ -225,6 +241,7 @@ def member(grammar: Grammar, group: Group, word: str) -> Command | Group:
     if word in members:
         return members[word]
     typed = " ".join((*group.path, word))
+    # Suggest the command listed for this common mistake, else one with this word in its name, else a similar word.
     namesake = next((command.typed for command in grammar.commands if word in command.path), None)
     elsewhere = grammar.guesses.get(typed, namesake)
     meant = f"; did you mean {elsewhere}?" if elsewhere else suggestion(word, [*members, HELP])
@@ -240,8 +257,9 @@ def refuse_flags_of_other_exports(given: Mapping[str, str]) -> None:
     else:
         excluded, why = [*LINE_EXPORT_FLAGS], "is not for a Parquet export, which always has all rows and columns"
         hint = "to begin again, name an empty folder" if "force" in given else "leave it out, and select in your query"
-    if name := next((name for name in excluded if name in given), None):
-        raise usage(f"--{name.replace('_', '-')} {why}", hint)
+    for name in excluded:
+        if name in given:
+            raise usage(f"--{name.replace('_', '-')} {why}", hint)
 
 
 def refuse_unknown_flags(grammar: Grammar, command: Command, given: Iterable[str]) -> None:
@@ -314,7 +332,7 @@ def flag_value(command: Command, flag: Flag, typed: Typed, environ: Mapping[str,
     # A flag without a metavar is a boolean switch. An absent switch is False, unless it has a variable to consult.
     if not flag.metavar and (flag.name in typed or not flag.env):
         return flag.name in typed
-    if flag.collect:
+    if flag.collect:  # The flag may be repeated, and this function combines its values.
         values = [parse_value(command, flag.word, flag.parse, text) for text in typed.get(flag.name, ())]
         try:
             return flag.collect(values)

@@ -71,7 +71,7 @@ def transfer(
         tx_id = client._driver.make_id()
     are_texts = type(tx_id) is type(source) is type(target) is type(memo) is type(reference) is type(currency) is str
     if are_texts and type(amount) is int and not rare:
-        write = FastTransfer(tx_id, source, target, amount, memo, reference, "", currency)
+        write = FastTransfer(tx_id, source, target, amount, memo, reference, "", currency)  # "" is `reverses`
         if (done := _try_fast_path(client, write, timeout_s)) is not None:
             return done
     return _general_transfer(
@@ -102,10 +102,14 @@ def submit(
 
 
 def _try_fast_path(client: Client, write: _FastWrite[Done], timeout_s: float | None) -> Done | None:
-    """Send the write as `send_row` does, and return its result or raise its error. None means that nothing was sent."""
+    """Send the write, and return its result or raise its error. None means that nothing was sent."""
     driver, options = client._driver, client._options
-    # Other drivers must see each row, and a node in this process takes a row without decoding it.
-    if type(driver) is not SyncDriver or options.local_node is not None or (call := write.call()) is None:
+    # The fast path encodes the write at once. But other drivers must see its fields, and a node in this process takes
+    # a write without decoding it.
+    if type(driver) is not SyncDriver or options.local_node is not None:
+        return None
+    call = write.call()
+    if call is None:
         return None
     limit_s = options.limit_s(timeout_s)
     # The general method decides about a write that contains the client's access token (sending/own_token.py).

@@ -93,11 +93,11 @@ class HoldAudit:
             self._replay.find_unlisted()
 
     def may_find_held_money(self) -> bool:
-        """Return whether the accounts must be listed. A bank without open holds needs only their sums."""
+        """Return whether the accounts must be listed. Without open holds, it is enough to check the bank's totals."""
         if self._held:
             return True
         found = self._context.bank.sum_balances(read=LINEARIZABLE, timeout_s=self._left_s())
-        self._catch_up(found.index, "")
+        self._catch_up(found.index, compared_until="")
         if any(self._held.values()) or any(one.held or one.incoming for one in found.sums):
             return True
         self.findings.accounts = sum(one.accounts for one in found.sums)
@@ -109,7 +109,7 @@ class HoldAudit:
             page = self._context.bank.list_accounts(
                 after=after, limit=PAGE_ROWS, read=LINEARIZABLE, timeout_s=self._left_s()
             )
-            self._catch_up(page.index, after)
+            self._catch_up(page.index, compared_until=after)
             for account in page.accounts:
                 self._compare(account, page.index)
             after, more = page.next_after, bool(page.next_after)
@@ -124,9 +124,10 @@ class HoldAudit:
 
     def _rows_until(self, index: int) -> Iterator[Transfer]:
         """Yield the rows that changed a hold since the previous page. A replay starts at the beginning of the log."""
-        after, self._index = self._index, index
-        if after < index and (after or self._replay):
-            for change in Lookups(self._context, limit_s=HISTORY_S).changes(after, index, HOLD_KINDS):
+        previous_index = self._index
+        self._index = index
+        if previous_index < index and (previous_index or self._replay):
+            for change in Lookups(self._context, limit_s=HISTORY_S).changes(previous_index, index, HOLD_KINDS):
                 # `named_hold` marks a capture that took nothing from its hold, and so did not change it.
                 if change.transfer is not None and change.transfer.ok and not change.transfer.named_hold:
                     yield change.transfer
@@ -234,7 +235,7 @@ def fault_of(row: Transfer, hold: Replayed | None) -> str:
     is_due = hold.expires_ns is not None and row.time_ns >= hold.expires_ns
     if is_due != (row.kind is LegKind.EXPIRE):
         return "which was due" if is_due else "which was not due"
-    if row.kind is LegKind.EXTEND:
+    if row.kind is LegKind.EXTEND:  # `asked` is the amount that the extension adds.
         figures = f"adds {money_of(row, row.asked)} and leaves {money_of(row, row.held or 0)}"
         return "" if hold.held + row.asked == row.held else f"which held {money_of(row, hold.held)}, and it {figures}"
     parts = row.amount - row.beyond + (row.released or 0) + (row.held or 0)

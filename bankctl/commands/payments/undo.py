@@ -38,7 +38,8 @@ _UNDONE_OR_HARMLESS: Final = frozenset({*PAYMENT_KINDS, LegKind.HOLD, LegKind.EM
 
 COUNTS: Final = {outcome: Column(outcome.value.replace(" ", "_"), INT) for outcome in UndoOutcome}
 HEAD: Final = (Column("dry_run", YES_NO), *COUNTS.values(), Column("left_out", INT))
-# A row for each leg of a reversal. All legs of one reversal have the same outcome.
+# A row for each leg of a reversal. All legs of one reversal have the same outcome. In a narrow terminal, the columns
+# with `aside` move below their row.
 LEGS: Final = (
     Column("reverses", EXACT_TEXT),
     Column("from", EXACT_TEXT),
@@ -102,8 +103,9 @@ def reverse_selected(
     if plan.denied and dry_run:
         printer.warn("this caller may not send some of these reversals")
     if plan.payments and not (dry_run or yes or plan.denied):
-        ask_user(context, *_summary(plan.reversals), "A reversal cannot be reversed.")
+        ask_user(context, *_summary(plan.reversals), "A reversal cannot be reversed.")  # raises unless the user agrees
     done = plan if dry_run else _send(context, plan)
+    # These payments captured a part of a selected hold after the plan was made.
     captured_since = done.left_out if isinstance(done, UndoResult) else ()
     printer.listing(_listing(done.reversals, len(plan.left_out) + len(captured_since), dry_run=dry_run))
     printer.flush()
@@ -133,6 +135,7 @@ def _send(context: CommandContext, plan: UndoPlan) -> UndoResult:
 
     def note_progress(count: int, unanswered: int) -> None:
         in_doubt = {"unanswered": str(unanswered)} if unanswered else {}
+        # If the command is interrupted, its error reports this progress.
         context.reached = Reached(f"{count:,} or more of {_payments(planned)} are reversed", RUN_AGAIN, in_doubt)
         progress.report("reversing", count, planned)
 
@@ -143,7 +146,8 @@ def _send(context: CommandContext, plan: UndoPlan) -> UndoResult:
 def _warnings(plan: UndoPlan, *, holds: bool, keep_dates: bool) -> Iterator[str]:
     if refunded := {leg.reverses for refund in plan.refunds for leg in refund.legs if leg.reverses}:
         yield f"refunds of {_payments(len(refunded))} match, too, but a refund cannot be reversed"
-    if others := sorted({leg.kind for one in plan.payments for leg in one.transaction.legs} - _UNDONE_OR_HARMLESS):
+    kinds = {leg.kind for payment in plan.payments for leg in payment.transaction.legs}
+    if others := sorted(kinds - _UNDONE_OR_HARMLESS):
         yield f"legs that moved no money are not undone: {', '.join(others)}"
     if count := len(plan.left_out):
         hint = "they were charged after the period or after the expiry: reverse these charges by id"
@@ -210,7 +214,8 @@ def _rows(reversal: Reversal) -> Iterator[Row]:
     if (error := reversal.error) is not None:
         reason, why = error.reason, error.refusal.message
         if (result := reversal.result) is not None and result.reason is not None:
-            why = cause(result.legs[max(result.leg, 1) - 1])
+            refused_leg = result.legs[max(result.leg, 1) - 1]  # `leg` counts from 1, and is 0 if it names none.
+            why = cause(refused_leg)
         line = f"  {reversal.payment.tx_id}  {_total([reversal])}  {reason}" + (f": {why}" if why else "")
     for place, (leg, amount) in enumerate(reversal.parts):
         yield {
@@ -223,5 +228,5 @@ def _rows(reversal: Reversal) -> Iterator[Row]:
             "cause": why or None,
             "tx_id": reversal.tx_id or None,
             **currency_values(leg.currency, leg.exponent),
-            "line": "" if place else line,
+            "line": line if place == 0 else "",  # The text output shows a refusal once, not for each leg.
         }

@@ -2,13 +2,14 @@
 
 search.py turns these rows into the payments of `list_payments`. A *row* is one record of the ledger's history: a
 transfer, a leg of any kind, or the header of a transaction with several legs. `Transfer` represents all of these. The
-*texts* are the memo, the reference and the labels. The names in capitals below are members of `Stage`.
+*texts* are the memo, the reference and the labels. Only the most selective one, `texts.rarest`, is sent to the node.
+An *undo* lists payments in order to refund them. The names in capitals below are members of `Stage`.
 
 A *scan* lists the rows of the account, the prefix or the bank, and the client compares the texts. The node cannot do
 that, because the text may be on a header, on the leg of another account, on a hold, or on a refunded payment.
 
-A scan for held payments jumps from one open hold to the next (OPEN_HOLDS). A scan for captures with a leg's amount
-also lists the transfers beside them (SCAN_WITH_TRANSFERS).
+A scan for held payments jumps from one open hold to the next (OPEN_HOLDS). A scan for captures by `leg_amount`
+also lists transfers, because a transfer in the capture's transaction may have that amount (SCAN_WITH_TRANSFERS).
 
 A scan for an amount or for refunded payments gives the node a hint, so that it can leave out most other rows. The code
 calls this prefiltering *sifting*.
@@ -16,9 +17,10 @@ calls this prefiltering *sifting*.
 A *search by text* (BY_TEXT) asks the node for the rows of the whole bank that have the text, whatever their kind. The
 client then follows each match to its captures and refunds. This is much faster than a scan, but gives no balances.
 
-With `since`, a capture or a refund in the period may match only through a row before the period. Either of two lists
-finds these: the matches before the period (EARLIER_MATCHES, or EARLIER_HOLDS for an undo), or the captures and refunds
-in it (LINKS_IN_PERIOD). Each can have millions of rows while the other has none. So the client *measures* them: it
+With `since`, a capture or a refund in the period may match only through a row before the period. For example, a search
+of June for "order-7" must find the June capture of a hold that got this reference in May. Either of two lists finds
+it: the matches before the period (EARLIER_MATCHES, or EARLIER_HOLDS for an undo), or the captures and refunds in the
+period (LINKS_IN_PERIOD). Each can have millions of rows while the other has none. So the client *measures* them: it
 reads a page of each in turn (MEASURE_EARLIER, MEASURE_PERIOD), and uses the list that ends first. The cost is then
 bounded by the size of the period, however old the bank is.
 
@@ -54,7 +56,7 @@ FEW_MATCHES: Final = 100  # A reference or a label is rare if at most this many 
 # period.
 STEP_PERIOD_ROWS: Final = PAGE_RECORDS_MAX
 STEP_EARLIER_ROWS: Final = 250
-FIRST_STEP_EARLIER_ROWS: Final = 10  # enough for one order
+FIRST_STEP_EARLIER_ROWS: Final = 10  # enough for the rows of one purchase
 # A list of an account or a prefix sends hints only once its pages have grown to this size. For the few rows of a
 # typical customer, the node is faster without them.
 SIFTED_PAGE_MIN: Final = 500
@@ -68,7 +70,7 @@ class RowSource:
     node: NodeReads
     selection: Selection
     cursor: Cursor
-    with_refunds: bool  # whether a refund matches through its original
+    with_refunds: bool  # whether a refund matches through its original; false only for an undo
     is_done: bool = False
     index: int = 0  # Payments that were recorded after this log index are not listed.
     has_sent_hints: bool = False  # for the last page
@@ -104,16 +106,16 @@ class RowSource:
         selection = self.selection
         if selection.texts.are_indexed and (selection.account or self._open_holds is not None):
             matches = await self._list_rare_matches()
-            if matches is not None and selection.account:
-                await self._narrow_period(matches)
             if matches is not None:
+                if selection.account:
+                    await self._narrow_period(matches)
                 # With so few matches, reading all open holds is not worthwhile.
                 self._open_holds = None
         if self._open_holds is not None:
             await self._open_holds.read_some()
             self._pin_index(self._open_holds.index)
             if self._open_holds.are_known:
-                self._jump_to(self._open_holds.period_left(None))
+                self._jump_to(self._open_holds.period_left(reached_ns=None))
                 return
         if selection.texts and not selection.account:
             self.cursor.stage = await self._stage_for_texts()
@@ -126,6 +128,7 @@ class RowSource:
         readable = await self.node.read_prefixes() if selection.prefix else ()
         if readable == ():  # The whole bank can be searched.
             return Stage.BY_TEXT
+        # `readable` is None if the node is too old to report the prefixes.
         covers_tenant = readable is not None and all(prefix.startswith(selection.prefix) for prefix in readable)
         # With `since`, the node would have to scan all of the earlier history for holds, however short the period.
         if covers_tenant and selection.texts.rarest.labels and not selection.since_ns:
@@ -160,10 +163,10 @@ class RowSource:
             await self._open_holds.read_some()
             if self._open_holds.are_known and stage is Stage.OPEN_HOLDS:
                 count = min(count, self._rows_near_holds)
-        count += self.cursor.rows_done
-        return await self._list(
-            self.selection.account or None, count, self._conditions(stage), sifted=with_hints and self._may_sift(count)
-        )
+        count += self.cursor.rows_done  # The page starts with these rows, which the caller skips.
+        conditions = self._conditions(stage)
+        sifted = with_hints and self._may_sift(count)
+        return await self._list(self.selection.account or None, count, conditions, sifted=sifted)
 
     def stay_on_page(self, page: TransfersPage) -> None:
         """Prepare the cursor to resume in the middle of this page.
@@ -172,7 +175,8 @@ class RowSource:
         so the row's own token is used. A first page has no token, so its log index is pinned to keep new payments out.
         """
         if isinstance(page, SiftedPage):
-            self.cursor.token, self.cursor.rows_done = page.row_tokens[self.cursor.rows_done], 0
+            self.cursor.token = page.row_tokens[self.cursor.rows_done]
+            self.cursor.rows_done = 0
         elif not self.cursor.token:
             self._pin_index(self.index)
 
@@ -183,37 +187,41 @@ class RowSource:
         relevant = [*filter(self.is_relevant, page.transfers[cursor.rows_done :])]
         if relevant:
             cursor.last_id = transaction_id(relevant[-1])
-        cursor.token, cursor.rows_done = page.next_page_token, max(cursor.rows_done - len(page.transfers), 0)
+        cursor.token = page.next_page_token
+        cursor.rows_done = max(cursor.rows_done - len(page.transfers), 0)
         if cursor.token:
             self._skip_to_open_hold(page.transfers, len(relevant))
         elif cursor.stage is Stage.BY_TEXT and self.selection.since_ns and not texts.rarest.caller:
-            # Without an index, even one page of earlier matches may make the node scan 100,000 rows.
-            self.cursor = Cursor(Stage.MEASURE_EARLIER if texts.are_indexed else Stage.MEASURE_PERIOD, self.index)
+            # Next come the captures and refunds of earlier matches. If the text has no index, measure the period first,
+            # because even one page of earlier matches may make the node scan 100,000 rows.
+            next_stage = Stage.MEASURE_EARLIER if texts.are_indexed else Stage.MEASURE_PERIOD
+            self.cursor = Cursor(next_stage, until_index=self.index)
         else:
             self.is_done = True
 
-    def _skip_to_open_hold(self, rows_done: Sequence[Transfer], open_count: int) -> None:
+    def _skip_to_open_hold(self, page_rows: Sequence[Transfer], open_count: int) -> None:
         """Skip the rows up to the next open hold, if that is known. `open_count` of the last page's rows were open."""
         holds = self._open_holds
-        if holds is None or not holds.are_known or not self.is_scan or not rows_done or self.cursor.rows_done:
+        if holds is None or not holds.are_known or not self.is_scan or not page_rows or self.cursor.rows_done:
             return
-        reached_ns = rows_done[-1].time_ns
+        reached_ns = page_rows[-1].time_ns
         period = holds.period_left(reached_ns)
         self._rows_near_holds = ROWS_PER_OPEN_HOLD * max(open_count, 1)
         # All rows of a log entry share one time, so a jump by time cannot resume inside it. Keep the node's token.
         if reached_ns in period:
-            self._rows_near_holds = max(self._rows_near_holds, 2 * len(rows_done))
+            self._rows_near_holds = max(self._rows_near_holds, 2 * len(page_rows))
         else:
             self._jump_to(period)
 
     def _jump_to(self, period: range) -> None:
-        self.cursor = Cursor(Stage.OPEN_HOLDS, self.index, period.start, period.stop)
+        self.cursor = Cursor(Stage.OPEN_HOLDS, until_index=self.index, since_ns=period.start, until_ns=period.stop)
         self.is_done = not period
 
     async def _measure(self) -> TransfersPage | None:
         """Read a page of one of the two measured lists. If the list ends, start its stage, or else switch lists.
 
-        Return the page if it is the whole list, so that it is not read twice.
+        Return the page if it is the whole list, so that it is not read twice. The cursor's `rival_token` says where the
+        other list continues.
         """
         cursor = self.cursor
         if cursor.stage is Stage.MEASURE_PERIOD:
@@ -265,7 +273,8 @@ class RowSource:
         cursor, selection = self.cursor, self.selection
         # The node's filter may drop captured holds, which an undo needs.
         needs_holds = self._open_holds is not None or not self.with_refunds
-        if not self.is_scan or needs_holds or cursor.rows_done or cursor.lines_done or cursor.payments_done:
+        is_mid_page = cursor.rows_done or cursor.lines_done or cursor.payments_done
+        if not self.is_scan or needs_holds or is_mid_page:
             return False
         return selection.leg_amount is None and (not selection.party.name or count >= SIFTED_PAGE_MIN)
 

@@ -36,8 +36,8 @@ LEG_WEIGHT: Final = BATCH_TRANSFERS_MAX // BATCH_LEGS_MAX  # a leg counts as thi
 # A dry run numbers its holds from here on. So they follow all real holds, even those placed during the run.
 FIRST_DRY_HOLD: Final = 2**62
 
-# Clients name the parts of an excerpt by keys. Every key except this one ends with an id. This key also stands for the
-# `Totals`, because clients of every version carry it.
+# Clients name the parts of an excerpt by keys. A key is a prefix and an id, such as "account alice". CURRENCIES_KEY
+# alone has no id. It also stands for the `Totals`, because clients of every version carry that key.
 CURRENCIES_KEY: Final = "currencies"
 ACCOUNT_KEY: Final = "account "
 ROW_KEY: Final = "row "
@@ -58,11 +58,11 @@ class Names:
     def of_keys(cls, keys: Iterable[str]) -> "Names":
         """Return the names in these keys. Keys with an unknown prefix are ignored."""
         keys = list(keys)
-        accounts, *others = [
+        accounts, rows, requests, holds = [
             [key.removeprefix(prefix) for key in keys if key.startswith(prefix)]
             for prefix in (ACCOUNT_KEY, ROW_KEY, REQUEST_KEY, HOLD_KEY)
         ]
-        return cls(set(map(AccountId, accounts)), *[set(map(TxId, ids)) for ids in others])
+        return cls(set(map(AccountId, accounts)), set(map(TxId, rows)), set(map(TxId, requests)), set(map(TxId, holds)))
 
     def __len__(self) -> int:
         return len(self.accounts) + len(self.rows) + len(self.requests) + len(self.holds)
@@ -89,7 +89,8 @@ class Names:
             self.rows.update([leg.values["reverses"] for leg in legs if "reverses" in leg.values])
             self.holds.update([leg.values["hold"] for leg in legs if "hold" in leg.values])
             for transaction in command.transactions:
-                self.rows.update(ids := transaction.row_ids)
+                ids = transaction.row_ids
+                self.rows.update(ids)
                 # A new hold gets the id of its leg's row. The slice skips the transaction's header row, if any.
                 of_legs = zip(ids[-len(transaction.legs) :], transaction.legs, strict=True)
                 self.holds.update([id_ for id_, leg in of_legs if leg.kind is LegKind.HOLD])
@@ -117,9 +118,9 @@ class Totals:
 
 @attrs.define
 class Excerpt:
-    """A copy of the accounts, rows, requests and holds for some `Names`. A missing name does not exist.
+    """A copy of the accounts, rows, requests and holds for some `Names`. What the bank lacks is left out.
 
-    A hold that commands have ended is None, so that it overwrites the real one, which is still open.
+    A hold that the dry run has ended is None, so that it overwrites the real one, which is still open.
     """
 
     currencies: tuple[Currency, ...] = ()  # the default one first
@@ -156,7 +157,7 @@ def weight(command: Write) -> int:
 
 
 def slices(command: Write, legs_max: int) -> Iterator[Write]:
-    """Cut a command into one or more with at most this many legs or transfers each, or with a single transaction."""
+    """Cut a command into commands of at most `legs_max` legs or transfers. A larger transaction stays whole."""
     if isinstance(command, CreateAccount):
         yield command
     elif isinstance(command, SubmitTransfers):

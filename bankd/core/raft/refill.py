@@ -1,7 +1,8 @@
-"""Let a voter that lost acknowledged entries count in quorums again: the part of the node that lost them.
+"""Let a voter that lost acknowledged entries count in quorums again. This module is that voter's side of the protocol.
 
 Raft relies on disks that do not forget. A node that knows that its disk lost entries starts as *refilling*, with a
-nonce: a random number other than 0, drawn for this one start.
+nonce: a random number other than 0, drawn for this one start. The leader gives it a *barrier*: the log index that it
+must reach before it counts again.
 
     node with nonce 7                         leader
     any answer, refilling=7          ------>  The nonce is new: forget what this node acknowledged, and set its
@@ -24,8 +25,8 @@ Why no committed entry is lost. An *old* acknowledgement is one that the node se
    not its commit index: no old acknowledgement to this leader is beyond it. The node does not vote until it has that
    entry again, so it cannot help to elect a leader without it.
 2. Old acknowledgements to leaders of earlier terms: this leader was elected without a vote that the node gave after
-   the loss, and every earlier vote was given by the complete log. So the leader has every entry that they can commit
-   (5.4.3, leader completeness).
+   the loss, and the node still had its complete log when it gave any earlier vote. So the leader has every entry that
+   those acknowledgements can commit (5.4.3, leader completeness).
 3. Another leader does not know this barrier, and may not have the same entries. So a new term resets the barrier and
    the match index.
 4. Old acknowledgements to leaders of later terms do not exist. A later leader needs a quorum, and each quorum has a
@@ -36,19 +37,24 @@ Why no committed entry is lost. An *old* acknowledgement is one that the node se
    so does the follower's next answer, which gets a later barrier. That costs messages, but no entries.
 
 Older copies. The node must be certain of its term and vote, or it could vote twice. It cannot be certain if its data
-directory is an older copy (`copied`): it may have voted in a later term for a node that does not lead yet. So such a
-node waits until *every* other voter has answered the round. The node that it voted for was then not a candidate in a
-later term, and later candidates have no old vote. A removed voter is not asked, and can still be a candidate with the
-old vote. So every other voter must also have the barrier entry: they reject a shorter log, and they reject the same log
-from a node that it excludes (see `election`). While a membership change is not committed, the voters that it adds or
-removes count as voters here, since a quorum may still elect them.
+directory is an older copy (`copied`): it may have voted in a later term for a node that does not lead yet. So the
+copy waits for a barrier that is `unanimous`, which means two things:
+
+- *Every* other voter has answered the round in this term. So none of them was then a candidate in a later term, and
+  one that campaigns afterwards does not have the forgotten vote.
+- Every other voter has the barrier entry. This stops a removed voter, which is not asked, and can still be a candidate
+  with the forgotten vote. If its log is shorter, the voters reject it. If it has the same log, they reject it because
+  that log excludes it from the cluster (see `election`).
+
+While a membership change is not committed, the voters that it adds or removes count as voters here, since a quorum may
+still elect them.
 
 The driver must pass `copied` if term and vote may be old, and must never use a nonce twice. The node stays refilling
 over restarts, each with a new nonce, until the record of the loss is removed from the disk.
 
-Limits: no leader can be elected while a quorum of the voters is refilling. Of one or two voters, a refilling one can
-never finish, because the other is not a quorum: the driver must refuse to start it. An older copy does not count again
-while another voter is away.
+Limits: no leader can be elected while a quorum of the voters is refilling. In a cluster of one or two voters, a
+refilling node can never finish, because there is no quorum without it: the driver must refuse to start it. An older
+copy does not count again while another voter is away.
 
 Sources: paper 5.4.3; Liskov and Cowling, "Viewstamped Replication Revisited" (2012), 4.3 (recovery with a nonce);
 Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage" (FAST 2018).

@@ -36,7 +36,7 @@ LOGGERS: Final = {
     "preferred_leaders stalls supply_watch watched_files write_gate",
     "bankd.tracing": "gateway",
 }
-AUDIT_LOGGERS: Final = ("bankd.node.audit", "bankd.gateway.audit")  # they write whatever `log.level` is
+AUDIT_LOGGERS: Final = ("bankd.node.audit", "bankd.gateway.audit")  # `log.level` does not silence these
 COLORS: Final = {logging.WARNING: "33", logging.ERROR: "1;31", logging.CRITICAL: "1;31"}  # SGR codes
 _levels_before: Final[dict[str, int]] = {}  # the original level of each logger that the configuration changed
 _reloading: Final = Lock()  # signals may arrive faster than the file is read, and the last one must win
@@ -217,7 +217,8 @@ def _apply(section: LogSection) -> None:
     while _levels_before:
         module, before = _levels_before.popitem()
         logging.getLogger(module).setLevel(before)
-    for module, level in (*[(name, "info") for name in AUDIT_LOGGERS], *section.levels):
+    audit_levels = [(name, "info") for name in AUDIT_LOGGERS]
+    for module, level in (*audit_levels, *section.levels):
         logger = logging.getLogger(module)
         _levels_before.setdefault(module, logger.level)
         logger.setLevel(level.upper())
@@ -237,6 +238,7 @@ def keep_stderr_from_blocking() -> None:
         template = "log_lines_lost count=%d why='stderr was not read, or could not be written'"
         record = log.makeRecord(log.name, logging.WARNING, __file__, 0, template, (count,), None)
         formatters = [handler.formatter for handler in logging.getLogger().handlers if handler.formatter is not None]
-        return f"{(formatters or [TextFormatter()])[0].format(record)}\n"
+        formatter = formatters[0] if formatters else TextFormatter()
+        return f"{formatter.format(record)}\n"
 
     unblock_stderr(lost_line)

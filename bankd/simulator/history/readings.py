@@ -1,5 +1,8 @@
 """Work out which concurrent writes a read of a balance can have seen.
 
+For example, an account has 100, and payments of +5, +7 and -2 are concurrent with a read that returns 105. The read saw
+either {+5} or {+7, -2}. If only +5 returned before the read did, the first set is likelier.
+
 The history checkers use this module in two ways. `explained` proves that no set of writes adds up to a balance.
 `Reading` ranks the sets that do, to guide the searches in `ordering.py` and `unknown.py`. Both work on `Effect`s: what
 one call wrote or read, between the times `called` and `returned`. A refusal for insufficient funds counts as a read if
@@ -11,9 +14,6 @@ a node answers all calls of a log entry together, in any order, and answers entr
 probably saw all writes that returned before some pause between returns. Such a pause is a *cut*. The *cost* of a set of
 writes is a heuristic penalty: it grows with the distance of the cut from the read's own return, and with each write
 that the set puts on the other side of the cut.
-
-For example, an account has 100, and payments of +5, +7 and -2 are concurrent with a read that returns 105. The read saw
-either {+5} or {+7, -2}. If only +5 returned before the read did, the first set is cheaper.
 """
 
 import heapq
@@ -31,6 +31,9 @@ from bankd.simulator.history.effects import Effect
 from bankd.types import AccountId, TransferStatus
 
 MISREAD: Final = 12.0  # the highest cost; a set of writes that costs more is too unlikely to look for
+_CUT_WEIGHT: Final = 0.7  # scales the cost of the distance between a cut and the read's return
+_FLIP_COST: Final = 0.3  # for each write on the other side of a cut, in addition to the cost of its distance
+_NEVER_NS: Final = 2**100
 PAUSE_NS: Final = 2_000_000  # Returns that are further apart probably belong to different log entries.
 FREE_MAX: Final = 16  # All subsets of this many concurrent writes are tried, as two halves of 256 subsets each.
 LEVELS_MAX: Final = 512  # `Reading.levels` keeps this many of the cheapest amounts for each cut.
@@ -62,8 +65,8 @@ class Reading:
 
     def __attrs_post_init__(self) -> None:
         # A gap between consecutive returns is a cut if it is long, or if the read returned in it. The time of a cut is
-        # the point of the gap that is nearest to the read's return. 2**100 stands for "never".
-        returns = [self.effect.called, *[_returned(write) for write in self.free], 2**100]
+        # the point of the gap that is nearest to the read's return.
+        returns = [self.effect.called, *[_returned(write) for write in self.free], _NEVER_NS]
         read_ns = _returned(self.effect)
         pauses = [
             (writes_before, min(max(read_ns, begin), end))
@@ -71,7 +74,7 @@ class Reading:
             if begin <= read_ns <= end or end - begin > PAUSE_NS
         ]
         self._cuts = [
-            (writes_before, cut_ns, 0.7 * _distance_cost(cut_ns, read_ns)) for writes_before, cut_ns in pauses
+            (writes_before, cut_ns, _CUT_WEIGHT * _distance_cost(cut_ns, read_ns)) for writes_before, cut_ns in pauses
         ]
 
     def levels(self) -> dict[int, float]:
@@ -84,7 +87,7 @@ class Reading:
         for writes_before, cut_ns, cut_cost in self._cuts:
             changes = [write.changes[self.account] for write in self.free]
             cost_by_level = {self.moved - sum(changes[:writes_before]): cut_cost}
-            flip_costs = [0.3 + _distance_cost(_returned(write), cut_ns) for write in self.free]
+            flip_costs = [_FLIP_COST + _distance_cost(_returned(write), cut_ns) for write in self.free]
             for position in sorted(range(len(flip_costs)), key=flip_costs.__getitem__):
                 # If the read missed a write before the cut, unknown writes must make up for its amount. If the read saw
                 # a write after the cut, they have added that much less.
@@ -105,18 +108,17 @@ class Reading:
         """
         first, second = self._half_sums
         by_sum: dict[int, list[int]] = defaultdict(list)
-        for moved, mask in second:
-            by_sum[moved].append(mask)
-        subsets = [
-            mask | other_mask for moved, mask in first for other_mask in by_sum.get(self.moved - level - moved, ())
-        ]
+        for amount, mask in second:
+            by_sum[amount].append(mask)
+        wanted = self.moved - level
+        subsets = [mask | other_mask for amount, mask in first for other_mask in by_sum.get(wanted - amount, ())]
         return heapq.nsmallest(WAYS_MAX, [(self._cost(mask), mask | self.before) for mask in subsets])
 
     def possible(self, level: int) -> bool:
         """Whether a subset of `free` explains the read, if writes of unknown outcome have added `level`."""
         first, second = self._half_sums
-        sums = {moved for moved, _ in second}
-        return any(self.moved - level - moved in sums for moved, _ in first)
+        sums = {amount for amount, _ in second}
+        return any(self.moved - level - amount in sums for amount, _ in first)
 
     @cached_property
     def _half_sums(self) -> tuple[list[Sum], list[Sum]]:
@@ -135,14 +137,15 @@ class Reading:
         subsets = [start]
         for write in writes:
             change, bit = write.changes[self.account], 1 << write.number
-            subsets += [(moved + change, subset | bit) for moved, subset in subsets]
+            subsets += [(amount + change, subset | bit) for amount, subset in subsets]
         return subsets
 
     def _cost(self, subset: int) -> float:
         """Return the cost of assuming that the read saw the writes in `subset`, at the cut that suits them best."""
+        # A write adds to the cost if it is before the cut but not in `subset`, or after the cut but in `subset`.
         return min(
             cut_cost + sum(
-                0.3 + _distance_cost(_returned(write), cut_ns)
+                _FLIP_COST + _distance_cost(_returned(write), cut_ns)
                 for rank, write in enumerate(self.free) if (rank < writes_before) != (subset >> write.number & 1)
             )
             for writes_before, cut_ns, cut_cost in self._cuts
@@ -167,7 +170,7 @@ def in_order(effects: Iterable[Effect]) -> list[Effect]:
     effects = list(effects)
     due = [_returned(effect) for effect in effects]
     # Walk the log backwards, and keep the earliest due time of all later log positions.
-    due_of_later_entries = 2**100
+    due_of_later_entries = _NEVER_NS
     indexed = sorted([position for position, effect in enumerate(effects) if effect.index is not None],
                      key=lambda position: log_position(effects[position]), reverse=True)  # fmt: skip
     for _, group in groupby(indexed, key=lambda position: log_position(effects[position])):
@@ -233,7 +236,8 @@ def reading_of(effect: Effect, account: AccountId, in_progress: Iterable[Effect]
         elif first is None:
             free.append(write)
     overlapping = sum(1 << write.number for write in in_progress)
-    return Reading(effect, account, free, before, overlapping, effect.seen[1] - moved)
+    _, balance = effect.seen
+    return Reading(effect, account, free, before, overlapping, balance - moved)
 
 
 def _comes_first(write: Effect, read: Effect, account: AccountId) -> bool | None:

@@ -13,6 +13,11 @@ This is the reference bank, the simple model that the ledger is compared with. I
 - A *chain* is a run of legs, linked by `continues`, that share one amount. Each leg takes what the earlier legs left.
   An ordinary chain drains several sources in order. A *waterfall* fills several targets up to their ceilings.
 - A capture *beyond* a hold takes more than the hold has reserved. The excess is tested like a transfer.
+- A leg with `up_to` takes what its source can give, even if that is less than its amount. `at_most` caps a leg's share.
+- An account *has ended* once its `spend_until` has passed.
+
+A refusal raises `Declined`. Its second argument, `available`, is an amount for the message, such as what the source
+could have paid.
 """
 
 from collections.abc import Mapping, MutableMapping, Sequence
@@ -57,14 +62,15 @@ class Books:
     holds: MutableMapping[str, ReferenceHold] = attrs.field(factory=dict)
     reversible: MutableMapping[str, Reversible] = attrs.field(factory=dict)
     currencies: Currencies = attrs.field(factory=Currencies)
-    closings: tuple[tuple[str, LogIndex], ...] = ()  # the last day and the index of each leg that closed further days
+    # For each leg that extended the closed period: the new last closed day, and the leg's log index.
+    closings: tuple[tuple[str, LogIndex], ...] = ()
 
     def copy(self) -> "Books":
         return Books(copy(self.accounts), copy(self.holds), copy(self.reversible), self.currencies, self.closings)
 
     def transact(self, legs: Mapping[str, Leg], place: Place) -> list[Effect]:
         """Run these legs, keyed by their ids. If a leg is refused, roll back the others and raise Declined (K24)."""
-        before = self.copy() if len(legs) > 1 else self
+        before = self.copy() if len(legs) > 1 else self  # A single leg changes nothing if it is refused.
         effects: list[Effect] = []
         taken = 0  # by the earlier legs of the present chain
         is_waterfall = False
@@ -75,7 +81,8 @@ class Books:
                 # precedence (K46).
                 books = self.copy() if is_dated_back else self
                 taken = taken + effects[-1].amount if leg.continues and effects else 0
-                is_waterfall = is_waterfall if leg.continues else leg.to_ceiling
+                if not leg.continues:  # The first leg of a chain decides its kind.
+                    is_waterfall = leg.to_ceiling
                 if is_waterfall:
                     effect = books._run_in_waterfall(leg_id, leg, place, taken)
                 elif is_in_chain or leg.at_most is not None:
@@ -126,9 +133,12 @@ class Books:
 
     def _transfer(self, leg_id: str, leg: Leg, place: Place) -> Effect:
         source, target = self._parties(leg, place)
-        if leg.reverses and leg.amount > (left := self._left_to_reverse(leg)):
-            raise Declined(Reason.INVALID_REVERSAL, left)
-        if amount := self._admit(leg, source, target, place.time_ns):
+        if leg.reverses:
+            left = self._left_to_reverse(leg)
+            if leg.amount > left:
+                raise Declined(Reason.INVALID_REVERSAL, left)
+        amount = self._admit(leg, source, target, place.time_ns)
+        if amount:
             self._count(leg, source, target, amount, place.time_ns)
             self._move(leg_id, leg, amount)
         return Effect(amount)
@@ -171,6 +181,7 @@ class Books:
         if leg.kind is LegKind.EXTEND and self.holds[leg.hold].held + self.holds[leg.hold].taken + amount > INT64_MAX:
             raise Declined(Reason.LIMIT_EXCEEDED)
         for counter in (*outgoing, *target.counters("in", time_ns)):
+            # `room` is also 0 if the number of payments has reached its limit. `room_in_amount` ignores that number.
             if amount > (counter.room if payments else counter.room_in_amount):
                 raise Declined(Reason.VELOCITY_EXCEEDED, exceeded=counter.use)
             if counter.amount + amount > INT64_MAX:
@@ -180,7 +191,7 @@ class Books:
     def _count(
         self, leg: Leg, source: Account, target: Account, amount: int, time_ns: int, payments: int = 1
     ) -> tuple[Tally, ...]:
-        """Let the velocity limits of the parties count a transfer or a hold, and return those that do (K43)."""
+        """Add a transfer or a hold to the velocity counters of its accounts. Return which ones counted it (K43)."""
         tallies: list[Tally] = []
         for name, party, direction in (leg.source, source, "out"), (leg.target, target, "in"):
             if party.velocity:
@@ -259,7 +270,8 @@ class Books:
         source, target = self._parties(leg, place)
         if not self._has_room_for_hold(place.caller):
             raise Declined(Reason.TOO_MANY_HOLDS)
-        if amount := self._admit(leg, source, target, place.time_ns):
+        amount = self._admit(leg, source, target, place.time_ns)
+        if amount:
             counted_by = self._count(leg, source, target, amount, place.time_ns)
             expires_ns = leg.expiry_ns(place.time_ns)
             self.holds[leg_id] = ReferenceHold(leg.source, leg.target, amount, expires_ns, place.caller, counted_by)
@@ -305,13 +317,14 @@ class Books:
             # Of these three refusals, only HOLD_EXCEEDED reports an amount still held.
             covered = refusal.available or 0
         beyond = leg.amount - covered
-        payments = 0 if covered else 1
+        payments = 0 if covered else 1  # An open hold has already counted as the payment.
         try:
             self._admit(attrs.evolve(leg, amount=beyond), *self._parties(leg, place), place.time_ns, payments)
         except Declined as refusal:
             refusal.beyond = beyond
             raise
-        source, target = self._existing(leg.source, leg.target)  # with the limits that `force` has not tested
+        # A forced capture skips the velocity limits, but still counts towards them. `_parties` would leave them out.
+        source, target = self._existing(leg.source, leg.target)
         self._count(leg, source, target, beyond, place.time_ns, payments)
         self._move(leg_id, leg, leg.amount)
         if covered:
@@ -339,7 +352,7 @@ class Books:
         return Effect(amount, held=left, released=released)
 
     def expire(self, time_ns: int) -> dict[str, ReferenceHold]:
-        """End the holds that an entry of this time ends. Return them as they were, in the order of their new rows."""
+        """Release up to EXPIRIES_MAX holds that are due at this time. Return them as they were, the earliest first."""
         due = [(hold_id, hold) for hold_id, hold in self.holds.items() if hold.is_due(time_ns)]
         ended = dict(sorted(due, key=lambda item: item[1].expires_ns or 0)[:EXPIRIES_MAX])
         for hold_id, hold in ended.items():
@@ -426,7 +439,7 @@ class Books:
             if default_code:
                 raise Declined(Reason.CURRENCY_EXISTS)
             self.currencies = Currencies(new.code, exponents)
-        elif 1 + len(exponents) >= CURRENCIES_MAX:
+        elif 1 + len(exponents) >= CURRENCIES_MAX:  # The default currency is not in `exponents`.
             raise Declined(Reason.TOO_MANY_CURRENCIES)
         else:
             self.currencies = Currencies(default_code, {**exponents, new.code: new.exponent})
@@ -477,7 +490,8 @@ def _check_bounds(source: Account, target: Account, amount: int) -> None:
     if source.balance - source.held - amount < source.floor:
         has_floor = source.floor > INT64_MIN
         raise Declined(Reason.INSUFFICIENT_FUNDS, source.available) if has_floor else Declined(Reason.LIMIT_EXCEEDED)
-    if amount > (room := max(target.ceiling - target.balance - target.incoming, 0)):
+    room = max(target.ceiling - target.balance - target.incoming, 0)
+    if amount > room:
         has_ceiling = target.ceiling < INT64_MAX
         raise Declined(Reason.CEILING_EXCEEDED, room) if has_ceiling else Declined(Reason.LIMIT_EXCEEDED)
 

@@ -39,12 +39,12 @@ class Flip:
 
 
 # The directory entries that one operation changes. A rename has two: the second survives a power loss only if the first
-# does.
+# does. None removes the entry.
 _NameChange = tuple[tuple[Path, Inode | None], ...]
 
 _DIRECTORY: Final = Inode()  # This one object stands for every directory.
 _SYNCS: Final = frozenset({"sync", "fsync_dir"})
-# Each power loss draws one of these odds for all its sectors.
+# Each power loss draws one of these odds, in parts per million, for all its sectors.
 _SURVIVAL_PPM: Final = (0, 250_000, 500_000, 900_000, PPM)
 _FREE_BYTES: Final = 1 << 40  # The disk reports this much free space until a fault fills it.
 _TORN_PPM: Final = 250_000  # Each unsynced sector is torn with these odds, until one has been torn.
@@ -131,7 +131,7 @@ class SimDisk:
         self.sync_added_ns = 0
         self.short_write_bytes: int | None = None
         self.operations = 0
-        self.process = 0  # This counts the processes that have ended on this disk.
+        self.process = 0  # This is the number of the current process. It grows when a process ends.
         self.locked: set[Path] = set()
         self._stream = stream
         self._odds = odds or DiskOdds()
@@ -262,7 +262,10 @@ class SimDisk:
         return self._stream.below(size + 1) if self.short_write_bytes is None else self.short_write_bytes
 
     def drawn_survival(self) -> Survives:
-        """Return a function that lets a random share survive, and tears one sector at most."""
+        """Return a function that draws whether an unsynced sector, size or name survives.
+
+        At most once, the function tears a sector: it returns the slice of the sector that survives.
+        """
         # A loss takes one draw from the disk's stream, however much is lost.
         stream = Stream(self._stream.u64(), "survival")
         share = stream.pick(_SURVIVAL_PPM)
@@ -342,7 +345,9 @@ class SimDisk:
             for name, inode in change:
                 if name.parent == path:
                     _set(self._durable_names, name, inode)
-        elsewhere = [tuple(part for part in change if part[0].parent != path) for change in self._name_changes]
+        elsewhere = [
+            tuple((name, inode) for name, inode in change if name.parent != path) for change in self._name_changes
+        ]
         self._name_changes = [change for change in elsewhere if change]
 
     def free_bytes(self, path: Path) -> int:

@@ -78,7 +78,7 @@ class Host(Protocol):
     turn_ns: int
 
     @property
-    def tells_clock(self) -> bool: ...
+    def tells_clock(self) -> bool: ...  # whether it exchanges clock readings with its peers
     def later(self, process: "Process", delay_ns: int, action: Callable[..., None], *arguments: object) -> None: ...
     def disk_later(self, process: "Process", delay_ns: int, action: Callable[..., None]) -> None: ...
     def delete_files(self, paths: Iterable[Path]) -> None: ...
@@ -106,7 +106,11 @@ class ForwardedCall:
 
 
 class Process:
-    """A running node. It is both the `Driver` and the `EffectHandler` of its turns."""
+    """A running node. It is both the `Driver` and the `EffectHandler` of its turns.
+
+    `opened` is its data directory after the start-up. `believed_starts` says how often this node has started according
+    to each peer, and outlives the process.
+    """
 
     def __init__(
         self, machine: Host, context: Context, opened: Opened, replica: Replica, believed_starts: dict[NodeId, int]
@@ -231,7 +235,8 @@ class Process:
         if isinstance(call_id, Refusal):
             call.answer(call_id)
             return
-        # The answer crosses the network back to this node. `_later` drops it if this process has ended by then.
+        # `carry` takes the result back to this node, and there calls `_later(0, _pass_answer, ..., result)`. `_later`
+        # drops the result if this process has ended by then.
         return_answer = partial(network.carry, leader_id, name, self._later, 0, self._pass_answer, leader_id, call_id)
         network.forward(name, leader_id, attrs.evolve(call, forwarded=True, is_joinable=False, answer=return_answer))
 
@@ -265,11 +270,12 @@ class Process:
     def _turn(self) -> None:
         if self._unbundled:
             calls, self._unbundled = self._unbundled, []
-            for call in bundled(calls, self.replica, partial(self._later, 0, self._handle)):
+            for call in bundled(calls, self.replica, send_alone=partial(self._later, 0, self._handle)):
                 self._handle(call)
         # Clear the flag only now, so that `_handle` above queues its calls instead of starting a nested turn.
         self._turn_is_due = False
-        if self._turns.take(self._now_ns):
+        has_work_left = self._turns.take(self._now_ns)
+        if has_work_left:
             self._turn_later(MORE_NS)
 
     def _turn_later(self, delay_ns: int) -> None:
@@ -286,12 +292,14 @@ class Process:
         for watcher in self._context.watchers:
             watcher.durable(self._context.queue.now_ns, self._machine.name, write_seq)
         self._persisted.append(Persisted(write_seq))
-        if self._turns.durable(write_seq, messages):
+        needs_turn = self._turns.durable(write_seq, messages)
+        if needs_turn:
             self._turn_later(0)
 
     def _set_timer(self, at_ns: int, action: Callable[[int], None]) -> None:
         """Call `action` with `at_ns` when this machine's clock shows that time. A timer cannot be cancelled."""
-        self._later(max(0, self._machine.clock.reaches_at_ns(at_ns) - self._context.queue.now_ns), action, at_ns)
+        world_ns = self._machine.clock.reaches_at_ns(at_ns)
+        self._later(max(0, world_ns - self._context.queue.now_ns), action, at_ns)
 
     def _tick(self, at_ns: int) -> None:
         if at_ns == self._turns.ticks.wakes_ns:  # Otherwise another timer has replaced this one.
@@ -318,7 +326,8 @@ class Process:
             self.replica.ledger.set_large_batch_rows(1)
             self.replica.ledger.uses_fast_path = False
         effects = self.replica.ready(self._machine.clock.wall_ns(world_ns), now_ns)
-        events, self._persisted = [*self._persisted, *stepped], []
+        events = [*self._persisted, *stepped]
+        self._persisted = []
         for watcher in self._context.watchers:
             watcher.turned(world_ns, self._machine.name, self.replica, events, effects)
         return effects

@@ -130,8 +130,8 @@ class LoopCommitter:
         """Finish a sync. Until then, a power loss can lose the write.
 
         The disk reports the duration of a sync only afterwards, so each sync takes as long as the previous one
-        reported. On a disk with `sync_added_ns`, the delay must hit this write and not the next, so the report of this
-        write is delayed instead.
+        reported. But if a fault has slowed the disk (`sync_added_ns`), this very write must be late, and not only the
+        next one. Then `_report` waits for the duration of this sync.
         """
         if self._hangs:
             self._stuck = True

@@ -82,7 +82,9 @@ class Days:
 
     def before(self) -> Self:
         """Return the previous period, which an income statement shows for comparison."""
-        since = period_before(period_of(None, self.first, self.last + _DAY, time_zone(self.timezone), ""))["since"]
+        until = self.last + _DAY
+        period = period_of(month=None, since=self.first, until=until, zone=time_zone(self.timezone), report="")
+        since = period_before(period)["since"]
         assert isinstance(since, date), "it is a date or a datetime"
         return attrs.evolve(self, first=date(since.year, since.month, since.day), last=self.first - _DAY)
 
@@ -132,8 +134,10 @@ def split_day(text: str, today: date) -> tuple[str, date | None]:
     if word in _WEEKDAYS:
         # Go back to the most recent such weekday. On a Tuesday, "Tuesday" is today, and "last Tuesday" is a week ago.
         latest = today - _DAY if named["last"] else today
-        return rest, latest - (latest.weekday() - _WEEKDAYS.index(word)) % 7 * _DAY
+        days_back = (latest.weekday() - _WEEKDAYS.index(word)) % 7
+        return rest, latest - days_back * _DAY
     with suppress(ValueError):
-        if (day := date.fromisoformat(word)).year in YEARS:
+        day = date.fromisoformat(word)
+        if day.year in YEARS:
             return rest, day
     return text, None

@@ -4,8 +4,8 @@ The task waits for all connections at once, reads what has arrived on each, and 
 loop together. So the calls of many connections share one *turn* (iteration) of that loop, one log entry and one write,
 and the answers on each connection leave in one send. Single writes may even share one request (tasks/bundles.py).
 
-Other nodes are read immediately. Clients are read while the time slice lasts, and after that round-robin
-(fair_queue.py). Until then their data waits in the kernel, which slows them down.
+Other nodes are read immediately. So are clients, until a time slice of a few milliseconds is used up. The remaining
+clients queue to be read round-robin (fair_queue.py). Meanwhile their data waits in the kernel, which slows them down.
 
 While a leader gathers writes for its next entry, reads from clients are *deferred*: clients do not wake this task, and
 are read when a follower's answer does, or after DEFERRED_S_MAX. Handling calls back to back costs far less CPU time
@@ -85,8 +85,9 @@ class Receiver:
             self._deferred_wait.cancel()
 
     def admit_bundles(self) -> None:
-        """Admit the batches of calls that have been collected so far."""
-        bundles, self.bundles, self.bundled_bytes = self.bundles, {}, 0
+        """Admit the bundles that have been collected so far."""
+        bundles, self.bundles = self.bundles, {}
+        self.bundled_bytes = 0
         for bundle in bundles.values():
             bundle.admit()
 
@@ -165,7 +166,10 @@ class Reader:
 
     def _receive_fairly(self) -> None:
         """Read now, or queue one read. The poller reports the connection in every pass until it is read."""
-        if not (self._is_read_queued or self._receiver.fair_queue.do_now(self._receive_now)):
+        if self._is_read_queued:
+            return
+        was_read = self._receiver.fair_queue.do_now(self._receive_now)
+        if not was_read:
             self._is_read_queued = True
             self.post(self._receive_queued)
 
@@ -194,7 +198,8 @@ class Reader:
         received = data if sender.tls is None else sender.tls.receive(data)
         if received:
             self._take(decoder.feed(received))
-            # The decoder is in the middle of a frame, or has just read a large one.
+            # If the decoder is in the middle of a frame, or has just read a large one, its buffer may have changed in
+            # size. `on_growth` makes the pool count this connection's buffers again.
             if decoder.missing_bytes != HEADER_BYTES or size > self._bytes_min:
                 sender.on_growth()
         if not data or (sender.tls is not None and sender.tls.ended):

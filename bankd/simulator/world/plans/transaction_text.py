@@ -5,14 +5,16 @@
     submit tx s1 transfer a1 a3 5 up_to transfer a2 a3 5 continues update a1 spend_until=1700000009000000000
     ask sums stale prefix=a system
 
-Each part of a call begins with its kind and the words that it always has. Its other values follow under the names that
-they have in proto/ledger.proto: a switch by its name alone, each label as `name.KEY=VALUE`, the rest as `name=VALUE`.
+A `submit` consists of *parts*: `tx` headers and legs. Each part begins with its kind and the words that it always has.
+Its other values follow under the names that they have in proto/ledger.proto: a switch by its name alone, each label as
+`name.KEY=VALUE`, the rest as `name=VALUE`.
 Velocity limits are as rows store them: `none`, or each as DIRECTION,PERIOD,OFFSET,AMOUNT,COUNT with `;` between.
 
 `caller` and `unforced` are what a node adds after it has checked a caller's rights: the caller's name, and the accounts
-that it does not manage. A history cannot express `unforced`, so the history of such a plan is empty. A capture or a
-release of the `rest` has the amount 0. `ask` reads a transaction, an account, accounts, sums, currencies, rows, a hold,
-holds or the closed periods.
+that it does not manage, whose rules `force` does not skip. The recorded history of calls cannot express `unforced`, so
+it is empty for a plan that uses it.
+
+A capture or a release with `rest` takes all that is still held, and is written with the amount 0.
 """
 
 import re
@@ -82,7 +84,8 @@ def submit_words(submit: Submit) -> Iterator[str]:
             values = dict(leg.values)
             yield leg.kind.value
             yield words.name(values.pop(FIRST_VALUES[leg.kind]) if leg.kind in FIRST_VALUES else leg.source)
-            yield from (words.name(leg.target), str(leg.amount)) if leg.kind in WITH_TWO_ACCOUNTS else ()
+            if leg.kind in WITH_TWO_ACCOUNTS:
+                yield from (words.name(leg.target), str(leg.amount))
             yield from value_words(values)
 
 
@@ -90,17 +93,19 @@ def value_words(values: Mapping[str, Any]) -> Iterator[str]:
     for name, value in values.items():
         if name in LABELS:
             yield from (f"{name}.{words.name(key)}={words.name(text)}" for key, text in unpack_labels(value).items())
+        elif name in SWITCHES:
+            yield name
         else:
-            yield name if name in SWITCHES else f"{name}={value if name in NUMBERS else words.name(value)}"
+            yield f"{name}={value if name in NUMBERS else words.name(value)}"
 
 
 def read_submit(given: Sequence[str]) -> Submit:
-    """Parse the words after `submit`. A *part* is a `tx` header or a leg. Raises WordInvalid."""
+    """Parse the words after `submit`. Raises WordInvalid."""
     rest = deque(given)
     origin = _until_next_part(rest)
     unforced = [word for word in origin if word.startswith("unforced=")]
-    caller = read_values("submit", [word for word in origin if word not in unforced], ("caller", "unforced"))
-    parts: list[tuple[TxId, list[Leg], dict[str, Any]]] = []
+    origin_values = read_values("submit", [word for word in origin if word not in unforced], ("caller", "unforced"))
+    drafts: list[tuple[TxId, list[Leg], dict[str, Any]]] = []  # the id, legs and values of each transaction
     while rest:
         kind = rest.popleft()
         required, names = PARTS[kind]
@@ -109,14 +114,15 @@ def read_submit(given: Sequence[str]) -> Submit:
         fixed = [words.read_name(rest.popleft()) for _ in required]
         values = read_values(kind, _until_next_part(rest), names)
         if kind == "tx":
-            parts.append((TxId(fixed[0]), [], values))
-        elif parts:
-            parts[-1][1].append(_leg(LegKind(kind), fixed, values))
+            drafts.append((TxId(fixed[0]), [], values))
+        elif drafts:
+            _, current_legs, _ = drafts[-1]
+            current_legs.append(_leg(LegKind(kind), fixed, values))
         else:
             raise WordInvalid(f"{kind} is a leg, so `tx TX-ID` must come before it")
-    transactions = tuple(Transaction(tx_id, tuple(legs), values) for tx_id, legs, values in parts)
+    transactions = tuple(Transaction(tx_id, tuple(legs), values) for tx_id, legs, values in drafts)
     accounts = frozenset(AccountId(words.read_name(word.partition("=")[2])) for word in unforced)
-    return Submit(transactions, caller.get("caller", ""), accounts)
+    return Submit(transactions, origin_values.get("caller", ""), accounts)
 
 
 def _until_next_part(rest: deque[str]) -> list[str]:
@@ -142,15 +148,17 @@ def read_values(kind: str, given: Sequence[str], names: Collection[str]) -> dict
         name, dot, key = left.partition(".")
         if name not in names or (name in values and name not in LABELS):
             raise WordInvalid(f"{kind} takes no {'second ' if name in names else ''}{name!r}{one_of(names)}")
-        # Only a label has a dot, and everything but a switch has "=" and a value.
-        if (bool(dot), bool(equals)) != (name in LABELS, name not in SWITCHES) or (equals and not text):
+        needs_key = name in LABELS
+        needs_value = name not in SWITCHES
+        if bool(dot) != needs_key or bool(equals) != needs_value or (equals and not text):
             form = name if name in SWITCHES else f"{name}.KEY=VALUE" if name in LABELS else f"{name}=VALUE"
             raise WordInvalid(f"{word!r} does not have the form {form}")
         if name == "velocity" and LIMITS.fullmatch(text) is None:
             raise WordInvalid(f"{text!r} is neither none nor limits such as out,day,0,500,;in,week,-60,,3")
         if name in LABELS:
             values.setdefault(name, {})[words.read_name(key)] = words.read_name(text)
+        elif name in SWITCHES:
+            values[name] = True
         else:
-            # A switch gets the value True.
-            values[name] = name in SWITCHES or (words.read_count if name in NUMBERS else words.read_name)(text)
+            values[name] = words.read_count(text) if name in NUMBERS else words.read_name(text)
     return {name: pack_labels(value) if name in LABELS else value for name, value in values.items()}

@@ -70,12 +70,13 @@ class HistoryFiles:
         self._copies: dict[HistoryFile, _Copy] = {}  # the files of transfers that were copied, from the first one on
         self._rows: dict[str, dict[int, SpilledTransfer]] = {}  # by id: its row, its reversals, the rows of its hold
         self._ids: list[TxId] = []  # by row; an expiry has none
-        self._pages: dict[PageWanted, PageRead] = {}
+        self._pages: dict[PageWanted, PageRead] = {}  # a cache, because most nodes have the same state at the end
 
     def listed(self, node: NodeRecord, files: Sequence[HistoryFile]) -> None:
-        """A node relies on these files from now on."""
+        """Check the files that a node relies on from now on."""
         for file in files:
-            if file != (known := self._files.setdefault((file.kind, file.number), file)):
+            known = self._files.setdefault((file.kind, file.number), file)
+            if file != known:
                 raise node.violation("S3", f"has {_named(file)} as {_shown(file)}, and others have {_shown(known)}")
             if file not in node.history_files:
                 self._check_durable(node, file)
@@ -86,7 +87,7 @@ class HistoryFiles:
         if content is None or _content_id(content) != file.content_id or len(content) != file.size_bytes:
             if not self._cluster.is_tampered(node.name, Rot, OlderCopy, Wipe):
                 raise node.violation("D1", f"lists {_named(file)}, which is not on its disk as a whole")
-        elif file.kind is RowKind.TRANSFERS and file.number == len(self._copies):
+        elif file.kind is RowKind.TRANSFERS and file.number == len(self._copies):  # It is the next file to copy.
             self._copy_file(file, content)
 
     def _copy_file(self, file: HistoryFile, content: bytes) -> None:
@@ -99,8 +100,8 @@ class HistoryFiles:
                 transfer = block.transfer(row)
                 record = transfer.record
                 self._ids.append(record.tx_id)
-                changed = record.optional.get("hold") if record.reason is Reason.OK else None
-                for tx_id in filter(None, (record.tx_id, record.reverses, changed)):
+                changed_hold = record.optional.get("hold") if record.reason is Reason.OK else None
+                for tx_id in filter(None, (record.tx_id, record.reverses, changed_hold)):
                     self._rows.setdefault(tx_id, {})[row] = transfer
 
     def reader(self, file: HistoryFile) -> HistoryReader:
@@ -123,11 +124,13 @@ class HistoryFiles:
 
     def read(self, ledger: Ledger, query: Query) -> Answer:
         """Answer a query as the node would. This requires `can_read`."""
-        while isinstance(answer := ledger.read(query), RowsWanted | BalancesWanted | PaymentsWanted):
+        answer = ledger.read(query)
+        while isinstance(answer, RowsWanted | BalancesWanted | PaymentsWanted):
             ledger.supply(self._read_rows(answer) if isinstance(answer, RowsWanted) else self._add_up(ledger, answer))
+            answer = ledger.read(query)
         if isinstance(answer, PageWanted):
             page = self._pages.get(answer)
-            if page is None:  # most nodes have the same state at the end
+            if page is None:
                 read = run_steps(read_history(ReadFiles(self, tuple(self._copies)), answer))
                 assert isinstance(read, PageRead), f"{read} is no page"
                 page = self._pages[answer] = read
@@ -145,7 +148,7 @@ class HistoryFiles:
             query = attrs.evolve(query, position=page.next)
 
     def _add_up(self, ledger: Ledger, wanted: BalancesWanted | PaymentsWanted) -> BalancesRead | PaymentsRead:
-        """Read only the files that this ledger has. The checkers may have later ones from other nodes."""
+        """Sum balances or payments over this ledger's files only. The checkers may have later ones from other nodes."""
         assert ledger.spilled is not None, f"a ledger without files has {wanted}"
         read = run_steps(read_history(ReadFiles(self, ledger.spilled.files), wanted))
         assert isinstance(read, BalancesRead | PaymentsRead), f"{read} does not answer {wanted}"
@@ -159,7 +162,7 @@ class HistoryFiles:
             if record.reverses in wanted.ids and record.reason is Reason.OK:
                 amount, count = reversed_totals.get(record.reverses, (0, 0))
                 reversed_totals[record.reverses] = amount + record.amount, count + 1
-        return RowsRead(wanted, rows, reversed_totals, {})
+        return RowsRead(wanted, rows, reversed_totals, requests={})
 
 
 def _content_id(content: bytes) -> bytes:

@@ -49,10 +49,11 @@ class States:
         self._bank = bank
         self._history = history
         self.digests: list[bytes | None] = [None]  # by index: the digest of the first node that applied it
-        self._restored: set[tuple[SnapshotRef, LogIndex]] = set()  # each with the index at which it was compared
+        # The snapshots that `check_whole` has passed, each with the ledger's applied index at that time.
+        self._restored: set[tuple[SnapshotRef, LogIndex]] = set()
 
     def advanced(self, node: NodeRecord, replica: Replica, applied: LogIndex) -> None:
-        """A node's applied index changed."""
+        """Check the entries that a node has newly applied, up to the index `applied`."""
         if not node.applied_index < applied <= node.commit_index:
             text = f"applied {applied} after {node.applied_index}, with {node.commit_index} committed"
             raise node.violation("S4", text)
@@ -71,14 +72,14 @@ class States:
         self._check_due(node, replica.ledger)
 
     def installed(self, node: NodeRecord, replica: Replica, index: LogIndex) -> None:
-        """A node replaced its state by that of a snapshot, and may have applied more since."""
+        """Check the digest of a node that replaced its state by a snapshot's. It may have applied more since."""
         digest = replica.digest_at(index)
         if digest is None or digest != self.digests[index]:
             raise node.violation("S3", f"installs the snapshot at {index}, and its state there is {_hex(digest)}")
         node.applied_index = index
 
     def restored(self, node: NodeRecord, snapshot: SnapshotRef, digest: bytes | None, ledger: Ledger) -> None:
-        """A node read a state from a snapshot, with this digest. `ledger` may have applied more since."""
+        """Check the digest and the state that a node read from a snapshot. `ledger` may have applied more since."""
         index = snapshot.index
         expected = self.digests[index] if index < len(self.digests) else None
         if digest is None or digest != expected:
