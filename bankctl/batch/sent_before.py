@@ -6,10 +6,10 @@ The ledger pays an id only once. So a file without ids is paid again exactly if 
 | since it was sent, the file | what happens |
 |---|---|
 | was converted between CSV and JSON | It gets its old ids. |
-| has a sender with an id prefix | It gets its old ids. |
+| is now sent with an --id-prefix | It gets its old ids. |
 | has gained or lost a HASHED column | It is refused, and the error says how to go on with it. |
 | has gained value dates or labels, or has other labels or none | It is refused, too. |
-| has other value dates | It is a new file, and is paid. But see `other_order`. |
+| has other value dates | It is a new file, and is paid. But other_order.py refuses a changed --date-order. |
 | has another row, or is sent under another run | It is a new file, and is paid. |
 
 The HASHED columns are memo, reference, reverses and transaction, whose values go into the ids. `run` is the name given
@@ -75,13 +75,14 @@ def choose_ids(
 ) -> Ids:
     """Return the ids of a file. If it was sent before, these are the ids that it had then, so no row is paid again.
 
-    `hashed` has the same payments as they are hashed (`older_versions.payments_in_0_2_0`).
+    `hashed` has the same payments as early builds of 0.2.0 read them (`older_versions.payments_in_0_2_0`). The ids are
+    computed from that form, so that an upgrade does not change them.
 
     Raises:
       BatchInvalid: it was sent before without some of its columns, or with other labels.
       BankError: the ledger could not be asked.
     """
-    if not needs_ids(payments):
+    if not needs_ids(payments):  # Every row has its own `tx_id`.
         unused = Ids(hashed, run)
         unused.begin_with(id_prefix)
         return unused
@@ -107,6 +108,7 @@ def find_spelling(payments: Sequence[Payment], hashed: list[Payment], run: str |
 
 
 def was_started_without_prefix(ids: Ids, records: EitherPrefix) -> bool:
+    # `records` finds a transfer with or without the prefix, and returns it under the id without.
     recorded = records.transfers(ids.first_row_ids())
     return any(transfer.tx_id == unprefixed for unprefixed, transfer in recorded.items())
 
@@ -169,6 +171,7 @@ def with_apostrophes(row: Payment) -> Payment:
 
 
 def with_apostrophe(text: str) -> str:
+    """Escape a text for CSV, and read it back by the former rule, which kept the apostrophe of '@ann."""
     return from_spreadsheet(for_spreadsheet(text), formerly=True)
 
 
@@ -288,7 +291,8 @@ def differences_from_record(spelling: Spelling, ledger: Records) -> dict[str, Di
             if in_file != on_record:
                 differences[name] = Difference.SENT_WITH_OTHER if on_record else Difference.SENT_WITHOUT
     first = first_without_id(spelling.rows) or 0
-    if not any(row.labels for row in spelling.rows):  # --label was on every row, so the first one shows it.
+    if not any(row.labels for row in spelling.rows):
+        # The file has no labels now, but may have been sent with --label. That labels every row, so check just one.
         recorded = ledger.transfers({spelling.ids.of_row(first)})
         if any(transfer.labels for transfer in recorded.values()):
             differences["labels"] = Difference.SENT_WITH_OTHER

@@ -65,10 +65,22 @@ def newest_point(page: LogPage, asked_ns: int, last_write: bytes, before: Point)
     The read is linearizable, so this state includes every write that was acknowledged before `asked_ns`.
     """
     is_idle = last_write == before.last_write
-    # Keep the stamp if it is still that of the last write. Otherwise take the page's, or fall back on the old one.
-    stamp = before.stamp if is_idle and before.stamp and before.stamp.is_last else page.stamp or before.earlier_stamp
+    stamp = before.stamp
+    is_stamp_current = is_idle and stamp and stamp.is_last
+    if not is_stamp_current:
+        # `earlier_stamp` is the old stamp, without the claim to be that of the last write.
+        stamp = page.stamp or before.earlier_stamp
     write_seen_ns = before.write_seen_ns if is_idle and before.write_seen_ns else asked_ns
-    return Point(page.applied_index, page.digest, page.time_ns, asked_ns, page.rows, last_write, stamp, write_seen_ns)
+    return Point(
+        index=page.applied_index,
+        digest=page.digest,
+        time_ns=page.time_ns,
+        seen_ns=asked_ns,
+        rows=page.rows,
+        write_digest=last_write,
+        stamp=stamp,
+        write_seen_ns=write_seen_ns,
+    )
 
 
 class Buffer:
@@ -119,7 +131,16 @@ class Buffer:
         writes = [body for kind, body in zip(page.types, page.bodies, strict=True) if kind == EntryType.COMMANDS]
         time_ns = time_of_batch(writes[-1]) if writes else before.time_ns
         stamp = newest.stamp if page.write_index <= index else before.earlier_stamp
-        return Point(index, page.digests[-1], time_ns, passed.seen_ns, passed.rows, last_write, stamp, asked_ns)
+        return Point(
+            index=index,
+            digest=page.digests[-1],
+            time_ns=time_ns,
+            seen_ns=passed.seen_ns,
+            rows=passed.rows,
+            write_digest=last_write,
+            stamp=stamp,
+            write_seen_ns=asked_ns,
+        )
 
     def next_object(self) -> Part:
         """Return the oldest entries, as many as belong into one log object. They stay in the buffer."""

@@ -94,10 +94,10 @@ class Guard:
                 message["headers"] = [*app_headers, *missing.items()]
             await send(message)
 
+        # `problem` returns an error response, which is an ASGI app. Calling it sends it.
         if "\n" in scope["path"]:  # Some versions of Starlette route /accounts/ann%0A to the account ann.
-            return await problem(invalid("PATH_INVALID", "the path has a line break"))(
-                scope, receive, send_with_headers
-            )
+            response = problem(invalid("PATH_INVALID", "the path has a line break"))
+            return await response(scope, receive, send_with_headers)
         try:
             for name, value in scope["headers"]:
                 if name == b"host" and not (self._allows_all or self._is_allowed(value.decode("latin-1"))):
@@ -108,6 +108,7 @@ class Guard:
                     and not _is_top_level_navigation(scope)
                 ):
                     return await problem(BankError(_OTHER_SITE))(scope, receive, send_with_headers)
+                # `int` raises for thousands of digits, so only the first 20 are read.
                 if name == b"content-length" and value.isdigit() and int(value[:20]) > BODY_BYTES_MAX:
                     raise _TooLarge
             await self._app(scope, receive_within_limit, send_with_headers)

@@ -114,7 +114,8 @@ def period_of(month: object, since: object, until: object, zone: tzinfo, report:
     if month is not None:
         since = first_of_month(month)
         until = next_month(since)
-    since_ns, until_ns = to_ns("since", since), None if until is None else to_ns("until", until)
+    since_ns = to_ns("since", since)
+    until_ns = None if until is None else to_ns("until", until)
     if until_ns is not None and until_ns < since_ns:
         raise ValueError("until is before since (exchange them)")
     return Period(since_ns, end_or_none(until_ns), zone)

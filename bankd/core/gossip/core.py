@@ -46,7 +46,7 @@ from bankd.types import ClusterId, NodeId
 __all__ = ["Mesh", "MeshOptions", "RandomSource"]
 
 NOTHING = MeshReady()
-LEAVE_MESSAGES = 2  # times log2 of the members: a leaving node notifies this many in each period
+LEAVE_MESSAGES = 2  # In each period, a leaving node notifies about LEAVE_MESSAGES * log2(members) others.
 
 
 class Mesh:
@@ -186,8 +186,9 @@ class Mesh:
     def _handle(self, message: GossipMessage) -> None:
         """Merge the claims of a message from another member, then act on its body."""
         known = self._state.members.get(message.sender)
-        # True if no member has mentioned the sender, or if it is dead or has left according to this node's table.
-        was_unknown = message.sender not in self._unconfirmed if known is None else not known.is_live
+        # A sender in the table counts as unknown if it is dead or has left. Any other sender does if no member has
+        # mentioned it yet.
+        was_unknown = (not known.is_live) if known is not None else (message.sender not in self._unconfirmed)
         self._unconfirmed.confirm(message.sender)
         sender = self._merger.merge_sender(message.claims[0])
         for claim in message.claims[1:]:
@@ -241,9 +242,10 @@ class Mesh:
         if not state.options.lifeguard:
             state.awake_ns = now_ns
             return
-        lost_ns = self._clock.lost_ns
+        lost_before_ns = self._clock.lost_ns
         state.awake_ns = self._clock.read(now_ns, self._period_due_ns)
-        if self._clock.lost_ns - lost_ns > state.options.dead_memory_ns // 2:
+        pause_ns = self._clock.lost_ns - lost_before_ns
+        if pause_ns > state.options.dead_memory_ns // 2:
             # The others may have forgotten members that died meanwhile. This node's table, and messages from that time,
             # would revive them.
             self._drops_messages = True
@@ -264,12 +266,14 @@ class Mesh:
         self._discovery.begin_period()
         self._push_pulls.begin_period()
         self._unconfirmed.begin_period()
-        # Also before this node has joined: the node that has its name may be dead, and all others may be new as well.
+        # Probe even before this node has joined. A dead node may still have its name, and if all other nodes are new as
+        # well, none of them would otherwise detect that death.
         self._prober.begin_period()
 
     def _announce_leave(self) -> None:
         others = self._state.live_others()
-        for _ in range(min(len(others), LEAVE_MESSAGES * (self._state.live_count + 1).bit_length())):
+        wanted = LEAVE_MESSAGES * (self._state.live_count + 1).bit_length()
+        for _ in range(min(len(others), wanted)):
             self._state.send(self._state.take_random(others).claim, PushPull((), reply_wanted=False))
 
     def _schedule(self) -> None:

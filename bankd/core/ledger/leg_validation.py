@@ -89,7 +89,8 @@ _FIELDS: Final[Mapping[LegKind, Set[str]]] = {
 }
 _TRANSFER: Final = LegKind.TRANSFER  # a global is faster than a member of an enum
 _FAST_PATH_LEGS_MAX: Final = 16
-# A shape is a leg's kind, followed by the names of its values. All orders are listed, so a lookup need not sort.
+# The shapes that `fits_fast_path` accepts. A shape is a leg's kind, followed by the names of its values, such as
+# (CAPTURE, "hold", "currency"). Each is listed with and without a currency, in all orders, so a lookup need not sort.
 _FAST_PATH_SHAPES: Final = frozenset(
     (kind, *names)
     for kind, *required in ([_TRANSFER], [LegKind.HOLD], [LegKind.CAPTURE, "hold"], [LegKind.CAPTURE, "hold", "rest"])
@@ -98,7 +99,7 @@ _FAST_PATH_SHAPES: Final = frozenset(
 
 
 def validate_transactions(command: SubmitTransactions, *, first_row: int = 0) -> Refusal | None:
-    """Return why this request is refused, or None. `first_row` is its first transaction in the caller's own count."""
+    """Return why this request is refused, or None. A refusal numbers the transactions from `first_row` on."""
     if not command.transactions.tx_ids:
         return refuse(BATCH_EMPTY, "a request must have at least one transaction")
     if (refusal := validate_leg_count(command.leg_count)) is not None:
@@ -133,7 +134,7 @@ def transactions_well_formed(command: SubmitTransactions) -> bool:
 def check_together(commands: Sequence[Command]) -> None:
     """Check the transactions of several commands at once, which takes little longer than those of one.
 
-    If all are valid, `transactions_well_formed` has less to do. Its results stay the same.
+    If all are valid, they are marked `is_checked`, so that `transactions_well_formed` need not check them again.
     """
     parts = [command.transactions for command in commands if type(command) is SubmitTransactions]
     unchecked = [part for part in parts if part.tx_ids and not part.is_checked]
@@ -180,7 +181,7 @@ def _columns_fit_fast_path(sent: TransactionColumns) -> bool:
 def _shape_fits_fast_path(kind: LegKind, *names: str) -> bool:
     """Whether a leg between two accounts may have these fields together, whatever the other legs are."""
     fits = kind in WITH_TWO_ACCOUNTS and _FIELDS[kind] >= set(names) and _OF_CHAINS.isdisjoint(names)
-    return fits and not _contradiction(kind, dict.fromkeys(names, 1))
+    return fits and not _contradiction(kind, dict.fromkeys(names, 1))  # 1 stands for any valid value.
 
 
 def _are_valid_values(rows: Sequence[Values]) -> bool:
@@ -209,6 +210,7 @@ def fits_fast_path(tx_id: str, legs: Sequence[Leg], notes: Values = NO_VALUES) -
         if values or kind is not _TRANSFER:
             if (kind, *values) not in _FAST_PATH_SHAPES:
                 return False
+            # The call returns a refusal if the currency is invalid. False is `may_remove`.
             if "currency" in values and _validate_recent_value("currency", values["currency"], False):
                 return False
             if "hold" in values:
@@ -243,7 +245,8 @@ def validate_transaction(transaction: Transaction) -> Refusal | None:
     # Checking all ids together takes as long as checking one.
     has_valid_ids = are_customers([account for leg in legs for account in _accounts_of(leg)])
     for number, leg in enumerate(legs, 1):
-        refusal = (None if has_valid_ids else _validate_accounts(leg)) or _validate_leg(leg)
+        refusal = None if has_valid_ids else _validate_accounts(leg)
+        refusal = refusal or _validate_leg(leg)
         if refusal is None and "continues" in leg.values:
             # `number` counts from 1, so `number - 2` is the index of the previous leg.
             refusal = _validate_link(legs[number - 2] if number > 1 else None, leg)
@@ -259,24 +262,27 @@ def _accounts_of(leg: Leg) -> tuple[str, ...]:
 
 
 def _validate_accounts(leg: Leg) -> Refusal | None:
-    return next(
-        filter(None, [validate_account_id(account, system_allowed=False) for account in _accounts_of(leg)]), None
-    )
+    refusals = [validate_account_id(account, system_allowed=False) for account in _accounts_of(leg)]
+    return next(filter(None, refusals), None)
 
 
 def _validate_leg(leg: Leg) -> Refusal | None:
     kind, values = leg.kind, leg.values
     if kind in WITH_TWO_ACCOUNTS:
         refusal = _validate_leg_amount(leg) or validate_pair(leg.source, leg.target, kind)
-        if refusal is not None or not (values or kind in NAME_A_HOLD):
+        if refusal is not None:
             return refusal
+        if not values and kind not in NAME_A_HOLD:  # It has no values to check, and needs none.
+            return None
     elif kind not in _FIELDS:
         return refuse(LEG_INVALID, f"a leg must have one of the kinds {', '.join(_FIELDS)}")
     elif leg.target or leg.amount or (leg.source and not _accounts_of(leg)):
         return refuse(LEG_INVALID, f"a leg of the kind {kind} moves no money")
     refusal = _validate_values(values, _FIELDS[kind], "this kind of leg", may_remove=kind is LegKind.UPDATE)
-    fault = refusal is None and _contradiction(kind, values)
-    return refuse(LEG_INVALID, fault) if fault else refusal
+    if refusal is not None:
+        return refusal
+    fault = _contradiction(kind, values)
+    return refuse(LEG_INVALID, fault) if fault else None
 
 
 def _validate_leg_amount(leg: Leg) -> Refusal | None:
@@ -326,11 +332,13 @@ def _fault_in_waterfall(before: Leg, leg: Leg) -> str:
 
 
 def _validate_values(values: Values, allowed: Set[str], owner: str, *, may_remove: bool = False) -> Refusal | None:
+    """Return why one of these values is invalid, or None. `may_remove` allows a label with an empty value."""
     for name, value in values.items():
         if name not in allowed:
             return refuse(LEG_INVALID, f"{owner} has no field {name}")
         is_long = isinstance(value, str) and len(value) > _RECENT_CHARS_MAX
-        if refusal := (_validate_value if is_long else _validate_recent_value)(name, value, may_remove):
+        validate = _validate_value if is_long else _validate_recent_value
+        if refusal := validate(name, value, may_remove):
             return refusal
     return None
 

@@ -30,8 +30,8 @@ FILE_ROWS: Final = 262_144  # part of the file format: nodes could not use their
 # Also part of the format. Files of requests are this many times shorter, because a bank has far fewer requests than
 # transfers, and they must leave the memory, too.
 REQUEST_FILES_PER_FILE: Final = 8
-# Two sentinels for `RowsWanted.entries`, if a read needs the rows and no log entry does. The rows *linked* to a row are
-# its reversals, and those that changed or ended its hold.
+# `RowsWanted.entries` is one of these two sentinels if the rows are for a query, and not for applying log entries. The
+# rows *linked* to a row are its reversals, and those that changed or ended its hold.
 WITH_LINKED_ROWS: Final = range(0)
 WITHOUT_LINKED_ROWS: Final = range(1)  # only the sums of reversals, as for an entry; no real entry has index 0
 
@@ -115,7 +115,10 @@ class RowsWanted:
 
 @attrs.frozen(eq=False)
 class RowsRead:
-    """What the files have under the wanted ids. A missing id is new, or `listed`. There may be other rows, too."""
+    """What the files have under the wanted ids. There may be other rows, too.
+
+    If a wanted id has no row here, the files do not have it, or it was skipped because it is in `wanted.listed`.
+    """
 
     wanted: RowsWanted
     transfers: Mapping[int, SpilledTransfer]  # by row
@@ -127,8 +130,8 @@ class RowsRead:
 class PageWanted:
     """A part of a page of a history, all of it in files. The answer is a `PageRead`.
 
-    `since_ns`, `until_ns` and `until_index` of the query may cut the range further. It can be empty, even on the first
-    page, which has a balance nevertheless.
+    The query's `since_ns`, `until_ns` and `until_index` may narrow the range from `begin` to `end`. Even if the range
+    is empty, a first page still gets its balance. A *page of changes* is a page of the change feed.
     """
 
     query: ListTransfers
@@ -140,12 +143,12 @@ class PageWanted:
     after: ChangePosition | None = None  # for a page of changes: it begins after this position
     openings: int = 0  # how many accounts the entry at `after` opened; they precede its transfers in the list
     numbers: tuple[int, ...] | None = None  # of the accounts with the query's prefix, if they are few
-    # The ids of all accounts, by number. This is the ledger's own list: those that files name never change.
+    # The ids of all accounts, by number. The ledger's list is not copied, because the ids that files use never change.
     ids: Sequence[AccountId] = attrs.field(default=(), eq=False, repr=False)
     # For a page of changes: also find the last row up to this log index, to detect a rollback by a restore.
     step_end: LogIndex | None = None
     opened_index: int = 0  # the log index at which the account was opened
-    # For `only_refunded`: the ids that rows in memory reverse. None: the hint is not used.
+    # If the query is filtered by `only_refunded`: the ids that rows in memory reverse. Otherwise None.
     reversed_in_memory: frozenset[str] | None = attrs.field(default=None, eq=False, repr=False)
 
     @property
@@ -191,7 +194,7 @@ class Payments:
     first_rows: Sequence[int]  # of each run of rows that were recorded at one time
     times: Sequence[int]  # of each run
     dated_rows: Sequence[int] = ()  # the rows that count on a value date
-    days: Sequence[int] = ()  # of these rows (`day_number`)
+    days: Sequence[int] = ()  # the value date of each of `dated_rows`, as a `day_number`
 
 
 @attrs.frozen(eq=False)

@@ -243,7 +243,9 @@ def _change_refused(reason: str, message: str, nodes: Iterable[NodeId], *, is_tr
     """Refuse a membership change. With `is_transient`, a retry may succeed, because gossip can bring news soon."""
     wait_ms = CHANGE_BACKOFF_MS if is_transient else 0
     metadata = {"nodes": ",".join(sorted(nodes))}
-    return Refusal(Code.FAILED_PRECONDITION, reason, message, is_transient, metadata, retry_after_ms=wait_ms)
+    return Refusal(
+        Code.FAILED_PRECONDITION, reason, message, retryable=is_transient, metadata=metadata, retry_after_ms=wait_ms
+    )
 
 
 def _names(nodes: Iterable[NodeId]) -> str:

@@ -54,7 +54,8 @@ class Upgrade(WaitingCalls[UpgradeCall]):
         self._version_of_all = min(version_of_all, version_max)
         self._peers: dict[NodeId, int] = {}  # the newest cluster version that each connected peer reads
         self._pasts = {raft.node_id: past}  # of this node and its peers, as of their last connection
-        self.may_raise_late = past is Past.SAME_PROGRAM  # False: `raise_after_first_write` would do nothing
+        # If this is false, the caller can skip `raise_after_first_write`, which would do nothing.
+        self.may_raise_late = past is Past.SAME_PROGRAM
 
     def connected(self, peer: NodeId, version_max: int, past: Past) -> None:
         self._peers[peer] = version_max
@@ -67,6 +68,7 @@ class Upgrade(WaitingCalls[UpgradeCall]):
         """Raise the version if that is possible now, and answer the calls that are done, or have waited too long."""
         result = self._advance()
         not_yet = refusals.upgrade_in_progress(self._version_max)
+        # Without a result, a call keeps waiting (None) until its time is up (`is_due`).
         self.answer_each(lambda _, is_due: result or (not_yet if is_due else None), now_ns, answer)
 
     def raise_before_first_write(self) -> None:
@@ -100,7 +102,8 @@ class Upgrade(WaitingCalls[UpgradeCall]):
         if any(self._pasts.get(member) is Past.OTHER_PROGRAM for member in configuration.members):
             return False
         if self._pasts[self._raft.node_id] is Past.UNKNOWN:
-            # As after a restore. This node then raises the version only before the first write, which can lose no data.
+            # This happens after a restore, for example. `raise_after_first_write` then does nothing, so the version is
+            # raised only before the first write, when no data is at risk.
             return True
         # A node that has left may have run an older release. Only a change of the members records directory ids.
         have_members_changed = bool(configuration.directory_ids)

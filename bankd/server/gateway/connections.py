@@ -7,8 +7,8 @@ connection. Callers without a token share one connection, which has no token eit
 Anyone can make up tokens, and only a node can tell which are valid. A flood of them must cost little, and must not
 disturb callers with a valid token:
 - New tokens wait in a bounded queue. TRIES_AT_ONCE of them are tried at a time, with a call that every role may make.
-- After REFUSALS_MAX refusals within REFUSED_S, no further token is tried. For that time, the gateway itself refuses a
-  token that a node has refused.
+- After REFUSALS_MAX refusals within REFUSED_S, no further token is tried.
+- Once a node has refused a token, the gateway itself refuses it for REFUSED_S.
 - A token that a node has accepted never waits again, even after its connection was closed.
 
 Limits: during such a flood, a valid token that is new to this gateway may be refused with OVERLOADED several times.
@@ -97,7 +97,7 @@ class CallerConnections:
         self._refused: dict[str, float] = {}  # tokens that a node has refused, and until when that holds
         self._tries = trio.Semaphore(TRIES_AT_ONCE)
         self._waiting = 0  # calls whose token has no connection yet
-        # `max_in_flight` covers writes and reads, so this is about half of the limit for either kind.
+        # `max_in_flight` covers writes and reads together, so a quarter is about half of the limit for either kind.
         self._waiting_max = max(options.max_in_flight // 4, 1)
         self._needs_token = False  # what the last health probe has found
         self._closed = False
@@ -209,12 +209,12 @@ class CallerConnections:
     ) -> Forget:
         """Make the call once its caller is connected."""
         if self._closed:
-            answer(to_refusal(closed_error(None, "")))
+            answer(to_refusal(closed_error(request=None, idempotency_key="")))
             return nothing
         scope = trio.CancelScope()
         forget: Forget = scope.cancel
 
-        async def begin() -> None:
+        async def connect_and_begin() -> None:
             nonlocal forget
             give_up_at = trio.current_time() + timeout_s
             try:
@@ -225,8 +225,8 @@ class CallerConnections:
             except BankError as error:
                 self._together(partial(answer, to_refusal(error)))
 
-        self._nursery.start_soon(begin)
-        return lambda: forget()  # late binding: `begin` replaces `forget` once the call has started
+        self._nursery.start_soon(connect_and_begin)
+        return lambda: forget()  # late binding: the task replaces `forget` once the call has started
 
     async def _wait_connected(self, token: str, timeout_s: float) -> _Caller:
         """Return the caller of a token once it is connected. After a BankError nothing was sent."""
@@ -242,7 +242,7 @@ class CallerConnections:
         finally:
             self._waiting -= 1
         if attempt.caller is None:
-            raise attempt.error or deadline_error(None, None, "")
+            raise attempt.error or deadline_error(request=None, failure=None, idempotency_key="")
         return attempt.caller
 
     def _attempt_for(self, token: str) -> _Attempt | None:
@@ -270,7 +270,7 @@ class CallerConnections:
     async def _verify_token(self, token: str) -> _Caller:
         """Connect, and make a call that every role may make. Raises BankError."""
         if self._closed:
-            raise closed_error(None, "")
+            raise closed_error(request=None, idempotency_key="")
         client = AioDriver(self._options_for(token), together=self._together)
         self._clients.add(client)
         await client.open()
@@ -289,7 +289,7 @@ class CallerConnections:
         options, shared = self._options, self.without_token
         endpoints = options.endpoints
         if shared.current_address and options.credentials is not None:
-            # That node is mostly the leader, and trying it first wastes no time on a node that is down.
+            # Try the node of the shared connection first. It is usually the leader, and unlikely to be down.
             endpoints = (shared.current_address, *endpoints)
         return attrs.evolve(options, endpoints=endpoints, token=token)
 

@@ -39,10 +39,10 @@ from bankd.wire.tracing.setup import is_on
 # the limit (K16).
 MESSAGE_BYTES_MAX: Final = 64 * 2**20
 
-CONNECTIONS_MAX: Final = 10_000  # the connections of callers at each of the two addresses
+CONNECTIONS_MAX: Final = 10_000  # the connections of callers at each of the two addresses, plain and TLS
 UNTRUSTED_SHARES: Final = 2  # connections without rights get this many shares of the memory (server/process/memory.py)
-# Connections with TLS may take 8 shares of the memory, at 64 KiB each. One connection was measured to take 31 KiB, and
-# 86 KiB after large messages.
+# One connection with TLS is allowed for every so many bytes of a share. At 64 KiB each, they then take 8 shares in all.
+# One connection was measured to take 31 KiB, and 86 KiB after large messages.
 TLS_CONNECTION_SHARE_BYTES: Final = 64 * 2**10 // 8
 FILES_RESERVED: Final = 512  # file descriptors for the connections to the nodes, the pages and the process itself
 
@@ -85,11 +85,12 @@ def make_server(
 ) -> GrpcServer:
     """Return a server with all services, which listens on no port yet.
 
-    `on_received` sends the calls that have arrived together. `open_bytes_max` limits the memory for calls that have
-    arrived, and `held_bytes_max` that for answers which their clients do not read. `share_bytes` is one share of the
-    process's memory (server/process/memory.py). `find_standing` and `find_name` get the token of a call, or "".
-    `find_standing` says whether the token is valid, invalid or not checked yet. `find_name` returns the name of its
-    caller for `log_denial`, or "" if this process knows none.
+    - `on_received` passes on the calls that have arrived together.
+    - `find_standing` says whether the token of a call, which may be "", is valid, invalid or not checked yet.
+    - `find_name` returns the name of a token's caller for `log_denial`, or "" if this process knows none.
+    - `share_bytes` is one share of the process's memory (server/process/memory.py).
+    - `open_bytes_max` limits the memory for calls that have arrived.
+    - `held_bytes_max` limits the memory for answers that their clients do not read.
     """
     bank_methods = rpc_handlers.methods()
     if is_on():  # whether tracing is enabled
@@ -137,7 +138,7 @@ def _note_denial(find_name: Callable[[str], str], log_denial: LogDenial, call: C
 
 
 def _connections_max() -> int:
-    """Return the limit of connections for a process that opens hardly any other files."""
+    """Return the limit of connections at each of the two addresses, for a process that opens hardly any other files."""
     open_files_max, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return max(min(CONNECTIONS_MAX, (open_files_max - FILES_RESERVED) // 2), 1)
 

@@ -37,7 +37,7 @@ ALL_NOTES: Final = 1_000_000  # more than a run has
 NS: Final = 10**9
 GAP: Final = "  "
 CRASH: Final = "CRASH"
-# Finds the innermost place of a crash, as `violation_of` writes it.
+# Finds the innermost place of a crash, such as "a.py:12" in a text that ends with "(a.py:12 < b.py:34)".
 CRASH_PLACE: Final = re.compile(r"\(([^\s()]+:\d+)(?: < [^\s()]+:\d+)*\)$")
 
 
@@ -167,10 +167,11 @@ def work_of(counts: Mapping[str, int]) -> list[str]:
         return [f"{events}{GAP}{counted(counts['letters'], 'message')} between members"]
     work = f"{events}{GAP}{counted(counts['acknowledged'], 'call')} acknowledged"
     work += f"{GAP}{counted(counts['elections'], 'leader')} elected"
-    if not (operations := counts["operations"]):
+    operations = counts["operations"]
+    if not operations:
         return [work]
-    checked = 100 * (operations - counts["unjudged"]) / operations
-    return [work, f"{counted(operations, 'operation')} in histories, {checked:.1f} % of them judged by the witness"]
+    percent = 100 * (operations - counts["unjudged"]) / operations
+    return [work, f"{counted(operations, 'operation')} in histories, {percent:.1f} % of them judged by the witness"]
 
 
 CLUSTERS: Final = Simulator[Plan](

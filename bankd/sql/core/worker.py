@@ -1,8 +1,9 @@
-"""The outbox's background worker: it sends the entries that were left pending, and regularly runs the check.
+"""The outbox's background worker: it sends the entries that were left pending, and regularly runs the *check*.
 
 This implements `Outbox.run` and `Outbox.flush`. An *entry* is a payment in the outbox. To *finish* it is to send it,
 and to record the outcome together with the changes of its *handler*, the application's callback. The entries that a
-handler adds are its *follow-ups*. Entries that share a *key* are finished in order.
+handler adds are its *follow-ups*. Entries that share a *key* are finished in order. The check compares the database
+with the bank.
 """
 
 import threading
@@ -26,7 +27,8 @@ POLL_S: Final = 1.0
 HEAD_START_NS: Final = 10**9  # The process that has added an entry usually sends it within this time.
 PAUSE_S_MAX: Final = 300.0  # A failing entry is retried after 1, 2, 4 and so on seconds, up to this.
 CHECK_INTERVAL_S: Final = 60.0
-FETCH_NS: Final = 60 * 10**9  # for a caller to fetch a refusal that another sender has recorded
+# If another sender has recorded an entry's refusal, its caller has this long to fetch it before it is logged.
+FETCH_NS: Final = 60 * 10**9
 ROUNDS_MAX: Final = 10  # of one `flush`; handlers or other processes may add entries forever
 WATCH_S: Final = 30.0  # The watchdog's interval. A task that is still running after a whole interval is logged.
 
@@ -48,6 +50,7 @@ async def flush_with_follow_ups(sender: Sender[S], keys: frozenset[str] | None) 
     left = await _remaining_ids(sender, keys)
     stuck = set[str]()
     for _ in range(ROUNDS_MAX):
+        # `follow_ups` maps each follow-up to the outcome of the entry whose handler added it.
         if stuck.issuperset(left) or any(sender.follow_ups.get(tx_id) == State.REFUSED for tx_id in left):
             break
         if keys is not None:
@@ -194,7 +197,8 @@ class Worker(Generic[S]):
         if not await scan_bank(sender, self._prefix, lambda: time.monotonic() > yield_at_s):
             self._check_at_s = 0.0  # The scan is incomplete. Send the pending entries, and then resume it at once.
             return 0.0
-        if not (result := await findings(sender)).ok:
+        result = await findings(sender)
+        if not result.ok:
             advice = " (call repair)" if result.only_in_sql or result.only_in_bank else ""
             log.error("the outbox %s needs an operator: %s%s", sender.name, result, advice)
         return POLL_S

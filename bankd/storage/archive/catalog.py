@@ -171,12 +171,15 @@ class Catalog:
         that the recent ones clearly identify the bank. Raises ArchiveUnusable if there is no archive.
         """
         damages: list[str] = []
-        if (yield from _catch_damage(self.bank(), damages)) is None and not damages:
+        bank = yield from _catch_damage(self.bank(), damages)
+        if bank is None and not damages:
             advice = "correct the name; an archive begins when a shipper finds the bank's first account"
             raise ArchiveUnusable(f"there is no archive in {self.store.location} ({advice})")
         numbers = yield from self.numbers()
-        if for_last_moment and len(numbers) > RECENT_TIMELINES and (recent := (yield from self._quick_survey(numbers))):
-            return recent, damages
+        if for_last_moment and len(numbers) > RECENT_TIMELINES:
+            recent = yield from self._quick_survey(numbers)
+            if recent:
+                return recent, damages
         timelines = yield from together(*map(self.timeline, numbers))
         # Read the marks last. A shipper updates FORKS before it appends to a forked timeline, so this order cannot see
         # the appended log and miss the entry in FORKS.
@@ -196,7 +199,7 @@ class Catalog:
         if marks.damages or marks != (yield from self.marks()):
             return None
         timelines = [attrs.evolve(timeline, marks=marks) for timeline in found]
-        # A timeline without a site was written by version 0.4, which does not maintain FORKS.
+        # `site` says where a timeline's shipper ran. Version 0.4 records none, and does not maintain FORKS either.
         if any(timeline.damages or timeline.site is None for timeline in timelines):
             return None
         head = newest_of(timelines)
@@ -209,6 +212,7 @@ class Catalog:
             _catch_damage(self._read_optional(Choice, objects.CHOICE), damages),
         )
         pairs = frozenset(() if forks is None else forks.pairs)
+        # KEEP is the advice to run `bankctl backup keep`.
         return Marks(pairs, choice or Choice(), tuple(f"{damage} ({KEEP})" for damage in damages))
 
     # Timelines
@@ -248,10 +252,8 @@ class Catalog:
             if first_indexes and first_indexes[0] <= base + 1:
                 break
         # Start with the last object that begins at or before entry `base + 1`, because it contains that entry.
-        return {
-            first: is_cold[f"{first:020}"]
-            for first in first_indexes[max(bisect_right(first_indexes, base + 1) - 1, 0) :]
-        }
+        start = max(bisect_right(first_indexes, base + 1) - 1, 0)
+        return {first: is_cold[f"{first:020}"] for first in first_indexes[start:]}
 
     def timeline(self, number: int, *, may_stop_at_hole: bool = False) -> Work[Timeline]:
         """Read where a timeline starts and ends. The number of requests does not grow with its length.
@@ -271,39 +273,49 @@ class Catalog:
             _catch_damage(self._read_optional(Current, objects.current_name(number)), damages),
         )
         bases = yield from self.bases(number)
-        start, (last_object, last) = yield from together(
+        start, (last_object, summary) = yield from together(
             self._start(number, bases, origin, damages), self._last_object(number, current, damages, may_stop_at_hole)
         )
 
         # `stored` is how far the log objects really reach. `claimed` is how far the newest base and CURRENT say that
         # the log had come. If the claim is ahead, log objects have been lost.
-        stored = [Point(last_object, UNKNOWN_DIGEST) if last is None else last.end]
+        stored = [Point(last_object, UNKNOWN_DIGEST) if summary is None else summary.end]
         stored += [] if origin is None else [origin.start]
         claimed = [Point(index, UNKNOWN_DIGEST) for index in bases[-1:]] + ([] if current is None else [current.end])
         stored_end = max(stored, key=_point_order)
         end = max(stored + claimed, key=_point_order)
         if end.digest == UNKNOWN_DIGEST:
-            # Only the name of an object tells the last index, as when the last log object is damaged. Recover the times
-            # and the stamp from the newest point that can still be read.
-            known = stored + claimed
-            # The slice selects the second to last log object, if there is one.
-            for first in (yield from self.log_objects(number, 0 if current is None else current.last_object))[-2:-1]:
-                previous = yield from _catch_damage(self.summary(number, first), [])
-                known += [] if previous is None else [previous.end]
-            time_ns = max(point.time_ns for point in [*known, start or end])
-            last_intact = max([point for point in known if point.digest], key=_point_order, default=end)
-            # A stamp identifies a write. If more than one entry follows the intact point, it may not be the last write.
-            stamp = last_intact.stamp if last_intact.index + 1 == end.index else last_intact.earlier_stamp
-            end = attrs.evolve(end, time_ns=time_ns, stamp=stamp, write_seen_ns=last_intact.write_seen_ns)
+            end = yield from self._reconstruct_end(number, current, start, end, known=stored + claimed)
         # If the last log object is damaged, its end is unknown, and that damage has been reported already.
-        if stored_end.index < end.index and (last is not None or not last_object):
+        is_last_damaged = last_object != 0 and summary is None
+        if stored_end.index < end.index and not is_last_damaged:
             damages.append(
                 f"the log of timeline {number} ends at index {stored_end.index}, and had reached {end.index}"
             )
         if current is not None and current.base > max(bases, default=0):
             damages.append(str(objects.missing(objects.base_name(number, current.base))))
-        serial = None if last is None else last.serial
+        serial = None if summary is None else summary.serial
         return Timeline(number, origin, current, tuple(bases), start, end, last_object, tuple(damages), serial)
+
+    def _reconstruct_end(
+        self, number: int, current: Current | None, start: Point | None, end: Point, known: list[Point]
+    ) -> Work[Point]:
+        """Complete an `end` that is known only from an object's name, as when the last log object is damaged.
+
+        Its times and its stamp come from the newest point that can still be read: one of `known`, or the end of the
+        second to last log object.
+        """
+        first_indexes = yield from self.log_objects(number, 0 if current is None else current.last_object)
+        if len(first_indexes) >= 2:
+            previous = yield from _catch_damage(self.summary(number, first_indexes[-2]), [])
+            if previous is not None:
+                known = [*known, previous.end]
+        time_ns = max(point.time_ns for point in [*known, start or end])
+        last_intact = max([point for point in known if point.digest], key=_point_order, default=end)
+        # A stamp identifies a write. If more than one entry follows the intact point, that may not be the last write.
+        # `earlier_stamp` is the same stamp, without the claim to be the last.
+        stamp = last_intact.stamp if last_intact.index + 1 == end.index else last_intact.earlier_stamp
+        return attrs.evolve(end, time_ns=time_ns, stamp=stamp, write_seen_ns=last_intact.write_seen_ns)
 
     def _read_optional(self, kind: type[Framed], name: str) -> Work[Framed | None]:
         try:

@@ -95,8 +95,9 @@ class Table:
 
     def part(self, number: int, parts: int) -> Table:
         """Divide all hashes into `parts` equal ranges, a power of two, and return the records in range `number`."""
-        ids, links = (edges(records, number, 1, parts) for records in (self.ids, self.links))
-        return Table(self.ids[slice(*ids)], self.links[slice(*links)])
+        ids_begin, ids_end = edges(self.ids, first=number, count=1, ranges=parts)
+        links_begin, links_end = edges(self.links, first=number, count=1, ranges=parts)
+        return Table(self.ids[ids_begin:ids_end], self.links[links_begin:links_end])
 
     def hashes(self) -> Hashes:
         return np.concatenate((self.ids["hash"], self.links["hash"]))
@@ -127,7 +128,8 @@ def _sorted(records: Records) -> Records:
 class TableBuilder:
     """Collects the ids of one history file, block by block.
 
-    `greatest` is the greatest UUIDv7 among these ids and the ids that their rows link to.
+    `greatest` is the greatest UUIDv7 among these ids and the ids that their rows link to. A greater UUIDv7 cannot be in
+    this file, so most new ids need no lookup.
     """
 
     first_row: int
@@ -149,7 +151,7 @@ class TableBuilder:
         self._hashes.append(short_hashes(self._hash(ids)).tobytes())
         if rows is not None:
             self._link(rows, rows.reverses, rows.amounts)
-            self._link(rows, rows.optional.get("hold", {}), bytes(len(ids)))  # All these amounts are 0.
+            self._link(rows, rows.optional.get("hold", {}), bytes(len(ids)))  # `bytes(n)` is n amounts of 0.
         self.end_row += len(ids)
 
     def _link(self, rows: TransferRows, earlier_ids: Mapping[int, str], amounts: Sequence[int]) -> None:

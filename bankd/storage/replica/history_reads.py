@@ -74,7 +74,9 @@ from bankd.values.copies import evolve
 BLOCKS_STEP: Final = 8  # the blocks that one step reads
 IDS_STEP: Final = 256  # the ids that one step looks up in the id index
 STORED_BYTES_MAX: Final = 256 << 10  # the limit for the undecoded blocks in one answer
-PAGE_BLOCKS_STEP: Final = 32  # Most pages then need one step. A scan takes BLOCKS_STEP, because other reads wait.
+# The blocks that one step of a page reads, so that most pages need only one step. A scan is long and keeps other reads
+# waiting, so it reads only BLOCKS_STEP.
+PAGE_BLOCKS_STEP: Final = 32
 BLOCKS_MAX: Final = 1_000  # for one part of a page: an account's transfers may each be in another block
 SIFTING_PAUSES: Final = 12  # pauses after each sifting step, to leave the GIL to writes; other reads continue
 NEAR_ROWS: Final = 128  # For rows that are this close, decoding their whole block is quicker.
@@ -178,6 +180,7 @@ class HistoryFiles:
 
     def first_row_at(self, time_ns: int) -> int:
         """Return the first row that was recorded at this time or later, or the row after the last one."""
+        # `number` is the first file that begins at this time or later, so the row may be in the file before it.
         number = bisect_left(range(len(self.files)), time_ns, key=lambda number: self.reader(number).first_time_ns)
         return self.reader(number - 1).first_row_at(time_ns) if number else 0
 
@@ -240,21 +243,23 @@ def apply_entry(
 def _read_blocks(files: HistoryFiles, row: int) -> PageRead:
     reader = files.reader_of(row)
     blocks = tuple(reader.stored_blocks(row, STORED_BYTES_MAX))
-    return PageRead((), (), None, PartEnd(None), blocks=blocks, first_row=reader.block_rows(row).start)
+    first_row = reader.block_rows(row).start
+    return PageRead(transfers=(), balances=(), balance=None, end=PartEnd(None), blocks=blocks, first_row=first_row)
 
 
 def _read_payments(files: HistoryFiles, wanted: PaymentsWanted) -> PaymentsRead:
     period = range(files.first_row_at(wanted.since.time_ns), files.first_row_at(wanted.until.time_ns))
-    if wanted.row >= (end := files.first_row_behind(wanted.index)):
-        return PaymentsRead(wanted, None, files.reader(len(files.files) - 1).end_row)
+    end = files.first_row_behind(wanted.index)
+    if wanted.row >= end:
+        return PaymentsRead(wanted, payments=None, next_row=files.reader(len(files.files) - 1).end_row)
     return read_payments(files.reader_of(wanted.row), wanted, period, end)
 
 
 def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
-    """Read the rows with these ids. A read also gets the reversals of a transfer, and the rows that changed a hold.
+    """Read the rows with these ids. WITH_LINKED_ROWS adds the reversals of a transfer, and the changes of a hold.
 
-    A log entry gets only one row for each id. It may have many ids, and all rows that refer to them might not fit into
-    memory.
+    Only queries ask for the linked rows. A log entry that is being applied gets one row for each id, because it may
+    have so many ids that their linked rows would not fit into memory.
     """
     spilled = wanted.spilled
     rows = set[int]()
@@ -313,6 +318,7 @@ class _SpilledPart:
         end = self.end
         self._balance = None
         if wanted.wants_balance and wanted.number is not None:
+            # Find the balance where the page starts. If the newest rows come first, that is at the end of the range.
             last = files.last_before(wanted.number, end if wanted.query.newest_first else begin, oldest)
             # Without an earlier row, the account still has its opening balance.
             last_row, self._balance = last or (-1, wanted.opening)
@@ -333,7 +339,7 @@ class _SpilledPart:
         """Do one step. This blocks."""
         work_max = min(self._work + (BLOCKS_STEP if self._plan.is_scan else PAGE_BLOCKS_STEP), BLOCKS_MAX)
         for candidate in self._candidates:
-            if isinstance(candidate, Passed):
+            if isinstance(candidate, Passed):  # The search has come this far without another candidate.
                 self._part.pass_over(candidate.row)
             else:
                 self._read_row(*candidate)
@@ -372,8 +378,8 @@ class _SpilledPart:
             return
         query = self._plan.query
         spilled = None
-        has_payment = not tests_payments(query) or row in matching_payments(query, self._ids, [payment])
-        if has_payment and row_matches(query, reason, value_of):
+        amount_and_prefix_match = not tests_payments(query) or row in matching_payments(query, self._ids, [payment])
+        if amount_and_prefix_match and row_matches(query, reason, value_of):
             spilled = alone or self._files.block_of(row).transfer(row)
         if spilled is None or self._is_hidden(spilled):
             self._part.offer(row, matches=False)
@@ -386,7 +392,11 @@ class _SpilledPart:
             self.found[row] = balance
 
     def _is_hidden(self, spilled: SpilledTransfer) -> bool:
-        """Whether a tenant must not see this row. If it were filtered out later, the short page would reveal it."""
+        """Whether a tenant must not see this row. If it were filtered out later, the short page would reveal it.
+
+        `within` has the account prefixes that the tenant may read. Only a leg that may move less than its amount
+        (LOWERING_FLAGS) is hidden here.
+        """
         within = self._plan.query.within
         ids = self._ids
         if not within or LOWERING_FLAGS.isdisjoint(spilled.record.optional):
@@ -412,7 +422,7 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
     read = part.result()
     if wanted.after is None:  # Only a page of the change feed has a position to continue after.
         return read
-    if wanted.step_end is not None:
+    if wanted.step_end is not None:  # This is a log index, and unrelated to the steps of a job.
         last = yield from io_step(partial(_last_row, files, wanted.step_end))
         read = attrs.evolve(read, last_of_step=last)
     return (yield from _with_offsets(files, list(part.found), read, part.end))
@@ -439,6 +449,7 @@ def _with_offsets(files: HistoryFiles, rows: list[int], read: PageRead, end: int
     first_rows = dict[int, int]()
     for step in _rows_by_step(row_of_entry.values()):
         first_rows.update((yield from io_step(partial(files.first_rows_of_entries, step))))
+    # An offset is the distance of a row from the first row of its entry.
     *offsets, last_offset = [row - first_rows[row_of_entry[entry]] for row, entry in zip(rows, indexes, strict=True)]
     return attrs.evolve(read, places=tuple(offsets), behind=(index, last_offset + 1))
 

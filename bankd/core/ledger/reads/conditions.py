@@ -45,7 +45,8 @@ def matching_payments(query: ListTransfers, ids: Sequence[AccountId], payments: 
 
     A row has the account number 0 where it named an account that did not exist. That number matches no prefix.
     """
-    least, most = query.amount_min or 0, BALANCE_MAX if query.amount_max is None else query.amount_max
+    least = query.amount_min or 0
+    most = BALANCE_MAX if query.amount_max is None else query.amount_max
     if not query.prefix:
         return (row for row, _, _, amount in payments if least <= amount <= most)
     prefixes = selected_prefixes(query.prefix, query.within)
@@ -64,7 +65,8 @@ def tests_moved(query: ListTransfers) -> bool:
 
 def places_by_moved(query: ListTransfers, amounts: Any, statuses: bytes) -> list[int]:
     """Return the offsets in the columns `amounts` and `statuses` that pass the query's amount and status filters."""
-    least, most = query.amount_min or 0, BALANCE_MAX if query.amount_max is None else query.amount_max
+    least = query.amount_min or 0
+    most = BALANCE_MAX if query.amount_max is None else query.amount_max
     # A table for `translate`, which maps each status byte to 1 if the query accepts it, and otherwise to 0.
     is_wanted = bytes(map(reasons_of(query.statuses).__contains__, range(256))) if query.statuses else b"\1" * 256
     return indexes_between(amounts, least, most, statuses.translate(is_wanted))
@@ -84,7 +86,7 @@ def reasons_of(statuses: tuple[int, ...]) -> Collection[int]:
 def tests_values(query: ListTransfers, columns: Collection[str]) -> bool:
     """Whether `values_match` can be false for a row that has values only in these columns."""
     return bool(
-        "kind" in columns
+        "kind" in columns  # Even a query without `kinds` accepts only some kinds (`kinds_of`).
         or query.kinds
         or query.text
         or query.reference

@@ -1,6 +1,6 @@
 """Check that each account's statement lists its transfers, and leads from its opening balance to its balance (M4).
 
-A hold and its capture are one payment: a statement that names no kinds has only the capture (K35).
+A hold and its capture are one payment: unless a query asks for holds, a statement has only the capture (K35).
 
 K46: no statement of a closed period changes, by record time or by value date. This check asks only the ledger, so it
 also notices a mistake that the reference bank shares.
@@ -40,8 +40,8 @@ def check_statements(
         for account in accounts:
             query = ListTransfers(account.account, limit=PAGE_TRANSFERS, kinds=kinds)
             found = _check_running_balance(node, account, _statement(ledger, history, query))
-            certain = [row for row in expected[account.account] if _is_listed(row, account)]
-            if mistake := first_difference([row for row in found if _is_listed(row, account)], certain):
+            certain = [row for row in expected[account.account] if _is_certainly_listed(row, account)]
+            if mistake := first_difference([row for row in found if _is_certainly_listed(row, account)], certain):
                 raise node.violation("M4", f"the statement of {account.account} lists {mistake}")
 
 
@@ -56,13 +56,16 @@ def check_closed_statements(node: NodeRecord, ledger: Ledger, history: HistoryFi
     paid = ListTransfers(statuses=(TransferStatus.COMMITTED_OK,))
     for closing in found.closings:
         by_time = attrs.evolve(paid, until_ns=day_over_ns(closing.last_day))
-        for order, query in ("time", by_time), ("value date", attrs.evolve(paid, value_date_max=closing.last_day)):
-            now, at_closing = (
-                [row for page in history.pages(ledger, listing) for row in page.records]
-                for listing in (query, attrs.evolve(query, until_index=closing.index))
-            )
+        by_value_date = attrs.evolve(paid, value_date_max=closing.last_day)
+        for dated_by, query in ("time", by_time), ("value date", by_value_date):
+            now = _all_rows(ledger, history, query)
+            at_closing = _all_rows(ledger, history, attrs.evolve(query, until_index=closing.index))
             if mistake := first_difference(now, at_closing):
-                raise node.violation("K46", f"after {closing}, the payments by {order} have {mistake}")
+                raise node.violation("K46", f"after {closing}, the payments by {dated_by} have {mistake}")
+
+
+def _all_rows(ledger: Ledger, history: HistoryFiles, query: ListTransfers) -> list[TransferRecord]:
+    return [row for page in history.pages(ledger, query) for row in page.records]
 
 
 def _check_running_balance(
@@ -88,7 +91,7 @@ def _statement(ledger: Ledger, history: HistoryFiles, query: ListTransfers) -> I
         yield from zip(comparable(page.records), page.balances, strict=True)
 
 
-def _is_listed(transfer: TransferRecord, account: AccountRecord) -> bool:
+def _is_certainly_listed(transfer: TransferRecord, account: AccountRecord) -> bool:
     """Whether a transfer certainly belongs in the statement.
 
     A transfer in the same entry that opened the account may have come before the opening.
