@@ -23,11 +23,11 @@ from bankd.types import LegKind, TransferStatus
 
 SETTINGS: Final = ("floor", "ceiling", "state", "labels", "spend_until")
 ACCOUNTS: Final = Layout(
-    ("account", "initial_balance", "currency", *SETTINGS),
-    ("account",),
-    ("initial_balance", "floor", "ceiling"),
-    "an account",
-    "call the column with the opening balances initial_balance",
+    columns=("account", "initial_balance", "currency", *SETTINGS),
+    required=("account",),
+    amounts=("initial_balance", "floor", "ceiling"),
+    item="an account",
+    advice="call the column with the opening balances initial_balance",
 )
 LISTING_MARKER: Final = "created_index"  # the column by which the output of `account list` is recognized
 LISTING: Final = attrs.evolve(
@@ -69,7 +69,8 @@ Records = Iterator[tuple[int, Record | ValueError]]  # each with its line, or wh
 def layout_of(table: Table) -> Layout:
     """Return EXPORT or LISTING if bankctl wrote the file, and otherwise ACCOUNTS."""
     text, is_csv = table.text, table.source.is_csv
-    if (OPENED in text and "change" in table.keys(EXPORT)) if is_csv else _JSON_EXPORTED.search(text):
+    is_export = (OPENED in text and "change" in table.keys(EXPORT)) if is_csv else _JSON_EXPORTED.search(text)
+    if is_export:
         return EXPORT
     is_listing = LISTING_MARKER in table.keys(ACCOUNTS) if is_csv else _JSON_LISTED.search(text)
     return LISTING if is_listing else ACCOUNTS
@@ -81,8 +82,9 @@ def account_records(table: Table, layout: Layout, reading: Reading) -> Records:
     records = _records(table, layout)
     if layout is EXPORT:
         records = _exported(records, reading)
-    # --ignore cannot drop `account` or `created_at`. Ignoring the currency also drops its exponent.
-    skipped = set(ignored) - {"account", "created_at"} | ({"exponent"} if "currency" in ignored else set())
+    skipped = set(ignored) - {"account", "created_at"}  # --ignore cannot drop these two.
+    if "currency" in ignored:
+        skipped.add("exponent")
     skips_balance_check = "initial_balance" in ignored
     for line, record in records:
         if isinstance(record, dict):
@@ -116,11 +118,12 @@ def _exported(changes: Records, reading: Reading) -> Records:
             record = {name: change[column] for name, column in names.items() if column in change}
             accounts[str(change.get("to"))] = line, {**record, "created_at": change.get("time")}
             pending[str(change.get("to"))] = change.get("index")
-        elif (
-            change.get("status") == TransferStatus.COMMITTED_OK.name
-            and (name := str(change.get("account"))) in accounts
-        ):
-            # With exist_ok, a later leg of the kind `open` succeeds, too, and changes nothing.
+        elif change.get("status") == TransferStatus.COMMITTED_OK.name:
+            name = str(change.get("account"))
+            if name not in accounts:
+                continue
+            # Only the `open` leg that created the account counts, which is the first one at the index of the opening.
+            # With exist_ok, a later `open` leg succeeds, too, but changes nothing.
             has_opened = change.get("change") == LegKind.OPEN and pending.pop(name, None) == change.get("index")
             if has_opened or change.get("change") == LegKind.UPDATE:
                 try:

@@ -33,7 +33,8 @@ from bankd.types import LogIndex
 class LogCheck(LogReader):
     """Reads a whole log, and notes damage instead of raising it.
 
-    `stops` is the reason why a node would refuse to start with this log, if that reason comes before the first damage.
+    `stops` says why a node would refuse to start with this log: a segment is unreadable, or has another owner. It is
+    set only if no damage was found before that segment.
     `locations` maps each log index to its file and the offset of its batch.
 
     `LogReader` calls the hooks `read_batch`, `damaged` and `foreign`. From it come `is_readable` (no damage so far),
@@ -62,7 +63,7 @@ class LogCheck(LogReader):
                 data = read_file(path)
             except Unreadable as unreadable:
                 self.check_name(path)
-                self._stop(f"the disk cannot read {WAL}/{path.name}")
+                self._note_refusal_to_start(f"the disk cannot read {WAL}/{path.name}")
                 self.damaged(path, unreadable.offset, unreadable.expected)
                 self.files.append(FileLine(path.name, path.stat().st_size, UNREADABLE))
                 self.end = None
@@ -88,10 +89,10 @@ class LogCheck(LogReader):
         self.damages.append(Finding(f"{WAL}/{path.name}", offset, f"expected {expected}"))
 
     def foreign(self, path: Path, owner: Owner) -> None:
-        self._stop(f"{WAL}/{path.name} belongs to {owner}")
+        self._note_refusal_to_start(f"{WAL}/{path.name} belongs to {owner}")
         self.damaged(path, 0, f"a segment of {self.owner}, not of {owner}")
 
-    def _stop(self, why: str) -> None:
+    def _note_refusal_to_start(self, why: str) -> None:
         if self.is_readable:
             self.stops = why
 

@@ -129,7 +129,8 @@ def _check(
 ) -> FileCheck[T]:
     """Read and check a small file, which may be missing.
 
-    `decode` returns the content, and what was expected of a damaged file.
+    `decode` returns the content and the problems that it found, each as the words that follow "expected" in the report.
+    `offset` is the position in the file that the report gives for them.
     """
     path = data_dir / file
     if not path.exists():

@@ -136,17 +136,18 @@ class FaultPlan:
         self._calls += 1
         if (name := self._next_planned(is_write)) is not None:
             return partial(self._run_and_log, self._calls, name, partial(self._with_named, name, send))
-        if not (self._is_random and self._hits_in_a_row < HITS_IN_A_ROW_MAX and self._stream.chance(HIT_PPM)):
+        is_hit = self._is_random and self._hits_in_a_row < HITS_IN_A_ROW_MAX and self._stream.chance(HIT_PPM)
+        if not is_hit:
             self._hits_in_a_row = 0
             return send
         self._hits_in_a_row += 1
         if self._stream.chance(NAMED_PPM):
             name = self._stream.pick(NAMED_FAULTS)
             return partial(self._run_and_log, self._calls, name, partial(self._with_named, name, send))
-        kind = self._sequence.draw()
+        kind = self._sequence.draw()  # the function that injects the fault
         head_start_s = self._stream.below(HEAD_START_MS_MAX) / 1000
         name = kind.__name__.lstrip("_")
-        return partial(self._run_and_log, self._calls, name, partial(self._with_drawn, kind, head_start_s, send))
+        return partial(self._run_and_log, self._calls, name, partial(self._with_general, kind, head_start_s, send))
 
     def _next_planned(self, is_write: bool) -> str | None:
         """Count a call against the first planned fault. Return the fault's name if it hits this call, or else None."""
@@ -162,7 +163,7 @@ class FaultPlan:
             self._planned.popleft()
         return planned.name
 
-    # The world's thread
+    # The methods below run in the world's thread.
 
     async def _run_and_log(self, number: int, name: str, send: Send[T], driver: AioDriver) -> T:
         """Make a call under a fault, and log its outcome. The lock lets only one fault run at a time."""
@@ -183,11 +184,12 @@ class FaultPlan:
         faults = Faults(self._cluster.world)
         recover = partial(self._recover, faults)
         async with self._cluster.new_driver(VICTIM) as driver:
-            # Without a connection nothing would be sent, and the client would know that the call had no effect.
+            # This read connects the client before the fault begins. Without a connection the call would not be sent,
+            # and the client would know that it had no effect.
             await driver.run(calls.get_balance(OPENING_ACCOUNT, LINEARIZABLE), FAULT_S_MAX)
             return await self._call_during_fault(partial(self._inject, name, faults), recover, partial(send, driver))
 
-    async def _with_drawn(
+    async def _with_general(
         self, kind: Callable[[], Awaitable[None]], head_start_s: float, send: Send[T], driver: AioDriver
     ) -> T:
         """Make a call under a fault of `FaultSequence`, which begins `head_start_s` before the call."""
@@ -229,9 +231,9 @@ class FaultPlan:
         leader = await world.wait_leader()
         match name:
             case "lose_answer" | "kill_leader":
-                faults.stall(world.node_ids, VICTIM)
+                faults.stall(senders=world.node_ids, receivers=VICTIM)
             case "lose_request":
-                faults.stall(VICTIM, world.node_ids)
+                faults.stall(senders=VICTIM, receivers=world.node_ids)
             case "lose_quorum":
                 await faults.kill(*world.followers())
                 await world.wait_until(lambda: not world.leaders())
@@ -257,5 +259,6 @@ def _outcome_of(result: object) -> str:
 
     A transfer, a transaction or a batch has its error in its result, and the client's method raises it later.
     """
-    errors = (getattr(one, "error", one) for one in (result if isinstance(result, list) else [result]))
+    results = result if isinstance(result, list) else [result]
+    errors = (getattr(one, "error", one) for one in results)  # A result may also be an error itself.
     return next((type(error).__name__ for error in errors if isinstance(error, BankError)), "answered")

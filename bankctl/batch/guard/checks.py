@@ -34,8 +34,10 @@ from bankd.client import Transfer
 from bankd.errors import Code, Exit
 from bankd.types import Currency
 
-PATIENCE_S: Final = 1.0  # A search this long is acceptable before a confirmation, or for a small file.
-MANY_ROWS: Final = 5000  # From this size on, only the number of rows decides how far the search goes.
+# The search of recent payments has a budget of rows, which depends on the file's size. It may read more until it
+# has run for PATIENCE_S, if the file has fewer than MANY_ROWS rows or the user will be asked to confirm anyway.
+PATIENCE_S: Final = 1.0
+MANY_ROWS: Final = 5000
 SHOWN_MAX: Final = 3  # ids or days in one sentence
 # A warning does not stop the file, so it must not advise an edit. The file may be paid by the time the user reads it,
 # and an edited file without ids pays all its rows again.
@@ -85,16 +87,19 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
         return Verdict(refusal=refusal("NOT_AS_EXPECTED", "; ".join(differences), "check the file"))
     if not plan.requests:
         return Verdict()
-    # A new batch id gets a dry run of the whole file, and `require_every_row` checks for moved ids if a row fails.
+    # Ids have "moved" if a payment was recorded under an id that is now on another row, as after renumbering the rows.
+    # A file with a new batch id is checked for that later, by `require_every_row`, if a row fails in its dry run.
     if not batch_id and (moved := refuse_moved_ids(context, plan, index)):
         return Verdict(refusal=moved)
     is_strict = options.refuses_lookalikes and not options.allows_lookalikes
     recent = Recent(context, plan.requests, index)
     ledger = Lookups(context, at_least=index)
     can_wait = options.confirms or len(plan.requests) < MANY_ROWS
-    recent.search(LIMIT_S if is_strict else PATIENCE_S if can_wait else 0.0)
+    usual_patience_s = PATIENCE_S if can_wait else 0.0
+    recent.search(patience_s=LIMIT_S if is_strict else usual_patience_s)
     lookalikes = Lookalikes(plan, recent.found, ledger.payment)
     if batch_id and (use := lookalikes.find_other_use(batch_id, context.id_prefix)):
+        # The batch id was used for another list of payments, or for the same list under another id prefix.
         paid, prefix = use
         if prefix == context.id_prefix:
             raise other_list(batch_id, paid.time_ns)
@@ -133,7 +138,7 @@ def unexpected_totals(plan: Plan, expected: Sequence[str]) -> Iterator[str]:
             written = Amounts(lambda: ()).read(text)
             # Find the file's currencies that fit the symbols or codes in the text. A bare number fits all of them.
             candidates = [one for one in totals if all(is_sign_of(sign, one.code) for sign in written.signs)]
-            if len(candidates) > 1:  # The default currency may have no code to name it by.
+            if len(candidates) > 1:  # Prefer a default currency without a code, which the user has no way to name.
                 candidates = [one for one in candidates if not one.code] or candidates
             if len(candidates) > 1:
                 example = shell_word(f"{written.number} {candidates[-1].code}")
@@ -177,7 +182,8 @@ def describe(found: Lookalikes, earlier: Sequence[Transfer]) -> str | None:
     days = sorted({rfc3339(time_ns)[:DAY_CHARS] for time_ns in {one.time_ns for one in found.payments}})
     when = f"on {words(days)}" if len(days) <= SHOWN_MAX else f"from {days[0]} to {days[-1]}"
     ids = [one.tx_id + refund_mark(one) for one in earlier[:SHOWN_MAX]]
-    ids += [f"{more} more (-v lists the rows)"] if (more := len(found.payments) - len(ids)) else []
+    if more := len(found.payments) - len(ids):
+        ids.append(f"{more} more (-v lists the rows)")
     count = f"{len(found.rows)} of {rows_in_words(len(found.row_ids))} {'looks' if len(found.rows) == 1 else 'look'}"
     what, amounts = ("a payment that was", "amount") if len(earlier) == 1 else ("payments that were", "amounts")
     warning = f"{count} like {what} made {when}, with the same accounts and {amounts}"
@@ -193,8 +199,10 @@ def describe_rows(lookalikes: Lookalikes, refunded: Mapping[str, Transfer]) -> I
     """Yield a line for each possible duplicate, with a payment that is still paid if it has one."""
     described: dict[Key, str] = {}  # Equal rows have the same payments, and there may be thousands of both.
     for row in lookalikes.rows:
-        if (key := key_of(row.twins[0])) not in described:
-            first, *others = twins = still_paid_first(row.twins, refunded)
+        key = key_of(row.twins[0])
+        if key not in described:
+            twins = still_paid_first(row.twins, refunded)
+            first, *others = twins
             described[key] = f"{first.tx_id} of {rfc3339(first.time_ns)[:DAY_CHARS]}{refund_mark(first)}"
             if others and (counts := count_still_paid(twins)):
                 described[key] += f"; of {len(twins)} such payments: {counts}"
@@ -203,7 +211,9 @@ def describe_rows(lookalikes: Lookalikes, refunded: Mapping[str, Transfer]) -> I
 
 def describe_unchecked(plan: Plan, lookalikes: Lookalikes, recent: Recent, *, was_thorough: bool) -> str | None:
     """Return a warning if the search of recent payments did not cover all unsent rows, and otherwise None."""
-    rows = zip(plan.requests, lookalikes.row_ids, strict=True) if recent.unchecked else ()
+    if not recent.unchecked:  # the pairs of accounts whose recent payments were not all read
+        return None
+    rows = zip(plan.requests, lookalikes.row_ids, strict=True)
     count = sum((row.source, row.target) in recent.unchecked and row_id not in recent.found for row, row_id in rows)
     if not count:
         return None
@@ -224,7 +234,8 @@ def refuse_paid_file(lookalikes: Lookalikes, earlier: Sequence[Transfer], run: s
     elif pair := lookalikes.find_repeated_file(run):
         row, twin = pair
         why = f"it repeats all payments of an earlier file, and line {row.payment.line} has the value date of {twin.tx_id}"  # noqa: E501
-        why += "" if day_of(twin) == row.payment.value_date else ", with day and month swapped"
+        if day_of(twin) != row.payment.value_date:
+            why += ", with day and month swapped"
         advice = NEW_OR_CORRECTED
     else:
         return None

@@ -2,6 +2,9 @@
 
 All rows are checked first. Sending the same file again opens nothing twice, because the id of a request follows from
 its row. If the file has currencies or settings, the accounts that exist are compared with it, and never changed.
+
+A row with both an opening balance and settings needs two writes (`has_two_writes`): one opens the account, and an
+update then gives it the settings. A row with settings but no balance needs only one `open` leg (`is_leg`).
 """
 
 import time
@@ -44,7 +47,7 @@ COLUMNS: Final = (
     Column("initial_balance", MONEY),
     Column("status", TEXT),
     Column("index", INT),
-    Column("repeated", YES_NO),  # this row opened it before, and nothing changed now; absent: it did not
+    Column("repeated", YES_NO),  # true if an earlier run of this row opened the account, and otherwise absent
     Column("error", TEXT),
     *CURRENCY,
     Column("differs", TEXT, rare=True),  # the columns in which the account that exists has other values, with commas
@@ -53,7 +56,7 @@ COLUMNS: Final = (
 
 def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flags: Unpack[FileFlags]) -> Exit:
     readings = read_versions(context, file, ACCOUNTS, flags)
-    source = readings.present
+    source = readings.present  # the file as this release parses it
     ledger = Lookups(context)
     read = partial(read_accounts, currencies=ledger.currencies)
     try:
@@ -104,14 +107,16 @@ class Import:
         self.dry = None if as_of is None else DrySender(context, as_of.index)
         # `compared` lists the columns in which existing accounts are compared with their rows. A setting that no row
         # states is not compared.
-        stated = {name for one in {row.settings.stated for row in accounts} for name in one}
-        self.compared = ["currency", *filter(stated.__contains__, SETTINGS)] if stated else []
+        stated_combinations = {row.settings.stated for row in accounts}
+        stated = {name for names in stated_combinations for name in names}
+        self.compared = ["currency", *(name for name in SETTINGS if name in stated)] if stated else []
         self._context = context
         self._accounts = accounts
         self._tally = tally
         self._last_index = 0  # the last log index before the first row was sent
         self._differences: dict[str, tuple[str, ...]] = {}  # for existing accounts, the columns that differ
         # Accounts whose row needs a second write for its settings, but which exist and were already updated.
+        # That write is skipped for them, so that it cannot overwrite a later change.
         self._updated: set[str] = set()
 
     def results(self) -> Iterator[Row]:
@@ -123,7 +128,7 @@ class Import:
             described = [self._describe(opening) for opening in openings]
             self._tally.add([(str(row["status"]), error) for row, error in described])
             for number, (sent, (row, error)) in enumerate(zip(chunk, described, strict=True), start + 1):
-                if row["account"] != sent.account:
+                if row["account"] != sent.account:  # Release 0.2.0 parsed this id differently.
                     self._context.printer.warn(f"an earlier bankctl has opened {sent.account!r} as {sent.in_0_2_0!r}")
                 reason = None if error is None or error.reason == NOT_SENT.reason else error.reason
                 currency = currency_values(sent.settings.currency.code, sent.settings.currency.exponent)
@@ -135,7 +140,9 @@ class Import:
         if self.dry is None:
             self._check_settings_allowed()
         rows = {row.account: row for row in self._accounts} if self.compared else {}
-        for account in Lookups(self._context).existing(rows, self._last_index) if rows else ():
+        if not rows:
+            return
+        for account in Lookups(self._context).existing(rows, self._last_index):
             row = rows[account.account]
             if differences := row.settings.differences(account, self.compared):
                 self._differences[row.account] = differences
@@ -149,6 +156,7 @@ class Import:
         settings.
         """
         rows = [row for row in self._accounts if row.has_two_writes]
+        # A single write cannot leave an account without its settings, so it is enough to try one such row.
         rows = rows or [row for row in self._accounts if row.is_leg][:1]
         for start in range(0, len(rows), CHUNK_ROWS):
             requests = map(transaction_of, rows[start : start + CHUNK_ROWS])
@@ -163,7 +171,7 @@ class Import:
             try:
                 send(self._context, openings)
             except OutOfTime:
-                pass
+                pass  # Each opening keeps its outcome so far, and is reported with it.
             except KeyboardInterrupt:
                 self._tally.is_interrupted = True
 

@@ -2,11 +2,11 @@
 
 `save` writes to a temporary file, replays it into a ledger, and only then renames it. So the real name always holds a
 sound backup, or what was there before, also after Ctrl-C, a crash, or two commands that save to the same name.
-`--force` replaces regular files only, and follows symbolic links. If the old backup is from another cluster, or is
-further ahead than the new one, it is kept under another name (bankd/storage/replica/backup_replacing.py).
-
 There is one exception. If the cluster version is too new for this release, the backup is kept without a replay,
 and a warning says so. A backup job with an old `bankctl` would otherwise save nothing after an upgrade.
+
+`--force` replaces regular files only, and follows symbolic links. If the old backup is from another cluster, or is
+further ahead than the new one, it is kept under another name (bankd/storage/replica/backup_replacing.py).
 
 A backup holds every write that was acknowledged before the command. A linearizable read gives the index that it must
 cover, as for `audit`. If no quorum answers, `--stale` saves what one node has, and prints a warning.
@@ -54,7 +54,7 @@ TAKEN: Final = (
     Column("term", INT),
     Column("size_bytes", BYTES, "SIZE"),
     Column("content_id", TEXT, in_table=False),
-    Column("read", TEXT),  # linearizable, or stale: it may lack the last of what was acknowledged
+    Column("read", TEXT),  # linearizable or stale. A stale snapshot may lack the latest acknowledged writes.
     Column("taken_ms", INT),  # absent: the node does not report it
 )
 BACKUP: Final = (
@@ -92,6 +92,7 @@ def trigger(context: CommandContext, *, node: str | None, stale: bool) -> Exit:
     source = sources(ask_nodes(context), node)[0]
     stopwatch = Stopwatch()
     at_least = 0 if stale else acknowledged_index(context)
+    # If the command is interrupted from here on, its error includes this text.
     context.reached = Reached(f"{source.name} was asked for a snapshot, and may still take it", RUN_AGAIN)
     taken = take(context, source, at_least)
     read = read_word(stale)
@@ -126,9 +127,8 @@ def save(
     view = ask_nodes(context)
     nodes = sources(view, node)
     at_least = 0 if stale else acknowledged_index(context)
-    saving = Saving(
-        context, Path(str(file or to_dir)), at_least, sources(view, None), in_folder=file is None, replace=force
-    )
+    target = Path(str(file or to_dir))
+    saving = Saving(context, target, at_least, reached=sources(view, name=None), in_folder=file is None, replace=force)
     source, (path, taken, found, kept) = saving.run(nodes)
     warnings = [missing_writes_warning(source, taken)] if stale else []
     if kept is not None:
@@ -245,9 +245,10 @@ def read_word(stale: bool) -> str:
 
 
 def entries_left_out(source: NodeView, taken: SnapshotTaken) -> int:
-    """Return how many entries the node had in its log before the command, and has not applied.
+    """Return how many of the entries that the node had in its log before the command are not in the snapshot.
 
-    After a restart without a quorum these are all entries since its last snapshot: it does not know what is committed.
+    A node that has restarted without a quorum does not know what is committed. So it has applied none of the entries
+    since its last snapshot, and all of them are left out.
     """
     return 0 if source.status is None else max(0, source.status.last_index - taken.index)
 
@@ -268,7 +269,7 @@ def missing_writes_warning(source: NodeView, taken: SnapshotTaken) -> str:
 class Saved(NamedTuple):
     path: Path
     taken: SnapshotTaken
-    found: "Found | None"  # None: it is too new to be verified
+    found: "Found | None"  # the report of `verify`, or None if the backup is too new to be verified
     kept: Path | None  # where the backup that was at `path` has been moved, if it had to be kept
 
 
@@ -294,7 +295,7 @@ class Saving:
             try:
                 return source, self._add_from(source) if self.in_folder else self._save_from(source, self.path)
             except BankError as error:
-                # This node would deny the call again. Another node may have a newer callers file, and permit it.
+                # This node would deny the call again. Another node may have loaded newer permissions, and allow it.
                 if isinstance(error, NotAllowed):
                     attempts = [node for node in attempts if node is not source]
                 if not attempts:
@@ -302,7 +303,7 @@ class Saving:
                 self.context.printer.note(f"{source.name}: {error}; starting again with {attempts[0].name}")
 
     def _save_from(self, source: NodeView, path: Path, taken: SnapshotTaken | None = None) -> Saved:
-        """Download a snapshot into one file with everything. Unless `taken` is given, the node takes a new one."""
+        """Download a snapshot and its history files into one file. Without `taken`, ask for a snapshot first."""
         from bankd.storage.replica import files
         from bankd.storage.replica.backup_replacing import publish_backup
 
@@ -313,7 +314,7 @@ class Saving:
         draft = files.create(target)
         try:
             taken = taken or take(self.context, source, self.at_least)
-            self._fetch(source, taken, draft.append)
+            self._fetch_whole(source, taken, draft.append)
             try:
                 found = self._verify(taken, draft.path)
             except files.SnapshotTooNew:
@@ -331,10 +332,9 @@ class Saving:
 
         taken = take(self.context, source, self.at_least)
         try:
-            fetch = partial(self._fetch_range, source, taken)
-            backup = BackupFolder(self.path).fetch(
-                taken.size_bytes, fetch, partial(self._history_file, source, taken), replace=self.replace
-            )
+            fetch_range = partial(self._fetch_range, source, taken)
+            fetch_history = partial(self._history_file, source, taken)
+            backup = BackupFolder(self.path).fetch(taken.size_bytes, fetch_range, fetch_history, replace=self.replace)
         except SnapshotDamaged as error:
             raise damaged_backup(str(error)) from error
         except SnapshotTooNew:
@@ -355,7 +355,7 @@ class Saving:
         bank, at_most_s = self.context.bank, self.context.at_most_s
         download_snapshot(bank, source.endpoint, taken, begin, end, write, idle_s=PART_S, at_most_s=at_most_s)
 
-    def _fetch(self, source: NodeView, taken: SnapshotTaken, append: Callable[[bytes], None]) -> None:
+    def _fetch_whole(self, source: NodeView, taken: SnapshotTaken, append: Callable[[bytes], None]) -> None:
         from bankd.storage.replica.backup_folder import fetch_stream
 
         context = self.context
@@ -365,7 +365,7 @@ class Saving:
         def write(data: bytes) -> None:
             append(data)
             progress.advance(len(data))
-            context.left_s()  # ends the command when its time is up
+            context.left_s()  # Raises OutOfTime once --timeout has passed.
 
         with progress:
             fetch_stream(

@@ -41,12 +41,12 @@ def waterfall(
     tx_id: str | None,
     currency: str | None,
     label: Mapping[str, str],
-    **rest: Any,
+    **options: Any,
 ) -> Exit:
     """Pay several accounts from one source. Each takes what fits below its ceiling, and the rest goes to the next."""
     if not to:
         raise usage("waterfall needs the accounts that are paid", "give --to for each account, in the order of payment")
-    warn_of_value_dates(context.printer, [rest["value_date"]])
+    warn_of_value_dates(context.printer, [options["value_date"]])
     currencies = Currencies(context)
     with before_sending("transaction", tx_id):
         unit = currencies.named(currency) if currency else currencies.of(source, *to)
@@ -56,7 +56,7 @@ def waterfall(
     def send(sent_id: str) -> Transaction:
         return context.bank.try_waterfall(
             source, targets, minor_units, tx_id=sent_id, currency=unit.code, labels=label, timeout_s=context.left_s(),
-            **rest,
+            **options,
         )  # fmt: skip
 
     return send_transaction(context, tx_id, send)
@@ -109,7 +109,7 @@ def read_payment(
     amount: str,
     currency: str | None,
     label: Mapping[str, str],
-    **metadata: Any,
+    **options: Any,
 ) -> dict[str, Any]:
     """Return the arguments that the client's `spend` and `reserve` share. Raises CommandFailed or BankError."""
     if bool(from_) == bool(prefix):
@@ -117,7 +117,7 @@ def read_payment(
         raise usage(f"{command} {wrong}", "give --from for each account, or --prefix for all whose id begins with it")
     if prefix and prefix[-1].isalnum():
         context.printer.warn(f"--prefix {prefix} does not end with a separator, so it also selects {prefix}x:paid")
-    warn_of_value_dates(context.printer, [metadata["value_date"]])
+    warn_of_value_dates(context.printer, [options["value_date"]])
     currencies = Currencies(context)
     with before_sending("transaction", tx_id):
         if currency:
@@ -131,15 +131,21 @@ def read_payment(
         "amount": read_amount("AMOUNT", amount, parse_amount, unit, command=command),
         "currency": unit.code,
         "labels": label,
-        **metadata,
+        **options,
     }
 
 
 def settle(
-    context: CommandContext, *, reservation: str, amount: str, tx_id: str | None, label: Mapping[str, str], **rest: Any
+    context: CommandContext,
+    *,
+    reservation: str,
+    amount: str,
+    tx_id: str | None,
+    label: Mapping[str, str],
+    **options: Any,
 ) -> Exit:
     """Capture `amount` from the holds of a `hold reserve`, in their order, and release the rest."""
-    warn_of_value_dates(context.printer, [rest["value_date"]])
+    warn_of_value_dates(context.printer, [options["value_date"]])
     with before_sending("transaction", tx_id):
         found = context.bank.get_transaction(reservation, timeout_s=context.left_s())
     if found is None:
@@ -154,7 +160,7 @@ def settle(
     def send(sent_id: str) -> Transaction:
         try:
             transaction = context.bank.settle(
-                reservation, minor_units, tx_id=sent_id, labels=label, timeout_s=context.left_s(), **rest
+                reservation, minor_units, tx_id=sent_id, labels=label, timeout_s=context.left_s(), **options
             )
         except InvalidArgument as error:
             if error.reason != "MORE_THAN_RESERVED":
@@ -165,6 +171,7 @@ def settle(
             raise CommandFailed(
                 Failure(Exit.USAGE, error.code, error.reason, message, hint, metadata=error.metadata)
             ) from None
+        # Try to read the transaction back, because only its record says what was released.
         return as_recorded(context, transaction) or transaction
 
     return send_transaction(context, tx_id, send)

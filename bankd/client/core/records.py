@@ -89,6 +89,7 @@ def fields_of(values: Values) -> dict[str, Any]:
 
 def past_account_of(record: AccountRecord, index: int, provisional: bool) -> Account:
     """Return an account of a past moment, whose settings and holds are not known."""
+    # These variables only name the positional arguments below.
     floor = ceiling = state = labels = updated_index = held = incoming = velocity = None
     repeated, currency = False, record.currency
     return _new_account(
@@ -103,7 +104,8 @@ def transfer_of(record: TransferRecord, balance: int | None = None) -> Transfer:
     fields = fields_of(record.optional) if record.optional else {}
     if "held" in fields:  # The row placed or changed a hold.
         fields.setdefault("released", 0)
-        if "hold" not in fields or "expires_in_ms" in record.optional:  # the hold itself, or an extension of its time
+        # The expiry is set by the row that placed the hold, which has no column "hold", or by an extension.
+        if "hold" not in fields or "expires_in_ms" in record.optional:
             fields["expires_ns"] = expiry_ns(record.time_ns, record.optional) or None
     if record.currency.code:
         fields["currency"], fields["exponent"] = record.currency.code, record.currency.exponent
@@ -135,7 +137,8 @@ def with_refusal(recorded: Transfer, reason: Reason, legs: Sequence[Transfer] = 
 def refused_write(sent: Transfer, reason: Reason, legs: Sequence[Transfer] = ()) -> Transfer:
     """Like `with_refusal`, for the result of a refused write. That result warns if it is used as a truth value."""
     cause = currency_cause(sent, {}) if reason is Reason.CURRENCY_MISMATCH else ""
-    mark_as_write(with_refusal(sent, reason, legs, cause).error)
+    with_refusal(sent, reason, legs, cause)
+    mark_as_write(sent.error)
     return sent
 
 
@@ -144,16 +147,20 @@ def mark_as_write(error: BankError | None) -> None:
 
 
 def transaction_of(rows: Sequence[Transfer]) -> Transaction:
-    """Return the result for all rows of a transaction: its header, if it has several legs, and then each leg."""
+    """Build a transaction from its rows, which are either a single leg, or a header followed by several legs."""
     first, legs = rows[0], tuple(rows[1:] or rows)
     # All legs of a refused transaction are refused, but only one has the real reason.
     causes = [leg for leg in legs if not leg.ok and leg.reason is not Reason.OTHER_LEG_REFUSED]
-    decisive, number = (causes[0], causes[0].leg or 1) if causes else (first, 0)
+    if causes:
+        decisive = causes[0]
+        refused_leg = decisive.leg or 1  # Legs count from 1, but the row of a single leg has 0.
+    else:
+        decisive, refused_leg = first, 0
     if causes and decisive.reason is Reason.INSUFFICIENT_FUNDS:
         # Build the error again, because its message depends on the other legs if several sources share a payment.
         with_refusal(decisive, decisive.reason, legs)
     return new_transaction(
-        first.tx_id, decisive.status, first.index, first.time_ns, legs, decisive.error, number, first.memo,
+        first.tx_id, decisive.status, first.index, first.time_ns, legs, decisive.error, refused_leg, first.memo,
         first.reference, first.value_date, first.labels, first.caller,
     )  # fmt: skip
 

@@ -4,8 +4,8 @@ The *core* (core/client.py) is the client's state machine, which does no I/O. It
 retry. This driver does the I/O for the core, on trio or asyncio.
 
 Each connection has one task that owns it and one that writes. One more task handles all timers of the client, and is
-the parent of the others. They sleep while all goes well, because an answer wakes only its caller (loop_adapters.py). A
-call needs no task, timeout scope or channel of its own: its caller waits for one event.
+the parent of the others. These tasks mostly sleep, because an answer wakes only its caller (loop_adapters.py). A call
+needs no task, timeout scope or queue of its own: its caller waits for one event.
 
 Rules
 - Every task reports to the core what happened, and then calls `flush` to do what the core asks for.
@@ -44,7 +44,7 @@ from bankd.errors import Unavailable
 T = TypeVar("T")
 Together = Callable[[Callable[[], None]], None]  # see `AioDriver.__init__`
 
-# The size of one write. A connection that takes fewer than two of them in connection.SILENCE_S_MAX counts as dead.
+# The size of one write. A connection counts as dead if it cannot finish two such writes in connection.SILENCE_S_MAX.
 SEND_BYTES_MAX: Final = 16 * 1024
 
 # Once this many reads are queued, they are sent before the other callers have run. Otherwise client and node
@@ -52,7 +52,7 @@ SEND_BYTES_MAX: Final = 16 * 1024
 EARLY_READS: Final = 16
 
 FROZEN_TICK_S: Final = 0.01  # the polling interval for timers while a test has frozen the loop's clock
-ALERT_S_MAX: Final = 0.2  # to send the last bytes of a connection
+ALERT_S_MAX: Final = 0.2  # the time limit for sending a TLS alert before a connection is closed
 
 _FAILED: Final = "the client has failed (this is a fault of bank-cluster or of the given environment: please report it)"
 _BROKEN: Final = (OSError, anyio.BrokenResourceError, anyio.ClosedResourceError, anyio.EndOfStream)
@@ -69,7 +69,7 @@ class _Channel:
         self.connection = connection
         self.scope = anyio.CancelScope()
         self.transport: Transport | None = None  # once connected
-        self.idle_writer: Event | None = None  # set while the writer has nothing to do
+        self.idle_writer: Event | None = None  # the event that an idle writer task waits for; otherwise None
         self.unsent_bytes = b""  # the unsent rest of a direct write; the writer task sends it next
         self.is_sending = False  # other bytes must wait, or they would end up inside a frame
 
@@ -118,7 +118,7 @@ class AioDriver:
 
         A driver can be opened again after it was closed, and in a forked child.
 
-        This is shielded from cancellation, since the next checkpoint is soon enough. asyncio's own `task.cancel()`
+        This is shielded, so a cancellation takes effect at the caller's next checkpoint. asyncio's own `task.cancel()`
         passes through the shield: it is raised here, and leaves the driver closed.
 
         Raises:
@@ -128,13 +128,14 @@ class AioDriver:
             raise RuntimeError(
                 "the client is open already: open it once, and share it between the tasks of its event loop"
             )
-        if self._process not in (0, getpid()):
+        if self._process not in (0, getpid()):  # It was opened before a fork, and this is the child.
             _inherited.append((self._loop, self._main_task, self._task_group, self._channels))
         self._core = ClientCore(self._options, random_bytes=self._environment.random_bytes)
         self._channels = {}
         self._lookups = {}
         self._fault = None
-        # A program with an environment of its own may also have a clock of its own.
+        # Timeouts must expire even while a test freezes time. But a custom environment may simulate the loop's clock,
+        # so that clock is used as it is.
         loop = self._loop = running_loop().in_real_time() if self._environment is SYSTEM else running_loop()
         self._process = getpid()
         scope = self._scope = anyio.CancelScope()
@@ -143,7 +144,7 @@ class AioDriver:
         try:
             with anyio.CancelScope(shield=True):
                 await started.wait()
-        except BaseException:  # the caller never gets to close what it could not open
+        except BaseException:  # `async with` does not call `close` if `open` fails.
             await self.close()
             raise
 
@@ -212,7 +213,7 @@ class AioDriver:
         """Send one transfer or transaction together with those of other callers."""
         self.submit_row(row, timeout_s)
         if self._core.has_many_rows:
-            self._send_early(0)
+            self._send_early(0)  # however few calls are queued
         await self.wait(row)
         return result_of(row)
 
@@ -269,7 +270,8 @@ class AioDriver:
         if not loop.is_current():
             if self._process != getpid():
                 if self._options.local_node is not None:
-                    self._options.local_node.check()  # It stayed in the parent, so opening the client cannot help.
+                    # An embedded node stays in the parent, so the advice below would not help. Let it raise its error.
+                    self._options.local_node.check()
                 raise RuntimeError(
                     "the client was opened before this process was forked: open it here with `async with`"
                 )
@@ -278,12 +280,12 @@ class AioDriver:
             raise RuntimeError(_FAILED) from self._fault
         return loop
 
-    # What the core has to do
+    # Doing what the core asks for
 
     def flush(self) -> None:
         """Wake callers, open and close connections, send, and set the timer.
 
-        This is reentrant, because a server may cancel calls and flush again when its callers are woken.
+        This is reentrant, because a proxy may cancel calls and flush again when its callers are woken.
         """
         core = self._core
         if core.finished:
@@ -319,16 +321,18 @@ class AioDriver:
             channel.scope.cancel()
 
     def _send(self, channel: _Channel) -> None:
-        """Write at once for a single caller or a server. Otherwise wake the writer task, so that calls are batched."""
+        """Write at once for a single caller or a proxy. Otherwise wake the writer task, so that calls are batched."""
         assert channel.transport is not None, "the writer is idle, so there is a transport"
         if channel.connection.is_idle and channel.transport.has_unread():
-            return  # most likely the connection has ended: the reader goes first, and flushes again
+            # The socket is readable although no answer is expected, so the node has probably closed the connection.
+            # Let the reader find out before anything is sent. It calls `flush` again.
+            return
         if self._core.has_single_caller or self._together is not None:
             self._write_now(channel)
             if channel.unsent_bytes:
                 self._wake_writer(channel)
-            if self._core.finished:  # invalid transfers, which are not sent
-                self._wake_finished()  # This comes last, because a server's callback may send on this connection.
+            if self._core.finished:  # The core found invalid transfers, and failed them instead of sending them.
+                self._wake_finished()  # This comes last, because a proxy's callback may send on this connection.
         else:
             self._wake_writer(channel)
 
@@ -342,7 +346,8 @@ class AioDriver:
     def _write_now(self, channel: _Channel) -> None:
         assert self._loop is not None and channel.transport is not None, "the connection stands"  # noqa: PT018
         data = self._core.bytes_to_send(channel.connection, self._loop.now())
-        channel.unsent_bytes = data[channel.transport.send_now(data) :]
+        sent_count = channel.transport.send_now(data)
+        channel.unsent_bytes = data[sent_count:]
 
     def _wake_writer(self, channel: _Channel) -> None:
         writer, channel.idle_writer = channel.idle_writer, None
@@ -359,7 +364,7 @@ class AioDriver:
                     started.set()
                     await self._run_timers(loop)
         except Exception as error:  # a bug: the next caller gets it
-            self._options.token.clear_frames(error)
+            self._options.token.clear_frames(error)  # The traceback must not reveal the token.
             self._fault = error
         finally:
             if not self._core.closed and self._fault is None:
@@ -420,7 +425,7 @@ class AioDriver:
         if self._environment.connect is not connect_tcp:  # A custom `connect` resolves the host name itself.
             return await self._environment.connect(*split_address(connection.address))
         lookup = look_up(self._lookups, connection)
-        if lookup.signal is not None:
+        if lookup.signal is not None:  # A thread resolves the name. This socket becomes readable when it has ended.
             connection.is_resolving = True
             await loop.wait_readable(lookup.signal)
             lookup.close_signal()
@@ -451,11 +456,11 @@ class AioDriver:
                 if start:  # the first part may only have filled a buffer, so it is no sign of life
                     channel.connection.progressed(loop.now())
             channel.is_sending = False
-            if channel.connection.has_alert:
+            if channel.connection.has_alert:  # `_end` has left the connection open for this send to complete.
                 channel.scope.cancel()
             if not data:
                 writer = channel.idle_writer = loop.new_event()
-                self.flush()  # transfers may have been refused; and the core may need its timer earlier
+                self.flush()  # `bytes_to_send` may have failed invalid transfers, or moved the next timer.
                 await writer.wait()
 
 

@@ -44,7 +44,8 @@ class PaymentOperations(Client, Protocol):
         """Return a page of at most `limit` payments (1 to 1,000), of one account or of all, the newest first.
 
         A transaction is one payment, whatever its number of legs. So is each capture. A hold is listed while it is
-        open, or if it ended without a capture. Holds that were placed beside a payment have a line of their own.
+        open, or if it ended without a capture. A transaction that both pays and places holds is listed twice: once for
+        the payment, and once for the holds.
 
         For the next page, pass this page's `next_page_token` and the same conditions. Later pages have no payment that
         was recorded after the first page was read, but each page shows the states of its own moment.
@@ -53,7 +54,8 @@ class PaymentOperations(Client, Protocol):
 
         - `reference`, `labels` and `text` match the transaction, any of its legs, a hold that it captured, or a payment
           that it refunded. Each word of `text` must be part of a memo or a reference, in upper or lower case. Without
-          an `account`, a capture or a refund that matches only through an earlier row may come on that row's page.
+          an `account`, a capture or a refund that matches only through its hold or its original payment may be listed
+          out of order, on the page where the search reaches that hold or payment.
         - `caller` sent the payment, or placed its hold at `since` or later.
         - `state` is a `PaymentState`, such as "refunded", or a list of states. "captured" selects the captures among
           the paid ones. "refused", "nothing paid" and "committed" also select transactions that other lists leave out,
@@ -70,7 +72,7 @@ class PaymentOperations(Client, Protocol):
 
         Raises:
           AccountNotFound: the account does not exist.
-          InvalidArgument: a condition is invalid, or the token belongs to others (reason "PAGE_TOKEN_INVALID").
+          InvalidArgument: a condition is invalid, or the token is from another search (reason "PAGE_TOKEN_INVALID").
         """
         from bankd.client.payments.search import Search
 
@@ -90,7 +92,7 @@ class PaymentOperations(Client, Protocol):
         from bankd.client.payments.search import Search
 
         search = await Search.begin(self, account, conditions, lambda: timeout_s)
-        limit = 100  # Many loops end after a few payments.
+        limit = 100  # The first page is small, because many callers stop after a few payments.
         while not search.is_done:
             for payment in (await search.next_page(limit)).payments:
                 yield payment
@@ -125,8 +127,10 @@ class PaymentOperations(Client, Protocol):
             rows, index = await run(self, calls.get_transaction_rows(tx_id, mode), left_s())
         except TransferNotFound:
             return None
-        if account is not None and not (name and any(name in (row.source, row.target) for row in rows)):
-            return None
+        if account is not None:
+            names_account = name != "" and any(name in (row.source, row.target) for row in rows)
+            if not names_account:
+                return None
         reader = PaymentReader(NodeReads(self, AtLeast(index), left_s))
         reader.add_transaction(rows)
         await reader.read(rows[-1:])
@@ -168,7 +172,7 @@ class PaymentOperations(Client, Protocol):
           on_progress: gets "search" or "dry run", how far that step has come, and where it ends.
 
         Raises:
-          ValueError: the selection is missing, or one of its three conditions is given but empty.
+          ValueError: the selection is missing, or `reference`, `labels` or `caller` is given but empty.
           InvalidArgument: more than 100,000 legs match (reason "SELECTION_TOO_LARGE"). Divide the period, and begin
             with the latest part.
           NotAllowed: the caller is a tenant, and may not send one of the reversals.
@@ -183,7 +187,7 @@ class PaymentOperations(Client, Protocol):
             raise ValueError("plan_undo needs a selection: a reference, labels, or a caller together with since")
         zone = time_zone(timezone)
         left_s = _time_for_undo(self, timeout_s)
-        # A leg that counts after this day is reversed with its own date. With `date.max`, no leg is.
+        # A reversal keeps the date of its original leg if that date is after this day. `date.max` keeps no dates.
         keeps_days_after = date.max
         if flag("keep_dates", keep_dates):
             closed = await run(self, calls.list_closed_periods(LINEARIZABLE), left_s())

@@ -18,8 +18,8 @@ from bankd.client.results import Account, Transfer, new_transfer
 from bankd.client.transaction_results import BalanceSum, Transaction
 from bankd.types import PAYMENT_KINDS, Currency, HoldState, LegKind
 
-# The memo prefix of the leg that links a late `settle` to its expired hold (excess.py). Recorded rows have it, so it
-# must never change.
+# A `settle` may charge the accounts after its hold has expired (excess.py). Its last leg then has this memo, followed
+# by the hold's id. Recorded rows have it, so it must never change.
 LATE_CHARGE_MEMO: Final = "charge after the expiry of "
 # The memo of the release by which an outbox's repair repeats an expiry. It must never change, either.
 REPEATED_EXPIRY_MEMO: Final = "expired before a restore"
@@ -92,12 +92,13 @@ class RunningSums:
             balance, positive, count = [
                 sum(totals[code] for code in codes) for totals in (self._balances, self._positives, self._counts)
             ]
-            results += [BalanceSum(currency, balance, count, None, None, positive)] if count else []
+            if count:
+                results.append(BalanceSum(currency, balance, count, held=None, incoming=None, positive=positive))
         return tuple(results)
 
 
 def header_of(transaction: Transaction) -> Transfer:
-    """Return the row that has the id of a transaction that took effect. With a single leg, that is the leg."""
+    """Rebuild the header row of a transaction that took effect. A single leg has no header, so return that leg."""
     if len(transaction.legs) == 1:
         return transaction.legs[0]
     copied_fields = ("memo", "reference", "value_date", "labels", "caller", "repeated")

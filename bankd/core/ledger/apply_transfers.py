@@ -18,7 +18,7 @@ every other row to `rules`, so no refusal is decided in two places.
 A large batch needs no loop if the sums of its debits and credits show that `move` would accept every row
 (`state/account_arrays.py`).
 
-Limits: a reversal takes five times as long as another transfer, and so does one that a velocity limit counts.
+Limits: reversals, and transfers that count against a velocity limit, take five times as long as other transfers.
 """
 
 from array import array
@@ -50,7 +50,8 @@ from bankd.types import ROW_ID_CONFLICT, ROW_MALFORMED, Reason, TransferStatus
 
 _OK: Final = int(Reason.OK)
 _UNDECIDED: Final = int(TransferStatus.UNKNOWN)
-# Turns the reasons among outcome bytes into statuses.
+# An outcome byte is a `Reason`, ROW_MALFORMED or ROW_ID_CONFLICT. This table replaces each `Reason` by the coarser
+# `TransferStatus` that callers get. Where the status says less (`beyond_status`), the row's detail has the reason.
 _TO_STATUSES: Final = bytes.maketrans(bytes(Reason), bytes([reason.status for reason in Reason]))
 
 
@@ -79,12 +80,13 @@ def apply_transfers(recorder: Recorder, batches: Sequence[SubmitTransfers]) -> l
         well_formed = list(map(not_, malformed_rows(rows)))
         answers = _decide_well_formed(recorder, rows.select(well_formed)).scatter(well_formed, fill=ROW_MALFORMED)
     outcomes = bytes(answers.outcomes)
-    recorder.trace.append(outcomes)
+    recorder.trace.append(outcomes)  # The trace goes into the digest by which nodes compare their states.
     statuses = outcomes.translate(_TO_STATUSES) if answers.details else outcomes
     done = TransfersDone(recorder.index, recorder.time_ns, statuses, answers.details)
     parts = [done] if len(batches) == 1 else split_outcome(done, [len(batch.tx_ids) for batch in batches])
     if "currency" not in rows.optional:
         return parts
+    # Each answer also describes the currencies that its batch names.
     named = [recorder.accounts.currencies.named(batch.optional.get("currency", ())) for batch in batches]
     return [
         TransfersDone(done.index, done.time_ns, part.outcomes, part.details, currencies)
@@ -100,10 +102,10 @@ def _decide_well_formed(recorder: Recorder, rows: SubmitTransfers, batches: Sequ
         is_new = recorder.transfers.add_each([batch.tx_ids for batch in batches])
     else:
         is_new = recorder.transfers.add(rows.tx_ids)
-    if is_new is None:
+    if is_new is None:  # All ids are new.
         return _decide_new(recorder, rows)
     answers = _decide_new(recorder, rows.select(is_new)).scatter(is_new, fill=_UNDECIDED)
-    for row in compress(range(len(is_new)), map(not_, is_new)):
+    for row in compress(range(len(is_new)), map(not_, is_new)):  # the rows that are not new
         answers.outcomes[row], answers.details[row] = _recorded_answer(recorder, rows.row(row))
     return answers
 
@@ -112,19 +114,19 @@ def _decide_new(recorder: Recorder, rows: SubmitTransfers) -> Answers:
     """Decide and record rows whose ids are new."""
     accounts, optional = recorder.accounts, rows.optional
     amounts = array("q", rows.amounts)
-    if is_large := len(amounts) >= accounts.large_batch_rows:
+    is_large = len(amounts) >= accounts.large_batch_rows
+    if is_large:
         sources: Sequence[int] = accounts.arrays.numbers.find(rows.sources)
         targets: Sequence[int] = accounts.arrays.numbers.find(rows.targets)
     else:
         sources = list(map(accounts.numbers.get, rows.sources, repeat(NO_ACCOUNT)))
         targets = list(map(accounts.numbers.get, rows.targets, repeat(NO_ACCOUNT)))
     answers = Answers(bytearray([_OK]) * len(sources), {})
-    fast_sources = (
-        _fast_path_sources(recorder, rows, sources, targets)
-        if optional or len(accounts.currencies.by_number) > 1
-        else sources
-    )
+    fast_sources = sources
+    if optional or len(accounts.currencies.by_number) > 1:
+        fast_sources = _fast_path_sources(recorder, rows, sources, targets)
     slow_path = None
+    # `move_by_sums` either applies the whole batch, or changes nothing and returns False.
     if not (is_large and accounts.arrays.move_by_sums(fast_sources, targets, amounts)):
         for row in move(accounts.balances, accounts.lowest, accounts.highest, fast_sources, targets, rows.amounts):
             slow_path = slow_path or _SlowPath(recorder, rows, sources, targets, answers)
@@ -132,22 +134,20 @@ def _decide_new(recorder: Recorder, rows: SubmitTransfers) -> Answers:
     if "currency" in optional:
         optional = {**optional, "currency": list(map(accounts.currencies.stored, optional["currency"]))}
     details = answers.details
-    by_column = by_row(optional) if optional else NO_VALUES
+    sparse_columns = by_row(optional) if optional else NO_VALUES  # as in {"memo": {3: "rent"}}
     if slow_path is not None and slow_path.exceeded:
-        by_column = {**by_column, "exceeded": slow_path.exceeded}
+        sparse_columns = {**sparse_columns, "exceeded": slow_path.exceeded}
+    available = [detail.available for detail in details.values() if detail.available is not None] if details else []
+    unknown = [(rows.sources[row], rows.targets[row]) for row in details if details[row].missing] if details else []
     recorded = TransferRows(
         ids=rows.tx_ids,
         sources=array("I", sources),
         targets=array("I", targets),
         amounts=amounts,
         statuses=bytes(answers.outcomes),
-        available=array(
-            "q", [detail.available for detail in details.values() if detail.available is not None] if details else ()
-        ),
-        unknown_pairs=[(rows.sources[row], rows.targets[row]) for row in details if details[row].missing]
-        if details
-        else [],
-        optional=by_column,
+        available=array("q", available),
+        unknown_pairs=unknown,
+        optional=sparse_columns,
     )
     recorder.record(recorded, sources, targets)
     return answers
@@ -165,9 +165,9 @@ def move(
 
     Yield any other row, so that the caller decides it before the next row moves.
 
-    Sources and targets are account numbers, which differ in each row, unless both are NO_ACCOUNT. Some bounds are set
-    so that no row passes them: those of NO_ACCOUNT, of an account whose state forbids the transfer, and of an account
-    with velocity limits.
+    Sources and targets are account numbers. A row's source is never its target, unless both are NO_ACCOUNT. Some bounds
+    are set so that no row passes them: those of NO_ACCOUNT, of an account whose state forbids the transfer, and of an
+    account with velocity limits.
     """
     for row, source, target, amount in zip(range(len(amounts)), sources, targets, amounts, strict=True):
         source_balance, target_balance = balances[source] - amount, balances[target] + amount
@@ -213,34 +213,35 @@ class _SlowPath:
         self._sources = sources
         self._targets = targets
         self._answers = answers
-        self._present = 0  # the row that is being decided
+        self._current_row = 0  # the row that is being decided
         self._rules = Rules(recorder, Reversals(recorder.transfers, self._new_original))
-        self.exceeded: dict[int, str] = {}  # the values of the column `exceeded`, by row
+        self.exceeded: dict[int, str] = {}  # for each row that a velocity limit has refused, that limit in packed form
 
     def decide(self, row: int) -> None:
-        self._present = row
+        self._current_row = row
         _, source_id, target_id, amount, values = self._rows.row(row)
         source, target = self._sources[row], self._targets[row]
-        reason, figure, decided = self._rules.transfer(source, target, amount, values)
-        self._rules.keep()
+        # Some refusals report a `figure`, such as the available funds. `added_values` are to be recorded with the row.
+        reason, figure, added_values = self._rules.transfer(source, target, amount, values)
+        self._rules.keep()  # Clear the undo log, because a plain transfer is never rolled back.
         self._answers.outcomes[row] = reason
-        if decided:
-            self.exceeded[row] = decided["exceeded"]
+        if added_values:
+            self.exceeded[row] = added_values["exceeded"]
+        # LIMIT_EXCEEDED is about the overflow of a balance, and not about a velocity limit. It has no details.
         if reason is not Reason.OK and reason is not Reason.LIMIT_EXCEEDED:
+            lacks_account = NO_ACCOUNT in (source, target)
             self._answers.details[row] = RowDetail(
                 self._recorder.index,
                 self._recorder.time_ns,
                 available=figure if int(reason) in WITH_AVAILABLE else None,
-                missing=missing_accounts((source_id, target_id), source, target)
-                if NO_ACCOUNT in (source, target)
-                else (),
+                missing=missing_accounts((source_id, target_id), source, target) if lacks_account else (),
                 reason=reason.beyond_status,
-                exceeded=exceeded_limit(decided),
+                exceeded=exceeded_limit(added_values),
             )
 
     def _new_original(self, row: int) -> Original | None:
-        """Return a new row as the original of a reversal, or None if it is undecided or cannot be reversed."""
-        if row >= self._present or self._answers.outcomes[row] != _OK or self._rows.optional["reverses"][row]:
+        """Return the row of this batch that a reversal names. None if it is undecided, refused or itself a reversal."""
+        if row >= self._current_row or self._answers.outcomes[row] != _OK or self._rows.optional["reverses"][row]:
             return None
         return Original(self._sources[row], self._targets[row], self._rows.amounts[row])
 

@@ -13,8 +13,9 @@ replaces the second. So a slow disk skips snapshots, but never takes them at oth
 replacements for a damaged newest one, have the state at the time when they start. They do not change when the next one
 is due.
 
-The oldest transfers are in history files when a snapshot is durable, and then leave the memory, in steps (`forget`).
-The next snapshot is written only after that. So no transfer is evicted while a snapshot needs it.
+Writing a snapshot also *spills* the oldest transfers: it writes them to immutable history files. Once the snapshot is
+durable, `forget` evicts them from memory, in steps. The next snapshot is written only after that. So no transfer is
+evicted while a snapshot needs it.
 
 The log is compacted up to where **two** snapshots cover it, in memory as on disk. So a follower that missed less than
 one snapshot's worth of entries finds them in the log, and a damaged newest snapshot does no harm.
@@ -78,7 +79,8 @@ class Snapshots:
         index = LogIndex(0) if self.newest is None else self.newest.index
         # Estimate the work in rows (transfers): replaying an entry costs as much as ENTRY_ROWS of them.
         replayed = ledger.rows_since(index) + ENTRY_ROWS * (ledger.applied_index - index)
-        return replayed >= max(REPLAYED_ROWS_MIN, (ledger.account_count + ledger.open_hold_count) // 4)
+        loaded = ledger.account_count + ledger.open_hold_count  # A start loads these rows even with a new snapshot.
+        return replayed >= max(REPLAYED_ROWS_MIN, loaded // 4)
 
     @property
     def _can_begin(self) -> bool:
@@ -86,6 +88,7 @@ class Snapshots:
 
     @property
     def _is_asked_for(self) -> bool:
+        """Whether a snapshot of the present state would satisfy a waiting call."""
         return min(index for index, _ in self._calls) <= self._applier.applied_index
 
     def ask(self, call: SnapshotCall, answer: AnswerCall) -> None:
@@ -142,7 +145,7 @@ class Snapshots:
                 self._failed(event, answer)
             case ChunkRead(wanted=wanted, data=None, lacks_history=lacks_history):
                 self._raft.chunk_unreadable(wanted)
-                if not lacks_history:
+                if not lacks_history:  # If only a history file is unreadable, a new snapshot would list it again.
                     self._unreadable(wanted.snapshot)
             case ChunkRead(wanted=wanted, data=bytes() as data):
                 self._raft.send_chunk(wanted, data)
@@ -165,7 +168,7 @@ class Snapshots:
 
     def _failed(self, event: SnapshotFailed, answer: AnswerCall) -> None:
         assert self.in_progress_index is not None, "no snapshot was in progress"
-        for call in self._take_calls(self.in_progress_index):
+        for call in self._pop_calls(self.in_progress_index):
             answer(call.reply_to, snapshot_failed(event.reason))
         self.in_progress_index = None
 
@@ -177,10 +180,10 @@ class Snapshots:
             self._next = None  # a snapshot from the leader covers it
         self._raft.snapshot_taken(snapshot)
         self._raft.compact(min(covered_index, self._raft.compactable_index))
-        for call in self._take_calls(snapshot.index):
+        for call in self._pop_calls(snapshot.index):
             answer(call.reply_to, _taken(snapshot))
 
-    def _take_calls(self, up_to: LogIndex) -> list[SnapshotCall]:
+    def _pop_calls(self, up_to: LogIndex) -> list[SnapshotCall]:
         """Remove and return the calls that a snapshot at this index satisfies."""
         served = [call for index, call in self._calls if index <= up_to]
         self._calls = [(index, call) for index, call in self._calls if index > up_to]
@@ -201,7 +204,7 @@ class Snapshots:
         self._calls = [(index, call) for index, call in self._calls if call.deadline_ns > now_ns]
 
     def refuse_all(self, refusal: Refusal, answer: AnswerCall) -> None:
-        """Refuse every call: this state must not be saved."""
+        """Refuse the calls that wait, and drop the queued snapshot, because its state must not be saved."""
         self.refuse_calls(refusal, answer)
         self._next = None
 

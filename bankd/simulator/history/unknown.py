@@ -5,7 +5,9 @@ takes guesses from `Unknown.guesses`, and verifies each by a replay. So a bad gu
 verdict. These terms are used here:
 
 - An `Effect` is what one call wrote or read. The effects of known outcome are numbered in their likely order, and that
-  number is their *position*. A `Reading` is a read of a balance, with the known writes that were concurrent with it.
+  number is their *position*. Unknown writes are numbered separately. An effect happened between the times `called`
+  and `due`.
+- A `Reading` is a read of a balance, with the known writes that were concurrent with it.
 - The *level* of an account is the net amount that unknown writes have added to it so far. If the known writes leave 100
   and a read returns 130, the level is 30. A read allows several levels if known writes were concurrent with it.
 - A *cost* is a heuristic penalty without a unit. The less likely an assumption is, the more it costs.
@@ -32,7 +34,7 @@ from bankd.types import AccountId
 CHANGE_COST: Final = 3.0  # cost of a level that changes between two reads
 FURTHER_CHANGE_COST: Final = 0.5  # the cost of a further change, if the level has already changed since the last read
 PROGRESS_BONUS: Final = 1.5  # Each explained read lowers the cost of a guess in the queue by this much.
-# Two models of how answers get lost. Each has a cost per run of consecutive writes that took effect, and one per write.
+# Two models of how answers get lost. Each is (cost per run of consecutive writes that took effect, cost per write).
 OUTAGES: Final = (1.5, 0.1)  # Consecutive writes mostly share their fate, as when a leader fails.
 SINGLE: Final = (0.0, 1.0)  # Few writes took effect, independently of each other.
 # All subsets of an account's latest 20 unknown writes are tried, as two halves of 1,024 each.
@@ -48,8 +50,8 @@ Steps = tuple["Steps", Reading, tuple[int, ...]] | None
 class AccountReads:
     """The reads of one account, with a lower bound for the cost of explaining them.
 
-    `_remaining` has the least cost of each read together with all later ones. Each item holds that cost for each likely
-    level at the read, the cost for any other level, and the minimum of them all.
+    `_remaining[n]` has the least cost of explaining read n and all later reads. That depends on the level at read n, so
+    it is a tuple: (the cost for each likely level, the cost for any other level, the minimum of all these costs).
     """
 
     positions: list[int]  # the position of each read, ascending
@@ -60,26 +62,25 @@ class AccountReads:
     @classmethod
     def of(cls, readings: Iterable[Reading]) -> "AccountReads":
         readings = sorted(readings, key=lambda reading: reading.effect.number)
-        account_reads = cls(
-            [reading.effect.number for reading in readings], readings, [reading.levels() for reading in readings]
-        )
+        positions = [reading.effect.number for reading in readings]
+        account_reads = cls(positions, readings, levels=[reading.levels() for reading in readings])
         # Dynamic programming from the last read to the first. The cost of a level is its cost at this read, plus the
         # cheaper of two ways to continue: keep the level, or pay for a change to the best level of the next read. A
         # level that the read does not list costs MISREAD. Only levels that are cheaper than the default are stored.
         later_costs = dict[int, float]()
-        other_cost = 0.0
+        later_default_cost = 0.0
         best = 0.0
-        for levels in reversed(account_reads.levels):
+        for read_costs in reversed(account_reads.levels):
             change_cost = best + CHANGE_COST
-            default_cost = MISREAD + min(other_cost, change_cost)
+            default_cost = MISREAD + min(later_default_cost, change_cost)
             costs = {
-                level: levels.get(level, MISREAD) + min(later_costs.get(level, other_cost), change_cost)
-                for level in levels.keys() | later_costs.keys()
+                level: read_costs.get(level, MISREAD) + min(later_costs.get(level, later_default_cost), change_cost)
+                for level in read_costs.keys() | later_costs.keys()
             }
             later_costs = {level: cost for level, cost in costs.items() if cost < default_cost}
-            other_cost = default_cost
-            best = min([other_cost, *later_costs.values()])
-            account_reads._remaining.append((later_costs, other_cost, best))
+            later_default_cost = default_cost
+            best = min([later_default_cost, *later_costs.values()])
+            account_reads._remaining.append((later_costs, later_default_cost, best))
         account_reads._remaining.reverse()
         return account_reads
 
@@ -164,7 +165,9 @@ class Unknown:
     writes: Sequence[Effect]
     by_account: dict[AccountId, AccountReads]
     _reads: list[tuple[Reading, dict[int, float]]]  # the reads of all accounts in order, each with its costs by level
-    _write_ranks: dict[AccountId, dict[int, int]]  # by account and write number: the write's rank among that account's
+    # The *rank* of a write counts only the unknown writes to one account. If these are the writes 2, 5 and 9, that
+    # account has {2: 0, 5: 1, 9: 2}.
+    _write_ranks: dict[AccountId, dict[int, int]]
     _run_cost: float = 0.0  # `guesses` sets these two from OUTAGES or SINGLE.
     _write_cost: float = 0.0
 
@@ -178,7 +181,7 @@ class Unknown:
             account: AccountReads.of(
                 reading_of(effect, account, in_progress, moved)
                 for effect, in_progress, moved in overlaps(account, account_effects)
-                if effect.seen is not None and effect.seen[0] == account
+                if effect.seen is not None and effect.seen[0] == account  # It read this account's balance.
             )
             for account, account_effects in accounts_of(known).items()
         }
@@ -197,7 +200,7 @@ class Unknown:
     def guesses(self, tries_max: int, losses: tuple[float, float] = OUTAGES) -> Iterator[list[Effect]]:
         """Yield guesses, the most promising first. `losses` is OUTAGES or SINGLE.
 
-        A guess has all known effects, and the unknown writes that it assumes, each with a time by which it took effect.
+        Each list has all known effects, and the assumed unknown writes, each with a time by which it took effect.
         """
         self._run_cost, self._write_cost = losses
         queue = [(0.0, 0, Guess())]
@@ -206,7 +209,8 @@ class Unknown:
         for _ in range(tries_max):
             if not queue:
                 return
-            guess = self._skip_explained_reads(heapq.heappop(queue)[2])
+            _, _, guess = heapq.heappop(queue)
+            guess = self._skip_explained_reads(guess)
             if guess.read == len(self._reads):
                 yield self._effects(guess)
                 continue
@@ -221,11 +225,11 @@ class Unknown:
         """Advance a guess past the reads that its levels already explain."""
         read, changed = guess.read, guess.changed
         while read < len(self._reads):
-            reading, levels = self._reads[read]
+            reading, read_costs = self._reads[read]
             account = reading.account
             level = guess.levels.get(account, 0)
             likely = self.by_account[account].targets(reading.effect.number, level, account in changed) == [level]
-            if not likely or (level not in levels and not reading.possible(level)):
+            if not likely or (level not in read_costs and not reading.possible(level)):
                 break
             changed -= {account}
             read += 1
@@ -238,9 +242,8 @@ class Unknown:
         level = guess.levels.get(account, 0)
         if reading.possible(level) or self._may_have_missed_write(guess, reading):
             account_reads = self.by_account[account]
-            cost = account_reads.cost_without_change(position, level) - account_reads.cost(
-                position, level, account in guess.changed
-            )
+            cost = account_reads.cost_without_change(position, level)
+            cost -= account_reads.cost(position, level, account in guess.changed)  # The guess includes this already.
             yield attrs.evolve(guess, read=guess.read + 1, cost=guess.cost + cost, changed=guess.changed - {account})
         for cost, subset in self._explanations(guess, reading):
             levels = dict(guess.levels)
@@ -263,7 +266,7 @@ class Unknown:
         account_reads = self.by_account[account]
         has_changed = account in guess.changed
         before = account_reads.cost(position, guess.levels.get(account, 0), has_changed)
-        return account_reads.cost(position, level, True) - before + (0.0 if has_changed else CHANGE_COST)
+        return account_reads.cost(position, level, changed=True) - before + (0.0 if has_changed else CHANGE_COST)
 
     def _may_have_missed_write(self, guess: Guess, reading: Reading) -> bool:
         """Whether this read may have missed a write to its account that the guess already includes.
@@ -280,27 +283,24 @@ class Unknown:
         return False
 
     def _explanations(self, guess: Guess, reading: Reading) -> list[tuple[float, tuple[Effect, ...]]]:
-        """The cheapest sets of writes that bring this account to a level that its next reads found."""
+        """Return the cheapest sets of writes that bring the read's account to a likely level, each with its cost."""
         account, position = reading.account, reading.effect.number
         account_reads = self.by_account[account]
         level = guess.levels.get(account, 0)
         unused_writes = [
             write for write in reversed(self.writes)
-            if account in write.changes and not guess.used >> write.number & 1 and write.called <= reading.effect.due
+            if account in write.changes and not (guess.used >> write.number) & 1 and write.called <= reading.effect.due
         ]  # fmt: skip
         subsets = Subsets(unused_writes[:RECENT_WRITES_MAX], account)
         used_ranks = self._mask_by_rank(account, guess.used)
+        # Each candidate is (the cost of the remaining reads, the cost of the writes, the writes).
         candidates = [
             (account_reads.cost(position, target, True), self._cost_of_writes(subset, account, used_ranks), subset)
             for target in account_reads.targets(position, level, account in guess.changed)
             for subset in subsets.with_sum(target - level) if subset
         ]  # fmt: skip
-        return [
-            (writes_cost, subset)
-            for _, writes_cost, subset in heapq.nsmallest(
-                EXPLANATIONS_MAX, candidates, key=lambda candidate: candidate[0] + candidate[1]
-            )
-        ]
+        cheapest = heapq.nsmallest(EXPLANATIONS_MAX, candidates, key=lambda candidate: candidate[0] + candidate[1])
+        return [(writes_cost, subset) for _, writes_cost, subset in cheapest]
 
     def _mask_by_rank(self, account: AccountId, used: int) -> int:
         """Convert a bit mask of write numbers into a mask in which bit n stands for this account's n-th write."""

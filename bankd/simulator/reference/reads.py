@@ -86,13 +86,14 @@ class BankAt:
 
     def mistake(self, query: Query, found: Answer) -> str | None:
         """Say how an answer differs from the right one. Return None if it does not."""
+        # Lists of transfers and of holds have their own comparisons. Other answers are normalized here, and then
+        # compared with the expected answer below.
         match query, found:
             case ListTransfers(), TransfersPage(records=records):
                 rows = self.search(query)
                 # A page may be short, as long as it leads to another one.
-                return first_difference(
-                    map(self.as_listed, records), rows if found.next is None else rows[: len(records)]
-                )
+                expected_rows = rows if found.next is None else rows[: len(records)]
+                return first_difference(map(self.as_listed, records), expected_rows)
             case ListHolds(account=name), _ if name is not None and self.account(name) is None:
                 return first_difference([found], [NotFound()])
             case ListHolds(), _:
@@ -100,7 +101,7 @@ class BankAt:
             case _, HoldFound(record=hold, rows=records):
                 found = HoldFound(hold, comparable(records))
             case _, TransferFound(record=record):
-                found = TransferFound(*comparable([record]))
+                found = TransferFound(_comparable(record))
             case _, SumsFound(sums=sums):
                 found = attrs.evolve(found, sums=tuple(sorted(sums, key=lambda total: total.currency.code)))
         if query not in self._answers:
@@ -126,6 +127,7 @@ class BankAt:
             case GetTransfer(tx_id) if self._has(tx_id):
                 return TransferFound(self._with_reversals(tx_id))
             case GetTransaction(tx_id) if self._has(tx_id):
+                # The rows of a transaction show the amount that was reversed, but not the ids of the reversals.
                 rows = map(self._with_reversals, self._bank.rows[tx_id].ids)
                 return TransactionFound(tuple(attrs.evolve(row, reversals=()) for row in rows))
             case GetHold(hold_id) if hold_id in self._bank.hold_rows and self._has(hold_id):
@@ -185,7 +187,8 @@ class BankAt:
     def open_holds(self) -> list[HoldRecord]:
         """Return the holds that have not ended, in the order of their ids."""
         placed = sorted(filter(self._has, self._bank.hold_rows), key=str.encode)
-        return [record for hold_id in placed if (record := self._hold(hold_id).record).held]
+        records = (self._hold(hold_id).record for hold_id in placed)
+        return [record for record in records if record.held]
 
     def _mistake_in_holds(self, query: ListHolds, page: Answer) -> str | None:
         """Compare a page of holds. Every page except the last must be full (K47)."""
@@ -193,12 +196,17 @@ class BankAt:
             return f"{page}, where the log makes it a page of holds"
         holds = [hold for hold in self.open_holds() if query.account in (None, hold.source, hold.target)]
         holds = [hold for hold in holds if hold.hold_id.encode() > query.after.encode()]
-        if page.next_after != (holds[query.limit - 1].hold_id if len(holds) > query.limit else ""):
+        expected_next_after = holds[query.limit - 1].hold_id if len(holds) > query.limit else ""
+        if page.next_after != expected_next_after:
             return f"{len(page.records)} holds, and a next page after {page.next_after!r}"
         return first_difference(page.records, holds[: query.limit])
 
     def _hold(self, hold_id: TxId) -> HoldFound:
-        """Return a hold as its rows describe it."""
+        """Return a hold as its rows describe it.
+
+        In a row, `held` is what the hold still reserves afterwards, `asked` is what an extension adds, and `beyond` is
+        what a capture took in excess of the hold.
+        """
         rows = [self._shown(row) for row in self._bank.hold_rows[hold_id] if row.record.index <= self._index]
         hold_row, last = rows[0], rows[-1]
         held = last.optional.get("held", 0)
@@ -247,7 +255,8 @@ class BankAt:
     def as_listed(self, record: TransferRecord) -> TransferRecord:
         """Return a row of a ledger's list so that it can be compared with `rows`.
 
-        A refused row may name a currency that was added while its page was read from history files.
+        A refused row may name a currency that does not exist at this index. If that currency is added while the node
+        reads the page from history files, the page shows its real exponent. This puts the default exponent back.
         """
         record, code = _comparable(record), record.currency.code
         if record.reason is Reason.OK or record.kind is LegKind.CURRENCY or not code or record.currency.is_default:
@@ -261,7 +270,7 @@ class BankAt:
         """Return a row's record with its currency as a read at this index shows it."""
         currency = self._currencies.shown(row.currency)
         values = row.record.optional
-        if values.get("kind") == LegKind.CURRENCY:  # It shows the currency that it was to add.
+        if values.get("kind") == LegKind.CURRENCY:  # Such a row shows the currency as requested, even if refused.
             currency = Currency(row.currency, values["exponent"], values.get("is_default", False))
         return row.record if currency == row.record.currency else attrs.evolve(row.record, currency=currency)
 
@@ -302,9 +311,9 @@ def sums_of(accounts: Sequence[AccountRecord]) -> tuple[BalanceSum, ...]:
 
 
 def _sum(accounts: Sequence[AccountRecord]) -> BalanceSum:
-    balance, held, incoming = map(
-        sum, zip(*[(account.balance, account.held, account.incoming) for account in accounts], strict=True)
-    )
+    balance = sum(account.balance for account in accounts)
+    held = sum(account.held for account in accounts)
+    incoming = sum(account.incoming for account in accounts)
     return BalanceSum(accounts[0].currency, balance, len(accounts), held, incoming)
 
 
@@ -321,7 +330,7 @@ def listed(rows: Iterable[TransferRecord], query: ListTransfers) -> list[Transfe
 
 
 def _names_accounts(row: ReferenceRow, query: ListTransfers) -> bool:
-    """Whether the row is in the history of the query's account, and in that of an account with its prefix."""
+    """Whether the row meets the query's conditions `account` and `prefix`."""
     if query.account is not None and query.account not in row.accounts:
         return False
     return not query.prefix or any(name.startswith(query.prefix) for name in row.accounts if name != OPENING_ACCOUNT)
@@ -352,13 +361,16 @@ def _meets_conditions(row: TransferRecord, query: ListTransfers) -> bool:
 def kinds_to_ask(rows: Sequence[TransferRecord]) -> list[tuple[LegKind, ...]]:
     """Return the `kinds` filters for a checker to try.
 
-    These are all kinds, if any row is not a plain transfer, and then the default: the empty filter.
+    The default filter, (), is always tried. A filter with all kinds comes first, unless every row is a plain transfer.
     """
     return [tuple(LegKind), ()] if any("kind" in row.optional for row in rows) else [()]
 
 
 def comparable(records: Iterable[TransferRecord]) -> tuple[TransferRecord, ...]:
-    """Return a ledger's rows without the values that only say how it stores `currency` and `missing`."""
+    """Return a ledger's rows without the optional values "currency" and "undone".
+
+    These are details of storage. The ledger derives the fields `currency` and `missing` from them, which are compared.
+    """
     return tuple(map(_comparable, records))
 
 

@@ -8,8 +8,8 @@ is missing. This covers new files, data from a version that had no such index, a
 damaged. A segment that an older program wrote without labels serves searches by reference until it is replaced.
 
 Each file gets a segment, even if it has no reference: otherwise every start would have to read the file again. The
-segments of MERGED_FILES files are merged into one, which is final. Longer ones would save a search a few reads, but
-their merges would hold up the indexing of new files for minutes.
+segments of MERGED_FILES files are merged into one, which is never merged again. Larger segments would save a search a
+few reads, but their merges would hold up the indexing of new files for minutes.
 """
 
 from collections.abc import Collection, Sequence
@@ -30,7 +30,7 @@ from bankd.storage.history.store import HistoryStore
 from bankd.storage.replica.jobs import Work, io_step
 from bankd.storage.replica.segment_drafts import SegmentDraft
 
-MERGED_FILES: Final = 16  # a power of two, as the parts of a segment are
+MERGED_FILES: Final = 16  # It must be a power of two, because `check` divides a segment into that many parts.
 BLOCKS_STEP: Final = 32  # read from a history file at once: about a megabyte
 
 _DRAFT: Final = "indexing-references"
@@ -71,14 +71,13 @@ class ReferenceIndexer:
         Blocks. Raises SegmentUnusable.
         """
         if (segment := self.index.segment_of(file)) is not None:
-            segment.part(segment.contents.files.index(file), len(segment.contents.files))
+            files = segment.contents.files
+            segment.part(files.index(file), parts=len(files))  # Reading a part verifies it.
 
     def _reconcile_with_disk(self, groups: Sequence[tuple[HistoryFile, ...]]) -> None:
         """Forget the segments that are damaged, gone or outdated, open those that fit, and delete all others."""
-        names, listed = (
-            set(self._store.segment_names(of_references=True)),
-            {file for file_group in groups for file in file_group},
-        )
+        names = set(self._store.segment_names(of_references=True))
+        listed = {file for file_group in groups for file in file_group}
         unusable = [
             segment
             for segment in self.index.segments
@@ -94,7 +93,7 @@ class ReferenceIndexer:
         self._store.delete_segments(sorted(names - {segment.contents.name for segment in self.index.segments}))
 
     def _open(self, files: tuple[HistoryFile, ...], names: Collection[str]) -> None:
-        """Add the stored segment of exactly these files, if there is one. A bucket is checked when it is read."""
+        """Add the stored segment of exactly these files, if there is one. Its records are verified only when read."""
         name = segment_name(files, of_references=True)
         first = files[0]
         if name in names:
@@ -108,21 +107,23 @@ class ReferenceIndexer:
         reader = yield from io_step(partial(self._store.reader, file))
         records = list[Records]()
         rows = range(reader.first_row, reader.end_row)
-        for row in () if file in self._store.without_references else rows[:: BLOCKS_STEP * ROWS_MAX]:
+        step_starts: Sequence[int] = () if file in self._store.without_references else rows[:: BLOCKS_STEP * ROWS_MAX]
+        for row in step_starts:
             for block in (yield from io_step(partial(reader.blocks_from, row, BLOCKS_STEP))):
                 if isinstance(block, HistoryBlock) and not block.optional.keys().isdisjoint(KEY_COLUMNS):
                     records.append(records_of(block))
-                    yield None
+                    yield None  # Let the node's other work run.
         table = yield from io_step(partial(table_of, records))
-        contents = Contents((file,), rows.start, rows.stop, len(table.ids), "", of_references=True)
-        self.index.add((yield from (yield from self._begin(contents, [table])).finish()))
+        contents = Contents((file,), rows.start, rows.stop, records=len(table.ids), greatest="", of_references=True)
+        draft = yield from self._begin(contents, [table])
+        self.index.add((yield from draft.finish()))
 
     def _merge(self, group: Sequence[HistoryFile]) -> Work[None]:
         """Merge the segments of these files, if each has its own."""
         segments = [*dict.fromkeys(filter(None, map(self.index.segment_of, group)))]
         if len(segments) == len(group):
             draft = yield from self._begin(Contents.joined([segment.contents for segment in segments]), segments)
-            yield from draft.write(len(group))
+            yield from draft.write(files=len(group))  # Unlike `finish`, this pauses between the parts.
             self.index.add((yield from draft.finish()))
             yield from io_step(partial(self._store.delete_segments, [segment.contents.name for segment in segments]))
 

@@ -29,9 +29,9 @@ from bankd.web.console.page import Values, Visit
 from bankd.web.console.payment_list import find_payments
 
 SEARCH_CHARS_MAX: Final = 1000  # No id, reference or label is as long.
-SHARE: Final = 0.15  # of a page's time, for each way to read the text
-EXACT_SHARE: Final = 0.5  # A search for a reference or a label is so fast that it may reach the end.
-TOTALS_SHARE: Final = 0.75  # The client adds up totals itself, which takes longer than a search by a node.
+SHARE: Final = 0.15  # the fraction of the page's search time that one search gets by default
+EXACT_SHARE: Final = 0.5  # With this much time, a search by reference or label may cover the whole history.
+TOTALS_SHARE: Final = 0.75  # A search by a payment's total is slow, because the client must add up the legs itself.
 
 # These two patterns only decide whether to show a hint for text that could not be parsed. An amount is a word that
 # starts with a digit but is not the start of a UUID, or it has a decimal separator between digits.
@@ -52,7 +52,7 @@ class Part:
     path: str
     query: Mapping[str, str]
     found: Found[Account] | Found[Payment]
-    prefixes: Sequence[str] = ()  # whose pages it links to
+    prefixes: Sequence[str] = ()  # The results link to the page of each of these account prefixes.
 
 
 async def search(visit: Visit) -> Values:
@@ -61,7 +61,7 @@ async def search(visit: Visit) -> Values:
         raise ValueError(f"a search has at most {SEARCH_CHARS_MAX:,} characters")
     results = _Results(visit)
     if text:
-        await results.read_as_name(text)
+        await results.read_as_identifier(text)
         rest, day = split_day(text, notation.today())
         if _LOOKS_LIKE_DATE.search(rest):
             results.unread.append("write a day as yesterday, last Tuesday or 2026-11-30")
@@ -71,7 +71,7 @@ async def search(visit: Visit) -> Values:
             await results.read_as_words(text, None)  # In "Black Friday", the day is a word of the memo.
         if not any(part.found.rows for part in results.parts):
             await results.read_as_name_and_words(rest, day)
-            if not results.names_customer:  # `ann 21.60` must not find an annual fee.
+            if not results.names_customer:  # If Ann is a customer, `ann 21.60` must not match the memo "annual fee".
                 await results.read_as_words_and_amount(rest, day)
             if day is not None:
                 await results.read_as_words_and_amount(text, None)  # as in "Black Friday 21.60"
@@ -81,6 +81,7 @@ async def search(visit: Visit) -> Values:
         "unfinished": [part for part in results.parts if part.found.next and not part.found.rows],
         "searched": [part.heading for part in results.parts if not part.found.next],
         "unread": results.unread,
+        # the prefix to which a tenant's searches were narrowed, or ""
         "within": max((part.found.within for part in results.parts), default=""),
     }
 
@@ -95,19 +96,19 @@ class _Results:
     names_customer: bool = False  # A word of the text has matched the name of an account.
     _shown: set[str] = attrs.field(factory=set)  # the ids of the payments in `parts`
 
-    async def read_as_name(self, text: str) -> None:
+    async def read_as_identifier(self, text: str) -> None:
         """Search for the text as a transaction id, an account name or prefix, a reference, and a label."""
         # A text that is not a valid id, prefix or reference matches nothing, so these errors are ignored.
-        no_such_name = suppress(ValueError, InvalidArgument, NotAllowed)
-        with no_such_name:
+        ignoring_errors = suppress(ValueError, InvalidArgument, NotAllowed)
+        with ignoring_errors:
             payment = await self.visit.bank.get_payment(text)
             self._add("The transaction with this id", {}, Found([payment] if payment else [], "", timed_out=False))
-        with no_such_name:
+        with ignoring_errors:
             if len(text.split()) == 1 and "=" not in text:
                 await self._named_accounts(text)
             else:
                 await self._search_accounts("that begin with this", {"prefix": text})
-        with no_such_name:
+        with ignoring_errors:
             await self._search_payments("with this reference", {"reference": text}, time_share=EXACT_SHARE)
         if "=" in text:
             with self._noting_errors():
@@ -118,7 +119,7 @@ class _Results:
         """Search for accounts by name.
 
         Ids in which a colon-separated part equals the name come first. Otherwise the customers 420 to 429 would hide
-        the customer 42.
+        the customer 42. In `has_name` and in queries, "42:" matches only that whole part, and "42" also matches 420.
         """
 
         def is_partial_match(account: Account) -> bool:
@@ -128,12 +129,13 @@ class _Results:
 
         exact = await self._with_whole_name(name, PREVIEW_ROWS)
         inexact = await find_named(self.visit.bank, name, is_partial_match, limit=PREVIEW_ROWS, time_share=SHARE)
-        if exact.rows or not inexact.timed_out:  # One offer to keep searching is enough.
+        # The page offers to continue each unfinished search. If `inexact` gets that offer, an empty `exact` needs none.
+        if exact.rows or not inexact.timed_out:
             prefixes = [owner for owner in _owners(exact, name) if owner.endswith(":")]
             self.parts.append(Part("Accounts with this name", "accounts", {"name": f"{name}:"}, exact, prefixes))
-        with suppress(ValueError, InvalidArgument, NotAllowed):  # It may be no prefix, or not the tenant's.
+        with suppress(ValueError, InvalidArgument, NotAllowed):  # an invalid prefix, or one that is denied
             await self._search_accounts(
-                "that begin with this", {"prefix": name}, lambda one: not has_name(one, f"{name}:")
+                "that begin with this", {"prefix": name}, keep=lambda account: not has_name(account, f"{name}:")
             )
         self.parts.append(Part("Accounts with a name that begins with this", "accounts", {"name": name}, inexact))
 
@@ -148,7 +150,7 @@ class _Results:
 
         leading: list[Account] = []
         for prefix in (name, f"{name}:"):
-            with suppress(ValueError, InvalidArgument, NotAllowed):  # It may be no prefix, or not the tenant's.
+            with suppress(ValueError, InvalidArgument, NotAllowed):  # an invalid prefix, or one that is denied
                 leading += (await find_accounts(self.visit.bank, prefix=prefix, limit=1, time_share=SHARE)).rows
         named = await find_named(self.visit.bank, name, is_whole, limit=limit, time_share=SHARE)
         by_id = {one.account: one for one in (*filter(is_whole, leading), *named.rows)}
@@ -157,12 +159,14 @@ class _Results:
     async def _read_as_name_and_amount(self, text: str, day: date | None) -> bool:
         """Search `ann 21.60` and `21.60 ann` in Ann's accounts. Return whether the text names any accounts."""
         words = text.split()
-        for word, rest in [(words[0], words[1:]), (words[-1], words[:-1])] if words[1:] else ():
+        if len(words) < 2:
+            return False
+        for word, rest in [(words[0], words[1:]), (words[-1], words[:-1])]:
             name = word.removesuffix(":")
             amount = " ".join(rest)
             query = {"amount": amount}
             if (
-                not is_known_sign(name)
+                not is_known_sign(name)  # In `EUR 21.60`, the word is a currency and not a customer.
                 and self._is_amount(amount)
                 and await self._search_customer(name, "of this amount", query, day)
             ):
@@ -173,7 +177,7 @@ class _Results:
         """Search `ann rent` and `ann today` in Ann's accounts."""
         name, _, words = " ".join(text.split()).partition(" ")
         if name and (words or day) and not self._is_amount(text) and not self._is_amount(words):
-            with suppress(ValueError, InvalidArgument):  # `read_as_words` has noted why.
+            with suppress(ValueError, InvalidArgument):  # `read_as_words` has already added a hint for this error.
                 await self._search_customer(
                     name.removesuffix(":"), "with these words" if words else "made", {"words": words}, day
                 )
@@ -184,17 +188,18 @@ class _Results:
             return
         amount, words = self._split_amount(text)
         if amount:
-            with suppress(ValueError, InvalidArgument):  # `read_as_words` has noted why.
+            with suppress(ValueError, InvalidArgument):  # `read_as_words` has already added a hint for this error.
                 query = {"amount": amount, "words": " ".join(words)}
                 await self._search_payments(f"of {amount} with the other words", query, day)
 
     def _split_amount(self, text: str) -> tuple[str, list[str]]:
-        """Return the amount at either end of a text, and the other words. Both are empty unless it has both."""
+        """Return the amount at either end of a text, and the other words. Return ("", []) if either is missing."""
         words = text.split()
         # Try the last two words as the amount, then the first two, the last one, and the first one.
         cuts = (words[-2:], words[:-2]), (words[:2], words[2:]), (words[-1:], words[:-1]), (words[:1], words[1:])
         for amount_words, rest in cuts:  # The currency may be a word of its own.
-            if rest and self._is_amount(amount := " ".join(amount_words)):
+            amount = " ".join(amount_words)
+            if rest and self._is_amount(amount):
                 return amount, rest
         return "", []
 
@@ -213,7 +218,8 @@ class _Results:
         owners = _owners(named, name)
         self.names_customer |= bool(owners)
         for owner in owners:
-            query = {"prefix" if owner.endswith(":") else "id": owner, **wanted}
+            parameter = "prefix" if owner.endswith(":") else "id"  # An owner such as `wallet:ann` is a single account.
+            query = {parameter: owner, **wanted}
             await self._search_payments(f"{description} for {owner}", query, day, TOTALS_SHARE / len(owners))
         if named.next:
             others = attrs.evolve(named, rows=[])
@@ -241,7 +247,7 @@ class _Results:
             return
         await self._search_payments("of this amount", {"amount": text}, day, TOTALS_SHARE)
         if self.parts[-1].found.timed_out:  # A search for single legs reaches much further back in the same time.
-            for minor_units in amount.minor_units:
+            for minor_units in amount.minor_units:  # "21" may be 2100 cents or 21 yen.
                 await self._search_payments(
                     "with a single leg of this amount", {"amount": text, "leg": str(minor_units)}, day
                 )
@@ -284,9 +290,8 @@ class _Results:
         """Add results, except for payments that are already shown. A duplicate would look like a double charge."""
         new = [payment for payment in found.rows if payment.tx_id not in self._shown]
         self._shown.update(payment.tx_id for payment in new)
-        self.parts.append(
-            Part(heading, "account" if "id" in query else "payments", query, attrs.evolve(found, rows=new))
-        )
+        path = "account" if "id" in query else "payments"
+        self.parts.append(Part(heading, path, query, attrs.evolve(found, rows=new)))
 
 
 def _owners(named: Found[Account], name: str) -> list[str]:

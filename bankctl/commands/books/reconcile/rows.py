@@ -6,8 +6,9 @@ applied.
 
 Unlike in a batch, a row may have extra or missing empty cells at its end, and unknown columns are ignored.
 
-Several headings may mean the same column. The first of them that has a value counts, in the order of the flags. Debit
-and credit go together, so that a row never has its debit from the gross columns and its credit from the net ones.
+Several --column flags may map different headings to one column, such as "Gross debit" and "Net debit" to `debit`. In
+each row, the first of them that has a value counts, in the order of the flags. Debit and credit are chosen as a pair,
+so that a row never has its debit from the gross columns and its credit from the net ones.
 """
 
 import re
@@ -43,7 +44,8 @@ MONEY: Final = ("amount", "debit", "credit")
 TITLE_CHARS_MAX: Final = 100_000
 REMEMBERED_KEYS: Final = 64  # The objects of a JSON file have few different sets of keys.
 
-# What exports write into a cell that has no amount. A single dash is 0. #N/A is an error of a spreadsheet, and a fault.
+# What exports write into a cell that has no amount. Examples are "--", "-,-" and "n/a". This does not match a single
+# dash, which means 0, or a spreadsheet's error #N/A, which is reported as a fault.
 _PLACEHOLDER: Final = re.compile(
     r"[$€£¥￥₩\\]? ?(?:[-–—]{2,}|-+[.,]-+)|n/?a|n\. ?a\.?|none|null|nil|nan", re.IGNORECASE
 )
@@ -54,7 +56,7 @@ NamedCells = dict[str, object]
 @attrs.frozen
 class Row:
     line: int
-    cells: NamedCells  # those that are read and not empty
+    cells: NamedCells  # the non-empty cells of the columns that reconcile uses, by column name
     written: Sequence[object]  # all cells, as the file has them
     is_title: bool = False  # It stands above the column names.
     is_short: bool = False  # It has fewer cells than the header.
@@ -66,7 +68,7 @@ class Row:
 
     @property
     def unread(self) -> list[object]:
-        """All cells, with None in place of those that are read or repeat such a cell."""
+        """The cells of `written`, with None in place of each one that equals a value in `cells`."""
         return [None if cell in self.cells.values() else cell for cell in self.written]
 
 
@@ -75,8 +77,9 @@ class Columns:
 
     def __init__(self, headings: Sequence[str], layout: Layout, naming: Naming) -> None:
         self.keys = [to_key(heading) for heading in headings]
-        read = set(layout.columns).difference(naming.ignored).union(layout.required)
-        positions = {key: position for position, key in enumerate(self.keys) if naming.key(key) in read}
+        # A key is a normalized heading. `naming.key` returns the name of the column that it means.
+        wanted = set(layout.columns).difference(naming.ignored).union(layout.required)
+        positions = {key: position for position, key in enumerate(self.keys) if naming.key(key) in wanted}
         if twice := [key for key, count in Counter(self.keys).items() if count > 1 and key in positions]:
             raise ValueError(f"{naming.key(twice[0])} appears twice")
         self._amounts = layout.amounts
@@ -85,7 +88,9 @@ class Columns:
         # column, as in {"debit": 2, "credit": 3}, entry 1 has the second, and so on.
         self._money: dict[int, dict[str, int]] = defaultdict(dict)
         seen: Counter[str] = Counter()
-        for key in dict.fromkeys(key for key in (*naming.renamed, *positions) if key in positions):
+        # The headings that --column names come first, and then the others in the file's order.
+        keys_by_preference = dict.fromkeys(key for key in (*naming.renamed, *positions) if key in positions)
+        for key in keys_by_preference:
             name = naming.key(key)
             if name in MONEY:
                 self._money[seen[name]][name] = positions[key]
@@ -104,9 +109,8 @@ class Columns:
             name: cells[position] for name, position in reversed(self._others) if self._has_value(name, cells[position])
         }
         for choice in self._money.values():
-            if money := {
-                name: cells[position] for name, position in choice.items() if self._has_value(name, cells[position])
-            }:
+            money = {name: cells[at] for name, at in choice.items() if self._has_value(name, cells[at])}
+            if money:
                 return row | money
         return row
 
@@ -115,7 +119,11 @@ class Columns:
 
 
 class CsvRows:
-    """The rows of a CSV file. Raises BatchInvalid: it has no column names, or commas may have cut all its amounts."""
+    """The rows of a CSV file.
+
+    Raises BatchInvalid if the file has no usable column names, or if all its amounts seem to be split at a decimal
+    comma, as when an unquoted 12,50 becomes the cells 12 and 50.
+    """
 
     def __init__(self, table: Table, layout: Layout, *, has_cents: bool) -> None:
         naming = table.source.naming
@@ -124,6 +132,7 @@ class CsvRows:
             self._header = header = find_header_despite_quotes(table.text, layout, naming)
         except ValueError as error:
             raise BatchInvalid([Fault(*error.args)]) from None
+        # Repair cells whose inner quotes are not doubled. A repaired row must reach the last column that is used.
         needed = max(position for position, key in enumerate(header.keys, 1) if key in layout.columns)
         width = Width(needed, len(header.keys))
         self._text, self.repaired_lines = double_quotes(table.text, header.separator, header.line, width)
@@ -136,7 +145,7 @@ class CsvRows:
         self.headings = set(self._columns.keys)
         self.money_headings = set(self._columns.money_headings)
         self.names = set(header.keys)
-        self._width = max(position for position, key in enumerate(header.keys, 1) if key)
+        self._named_width = max(position for position, key in enumerate(header.keys, 1) if key)
         self._ignores_directions = "direction" in naming.ignored
 
     def _headings(self) -> list[str]:
@@ -163,10 +172,11 @@ class CsvRows:
         keys = self._header.keys
         if len(cells) == len(keys) and "" not in keys:
             return Row(line, self._columns.pick(cells), cells)
-        named = self._columns.pick(cells + [""] * (self._width - len(cells)))
+        named = self._columns.pick(cells + [""] * (self._named_width - len(cells)))
         misfit = ""
         for position in self._unnamed_positions(cells):
-            if 0 < position < len(keys) and keys[position - 1] == "amount" and side_of(cells[position]):
+            follows_amount = 0 < position < len(keys) and keys[position - 1] == "amount"
+            if follows_amount and side_of(cells[position]):
                 if not self._ignores_directions:
                     named.setdefault("direction", cells[position])  # German banks put S (debit) or H (credit) there.
             else:
@@ -174,8 +184,8 @@ class CsvRows:
         if len(cells) != len(keys) and self._may_be_cut(cells) and len(cells) not in self._usual_widths:
             misfit = "a comma may have cut the amount in two"
         if misfit:
-            misfit += why_miscounted(cells, self._width, self._header.separator)
-        return Row(line, named, cells, is_short=len(cells) < self._width, misfit=misfit)
+            misfit += why_miscounted(cells, self._named_width, self._header.separator)
+        return Row(line, named, cells, is_short=len(cells) < self._named_width, misfit=misfit)
 
     def _unnamed_positions(self, cells: Sequence[str]) -> list[int]:
         """Return the positions of the filled cells without a heading that follow an amount or the last named column.
@@ -184,9 +194,12 @@ class CsvRows:
         """
         keys = self._header.keys
         after_money = [
-            position + 1 for position in self._columns.money_positions if position + 1 < min(self._width, len(cells))
+            position + 1
+            for position in self._columns.money_positions
+            if position + 1 < min(self._named_width, len(cells))
         ]
-        positions = [*(position for position in after_money if not keys[position]), *range(self._width, len(cells))]
+        positions = [position for position in after_money if not keys[position]]
+        positions += range(self._named_width, len(cells))
         return [position for position in positions if is_filled(cells[position])]
 
     def _may_be_cut(self, cells: Sequence[str]) -> bool:
@@ -224,14 +237,14 @@ class JsonRows:
         self._text = table.text
         self._naming = table.source.naming
         self._layout = layout
-        self._columns = lru_cache(REMEMBERED_KEYS)(self._new_columns)
+        self._columns_for = lru_cache(REMEMBERED_KEYS)(self._new_columns)
         self.warnings: list[str] = []
         self.headings: set[str] = set()  # of the rows that were read so far
         self.money_headings: set[str] = set()  # the money headings seen so far, as the file spells them
         self.names = set(table.keys(layout))
 
     def __iter__(self) -> Iterator[Row | Fault]:
-        root_object = only_object(self._text)
+        root_object = only_object(self._text)  # None for an array, or for JSON lines with several objects
         for line, value in json_values(self._text) if root_object is None else [(1, root_object)]:
             lists = self._lists_of_rows(value) if isinstance(value, dict) else []
             if isinstance(root_object, dict):
@@ -266,7 +279,7 @@ class JsonRows:
     def _listed_rows(self, envelope: dict[str, Any], key: str, lines: Iterator[int]) -> Iterator[Row | Fault]:
         if envelope.get("has_more") is True:
             self.warnings.append("the file says has_more, so it may lack the rows of further pages")
-        # Without this, rows in dollars would be compared with an account in euros.
+        # Rows inherit the envelope's currency. Otherwise rows in dollars could be compared with an account in euros.
         shared = {name: cell for name, cell in envelope.items() if self._naming.key(name) == "currency"}
         for value, line in zip(envelope[key], lines, strict=False):
             yield self._row(line, value, shared)
@@ -277,7 +290,7 @@ class JsonRows:
         value = shared | value
         cells = [*value.values()]
         try:
-            return Row(line, self._columns(tuple(value)).pick(cells), cells)
+            return Row(line, self._columns_for(tuple(value)).pick(cells), cells)
         except ValueError as error:
             return Fault(line, str(error))
 

@@ -1,4 +1,4 @@
-"""Draw calls that use transactions, currencies and account settings (K23 to K36).
+"""Draw the client calls of a simulated run that uses transactions, currencies and account settings (K23 to K36).
 
 To *draw* is to generate from a seeded random stream. A choice that is listed several times, as in
 `*[self._submit] * 5`, is that much more likely. A `Submit` is a call with transactions, a `Move` a batch of plain
@@ -32,6 +32,7 @@ T = TypeVar("T")
 
 FIRST_SEED: Final = 20_000
 TRANSACTIONS_PPM: Final = 500_000  # This share of the runs from FIRST_SEED on draws transactions.
+# Each run picks one value from each of the next three lists.
 FAULTS_KEPT_PPM: Final = (100_000, 300_000, 1_000_000)
 CLIENTS: Final = (8, 30, 100, 100)
 OPERATIONS: Final = (200, 300)
@@ -60,7 +61,7 @@ LEGS: Final = (1, 1, 1, 2, 2, 2, 3, 3, 4, 6)
 DAYS: Final = ("2026-11-29", "2026-11-30", "2026-12-01")
 CALLERS: Final = ("", "", "ann", "bob")
 ROW_KINDS: Final = ("transfer", "open", "update", "check", "currency", "transaction", "empty")
-RECENT_MAX: Final = 12  # Calls refer to this many of the latest transactions, names and transfers, or to any older one.
+RECENT_MAX: Final = 12  # Calls mostly refer to this many of the latest transactions, names and transfers.
 
 
 def has_transactions(seed: int) -> bool:
@@ -86,7 +87,7 @@ def draw_transactions(
 def draw_moments(
     stream: Stream, clients: int, safety_ns: int, faults: Sequence[Fault], count_max: int | None
 ) -> list[tuple[int, int]]:
-    """Return the time and the client of each call, in order."""
+    """Return the time and the client of each call, in order. `safety_ns` is the length of the phase with faults."""
     count = stream.pick(OPERATIONS) * min(safety_ns, SHORT_NS) // SHORT_NS
     return sorted(draw_times(stream, min(count, count_max or count), clients, faults, safety_ns))
 
@@ -108,10 +109,11 @@ class Teller:
 
     def request(self) -> Request:
         self._calls += 1
+        # The first calls create currencies and accounts, so that later calls have something to work with.
         if self._calls < 4 or self._one_in(9):
             codes = ("", *EXPONENTS) if self._calls < 40 else (self._currency_of[self._stream.pick(tuple(ACCOUNTS))],)
             return Submit(tuple(transaction for code in codes for transaction in self._setup(code)))
-        if self._one_in(4 if self._calls < 30 else 30):  # The old release accepts this call, too.
+        if self._one_in(4 if self._calls < 30 else 30):  # This call also works before a cluster upgrade.
             name = self._stream.pick(("a0", "a1", "a2", *self._new_accounts[-1:]))
             return Open(AccountId(name), self._amount(), self._new_id())
         return self._one_of(
@@ -129,13 +131,15 @@ class Teller:
             legs.append(make_leg(LegKind.OPEN, name, currency=code, floor=floor, exist_ok=True))
         legs += [make_leg(LegKind.UPDATE, name, state="open") for name in names if not self._one_in(4)]
         yield self._remember(Transaction(self._new_id(), tuple(legs)))
-        paid = make_leg(LegKind.TRANSFER, names[-1], self._stream.pick(names[:-1]), self._amount(), currency=code)
+        *others, without_floor = names
+        paid = make_leg(LegKind.TRANSFER, without_floor, self._stream.pick(others), self._amount(), currency=code)
         yield self._remember(Transaction(self._new_id(), (paid,)))
 
     def _submit(self) -> Submit:
         transactions = tuple(self._transaction() for _ in range(self._stream.between(1, 3)))
         # Repeat the first leg under a new id in the same entry, to test that a refused transaction was rolled back.
-        if len(legs := transactions[-1].legs) > 1 and self._one_in(2):
+        legs = transactions[-1].legs
+        if len(legs) > 1 and self._one_in(2):
             transactions += (self._remember(Transaction(self._new_id(), legs[:1])),)
         return self._with_origin(transactions)
 
@@ -161,14 +165,14 @@ class Teller:
         variants = [
             attrs.evolve(before, legs=changed),
             attrs.evolve(before, legs=changed),
-            attrs.evolve(before, legs=legs[:-1] or legs * 2),
+            attrs.evolve(before, legs=legs[:-1] or legs * 2),  # another number of legs
             attrs.evolve(before, values=given(**self._texts(), labels=self._labels())),
-            attrs.evolve(before, tx_id=before.row_ids[-1], legs=legs[-1:]),
+            attrs.evolve(before, tx_id=before.row_ids[-1], legs=legs[-1:]),  # the last leg alone, under that leg's id
         ]
         return before if self._one_in(2) else self._stream.pick(variants)
 
     def _changed(self, leg: Leg) -> Leg:
-        """Return a leg that differs in one field, or that names the default currency in the other way."""
+        """Return a leg that differs in one field, or only in whether it spells out the default currency's code."""
         if leg.kind is not LegKind.TRANSFER:
             return attrs.evolve(leg, values={**leg.values, "value_date": self._stream.pick(DAYS)})
         if self._one_in(3):
@@ -183,7 +187,7 @@ class Teller:
         return self._batch([self._row() for _ in range(self._stream.pick((1, 1, 3, 8)))])
 
     def _old_move(self) -> Move:
-        """Draw a batch that names no currency, so that the old release accepts it, too."""
+        """Draw a batch that names no currency, so that it also works before a cluster upgrade."""
         pairs = [self._stream.shuffled(("a0", "a1", "a2", self._stream.pick(("ax", "y0"))))[:2] for _ in range(4)]
         legs = [make_leg(LegKind.TRANSFER, source, target, self._amount()) for source, target in pairs]
         return self._batch([(self._remember(Transaction(self._new_id(), (leg,))).tx_id, leg) for leg in legs])
@@ -200,7 +204,9 @@ class Teller:
         """Draw one transfer of a batch, with its id. Sometimes the id was used before."""
         if self._one_in(8):
             tx_id, leg = self._recent(self._transfers)
-            return self._recent(self._sent).tx_id if self._one_in(4) else tx_id, leg
+            if self._one_in(4):
+                tx_id = self._recent(self._sent).tx_id
+            return tx_id, leg
         leg = self._reversal() if self._one_in(10) else self._plain_transfer()
         return self._remember(Transaction(self._new_id(), (leg,))).tx_id, leg
 
@@ -217,7 +223,8 @@ class Teller:
         legs = []
         code = self._currency_of[self._account()]
         if self._one_in(3):
-            self._new_codes.append(code := self._new_name("C"))
+            code = self._new_name("C")
+            self._new_codes.append(code)
             legs.append(make_leg(LegKind.CURRENCY, currency=code, exponent=self._stream.below(3)))
         self._currency_of[name] = code
         self._new_accounts.append(name)
@@ -232,7 +239,7 @@ class Teller:
         return [attrs.evolve(sweep, amount=BALANCE_MAX, values=values), make_leg(LegKind.UPDATE, name, state="closed")]
 
     def _refund(self) -> list[Leg]:
-        """Draw reversals of one transfer, or of two."""
+        """Draw two reversals. Half of the time, the second repeats the first."""
         first = self._reversal()
         return [first, first if self._one_in(2) else self._reversal()]
 
@@ -245,7 +252,7 @@ class Teller:
     def _transfer(self, target: str = "") -> Leg:
         leg = self._plain_transfer(target=target)
         flags = self._stream.pick(((), (), (), ("up_to",), ("up_to",), ("up_to", "sweep"), ("force",), ("force",)))
-        if self._one_in(400):  # Nodes must refuse the whole call.
+        if self._one_in(400):  # These sets of flags are invalid, so nodes must refuse the whole call.
             flags = self._stream.pick((("up_to", "force"), ("sweep",)))
         return attrs.evolve(leg, values={**leg.values, **dict.fromkeys(flags, True)})
 
@@ -272,7 +279,7 @@ class Teller:
         settings = self._settings()
         if name.endswith("x") and not self._one_in(8):
             settings |= {"floor": NO_FLOOR}
-        if self._one_in(8):
+        if self._one_in(8):  # An empty value removes a label.
             settings["account_labels"] = pack_labels(dict.fromkeys(("tier", *self._many_keys()), ""))
         return make_leg(LegKind.UPDATE, name, **(given(**settings) or {"state": "open"}))
 
@@ -346,7 +353,7 @@ class Teller:
         return {name: self._stream.pick(texts) for name, texts in choices.items() if self._one_in(4)}
 
     def _labels(self) -> str:
-        """Draw one label, or so many or so long ones that few such sets fit on one account."""
+        """Draw one label, or eight that may be long. A few such sets exceed the limits on an account's labels."""
         if self._one_in(2):
             return pack_labels({"tier": self._stream.pick(("gold", "golden", "tin"))})
         return pack_labels(dict.fromkeys(self._many_keys(), self._stream.pick(("v", "v", "é" * 24))))
@@ -368,7 +375,8 @@ class Teller:
     def _remember(self, transaction: Transaction) -> Transaction:
         """Keep a transaction for later retries, reversals and lookups, and return it."""
         self._sent.append(transaction)
-        legs = zip(transaction.row_ids[-len(transaction.legs) :], transaction.legs, strict=True)
+        leg_ids = transaction.row_ids[-len(transaction.legs) :]  # With several legs, the first row is a header.
+        legs = zip(leg_ids, transaction.legs, strict=True)
         self._transfers += [(leg_id, leg) for leg_id, leg in legs if leg.kind is LegKind.TRANSFER]
         return transaction
 
@@ -388,5 +396,5 @@ def make_leg(kind: LegKind, source: str = "", target: str = "", amount: int = 0,
 
 
 def given(**values: Any) -> dict[str, Any]:
-    """Leave out the values that a request would not have. A number is a value even if it is 0."""
+    """Return the values that are set. None, False and empty values are left out, but the number 0 stays."""
     return {name: value for name, value in values.items() if value or type(value) is int}

@@ -1,22 +1,19 @@
 """Check that snapshots have the right state, stay on disk, and cover every entry that a log drops (S3, D1).
 
-A snapshot that a node makes must have the term, the configuration, the cluster version and the digest of its index. Its
+A node reports that a snapshot is durable with `SnapshotSealed` if it is its own, and with `SnapshotReceived` if the
+leader sent it. Until then it is *making* the snapshot, in both cases. It may crash just before the report, so a start
+may find a snapshot that was still being made.
+
+A node's own snapshot must have the term, the configuration, the cluster version and the digest of its index. Its
 file must have the format of that version. A release that knows only the first cluster version writes configurations
 without a version.
-A state that a node restores, at a start or from the leader, must have everything that the reference bank has there. A
-snapshot counts as durable when the node says so. A crash may come before that, so a start may find a snapshot that was
-being made.
 
-A node may make a snapshot and receive another one at the same time. So it may report that a snapshot covers the log
-before it reports that the same snapshot is durable.
+A state that a node restores, at a start or from the leader, must match the reference bank (a simple model of the
+ledger) at that index.
 
-The two newest snapshots must be found again at every start, unless newer ones replaced them, or the plan flipped bits.
-The log in memory may drop only entries that two snapshots cover, or that an installed snapshot replaces.
-`disks` checks the log on disk.
-
-A node reports that a snapshot is durable with `SnapshotSealed` if it is its own, and with `SnapshotReceived` if the
-leader sent it. `covered_index` is the index of the older of its two newest snapshots. The reference bank is a simple
-model of the ledger, and the plan lists the faults of the run.
+The two newest snapshots must be found again at every start, unless newer ones replaced them, or the fault `Rot` flipped
+bits. The index of the older one is the node's `covered_index`. The log in memory may drop only entries up to there, or
+those that an installed snapshot replaces. `disks` checks the log on disk.
 """
 
 from collections.abc import Sequence
@@ -44,15 +41,17 @@ class Snapshots:
         self._cluster = cluster
         self._bank = bank
         self._states = states
-        self._making: dict[NodeId, set[IndexAndTerm]] = {node: set() for node in cluster.nodes}  # by this process
-        self._made: dict[NodeId, set[IndexAndTerm]] = {node: set() for node in cluster.nodes}  # that were ever durable
+        # `_making` has the snapshots that each node has begun since its last start, including the finished ones.
+        # `_made` has those that were ever durable on the node.
+        self._making: dict[NodeId, set[IndexAndTerm]] = {node: set() for node in cluster.nodes}
+        self._made: dict[NodeId, set[IndexAndTerm]] = {node: set() for node in cluster.nodes}
         self._versions: dict[IndexAndTerm, set[int]] = {}  # the cluster versions of the snapshots made there
 
     # Starts
 
     def process_started(self, node: NodeRecord, found: StartupState) -> None:
         """A process listed its snapshots, and restored one of them."""
-        if self._cluster.is_replaced(node):
+        if self._cluster.is_replaced(node):  # A fault has wiped its directory, or put an older copy in its place.
             node.snapshots, node.covered_index = (), found.recovered.base_index
         else:
             self._check_found(node, found)
@@ -66,7 +65,7 @@ class Snapshots:
         """Check the state that a process starts with."""
         restored = found.restored
         node.read_history_file, node.history_files = found.read_history_file, set()
-        self._list_files(node, replica.ledger)
+        self._note_history_files(node, replica.ledger)
         if restored is not None:
             self._check_committed(node, _index_and_term(restored))
             if found.restored_version not in self._versions.get(_index_and_term(restored), ()):
@@ -76,7 +75,8 @@ class Snapshots:
             node.applied_index = restored.index
 
     def _check_found(self, node: NodeRecord, found: StartupState) -> None:
-        if found.restored != next(iter(found.snapshots), None):
+        newest = found.snapshots[0] if found.snapshots else None
+        if found.restored != newest:
             text = f"starts from {_name(found.restored)}, and {_name(found.snapshots[0])} is sound"
             raise node.violation("D1", text)
         for snapshot in found.snapshots:
@@ -89,7 +89,7 @@ class Snapshots:
             if newer < SNAPSHOTS_KEPT and all(other.index != snapshot.index for other in found.snapshots):
                 raise node.violation("D1", f"lost {_name(snapshot)}, which was durable")
 
-    # Turns
+    # Turns: iterations of a node's event loop
 
     def stepped(self, node: NodeRecord, events: Sequence[Event]) -> None:
         for event in events:
@@ -109,11 +109,15 @@ class Snapshots:
             raise node.violation("D1", _dropped(event.covered_index, node.covered_index))
 
     def _accept_unreported(self, node: NodeRecord, covered_index: LogIndex) -> None:
-        """Allow for a snapshot that is already durable but not yet reported, which happens when two are in progress."""
+        """Allow for a snapshot that is already durable but not yet reported.
+
+        A node may write its own snapshot and receive the leader's at the same time. If both reach the disk before
+        either is reported, the `covered_index` in the first report already counts both.
+        """
         for index, term in sorted(self._making[node.name] - self._made[node.name]):
-            if index == covered_index > node.covered_index:
+            if index == covered_index and covered_index > node.covered_index:
                 # The unreported snapshot is the older of the two. Its size and content id are not known here.
-                node.add_snapshots([SnapshotRef(index, term, 0, b"")])
+                node.add_snapshots([SnapshotRef(index, term, size_bytes=0, content_id=b"")])
             elif index > covered_index and any(snapshot.index == covered_index for snapshot in node.snapshots):
                 # The unreported snapshot is the newer of the two.
                 node.covered_index = max(node.covered_index, covered_index)
@@ -123,7 +127,7 @@ class Snapshots:
         for event in events:
             if isinstance(event, SnapshotReceived):
                 index, ledger = event.snapshot.index, event.ledger
-                self._list_files(node, ledger)
+                self._note_history_files(node, ledger)
                 self._check_committed(node, _index_and_term(event.snapshot))
                 if event.configuration not in self._bank.configurations(index):
                     text = f"takes another configuration from {_name(event.snapshot)} than the log has there"
@@ -132,7 +136,7 @@ class Snapshots:
                 digest = replica.digest_at(index) if has_advanced else ledger.digest
                 self._states.restored(node, event.snapshot, digest, ledger)
 
-    def _list_files(self, node: NodeRecord, ledger: Ledger) -> None:
+    def _note_history_files(self, node: NodeRecord, ledger: Ledger) -> None:
         if ledger.spilled is not None:
             self._history.listed(node, ledger.spilled.files)
 
