@@ -24,9 +24,10 @@ from bankd.base.text.tidy import tidy
 from bankd.types import Currency
 
 _CAMEL_CASE_BOUNDARY: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")  # between the words of amountInCents
-_WORD: Final = re.compile(r"[A-Z]{0,2}[$¥]|[^\W\d_]+|[^\w\s.-]")  # or a sign such as US$, or a bracket
+# Matches a sign such as US$, a run of letters, or one other symbol, such as € or a bracket.
+_WORD: Final = re.compile(r"[A-Z]{0,2}[$¥]|[^\W\d_]+|[^\w\s.-]")
 _MINOR_UNITS: Final = re.compile(
-    r"(?<!per )(?<!pour )(?<!and )(?<!und )(?<!& )"  # as in "5 per cent" and "dollars and cents"
+    r"(?<!per )(?<!pour )(?<!and )(?<!und )(?<!& )"  # This excludes "5 per cent" and "dollars and cents".
     r"\b(?:amount|in|euro?|usd)*(?:cents?|centimes?|centavos?|pence)\b|\bminor(?: units?\b| amount| \)|$)"
 )
 _NAMES: Final = {"dollar": "$", "dollars": "$", "euro": "€", "euros": "€", "pounds": "£", "yen": "¥"}
@@ -48,14 +49,16 @@ def find_heading_mismatch(
 
     `amounts` has the line and the currency of each amount. `currencies` are all those of the bank.
 
-    In JSON, a column may have several headings.
+    In JSON, several keys may map to one column. It is a fault only if all of these headings contradict the amount.
     """
     if column not in source.naming.renamed.values():
         return None
     headings = [tidy(text) for text in source.headings(layout) if source.naming.key(text) == column]
+    if not headings:
+        return None
     codes = {currency.code for currency in currencies}
     checked: set[Currency] = set()
-    for line, currency in amounts if headings else ():
+    for line, currency in amounts:
         if currency not in checked:
             checked.add(currency)
             misfits = [heading_mismatch(heading, source, layout, currency, codes) for heading in headings]
@@ -90,11 +93,13 @@ def other_currency(heading: str, currency: Currency, codes: Collection[str]) -> 
     """Return the sign or the code of a currency that the heading names, unless it also names this one."""
     signs = [*named_currencies(heading, codes)]
     if not currency.code:  # An unnamed default currency may be any currency, except the bank's other ones.
-        signs = signs if all(sign in codes for sign in signs) else []
-    # A custom currency may use $, and a code such as EURC may use the sign of EUR.
+        if any(sign not in codes for sign in signs):
+            return None
     elif not is_known_sign(currency.code):
-        peg = currency.code[:3] if len(currency.code) == len("EURC") else ""
-        signs = [] if any(sign == "$" or is_sign_of(sign, peg) for sign in signs) else signs
+        # A custom currency may use $, and a stablecoin such as EURC may use the sign of EUR.
+        pegged_to = currency.code[:3] if len(currency.code) == len("EURC") else ""
+        if any(sign == "$" or is_sign_of(sign, pegged_to) for sign in signs):
+            return None
     names_own = any(is_sign_of(sign, currency.code) for sign in (*signs, *words_of(heading)))
     return signs[0] if signs and not names_own else None
 
@@ -120,17 +125,17 @@ def named_currencies(heading: str, codes: Collection[str]) -> Iterator[str]:
     words = ["", *words_of(heading), ""]  # The padding gives the first and the last word two neighbours.
     for before, word, after in zip(words, words[1:], words[2:], strict=False):
         code = word.upper()
-        is_last = after.lower() in _AFTER_UNIT
-        is_unit = is_last and before.lower() in _BEFORE_UNIT
+        is_last = after.lower() in _AFTER_UNIT  # It ends the heading or a bracket, or "cents" follows.
+        in_unit_position = is_last and before.lower() in _BEFORE_UNIT
         if word == "SSP" and _SICK_PAY.search(" ".join(words)):
             continue
-        if code in _ALSO_WORDS:
-            is_named = (is_unit and not word.istitle()) or (is_last and word.isupper())
+        if code in _ALSO_WORDS:  # `amount_ron` and `Salary RON` name a currency, but `Amount Ron` names a person.
+            is_named = (in_unit_position and not word.istitle()) or (is_last and word.isupper())
         elif len(word) < 3 and word.isalpha():  # a sign such as kr
-            is_named = is_unit and is_known_sign(word)
+            is_named = in_unit_position and is_known_sign(word)
         else:
             is_named = is_known_sign(code)
-        if is_named or (is_unit and word in codes):
+        if is_named or (in_unit_position and word in codes):
             yield word if is_known_sign(word) else code
         elif is_last and word.lower() in _NAMES:
             yield _NAMES[word.lower()]

@@ -64,7 +64,7 @@ from bankd.types import BALANCE_MAX, ID_BYTES_MAX
 
 SKIP_ZERO: Final = "to leave such rows out, add --skip-zero-rows"
 STATE_ORDER: Final = "if the year is last, you can add --date-order day-first or month-first"
-CHECKED_ROWS: Final = 8192  # in one step
+CHECKED_ROWS: Final = 8192  # `check` validates this many rows in one call.
 # What databases, spreadsheets and programming languages write in place of a value.
 _NO_VALUE: Final = frozenset(
     {"null", "(null)", "\\n", "nan", "nat", "na", "<na>", "n/a", "none", "nil", "undefined", "-"}
@@ -88,7 +88,8 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
     ignored = table.source.naming.ignored
     is_recorded = has_records(table)
     essential_columns = (*REQUIRED, "tx_id", "status") if is_recorded else (*REQUIRED, "tx_id")
-    if needed := next((name for name in ignored if name in essential_columns), None):
+    needed = next((name for name in ignored if name in essential_columns), None)
+    if needed:
         advice = "leave it out of --ignore; to pay otherwise, write another file"
         raise BatchInvalid([Fault(1, f"{needed}: decides what is paid, so it cannot be ignored ({advice})")])
     layout = RECORDED if is_recorded else PAYMENTS
@@ -97,16 +98,17 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
         table.require_units(layout)
     reading = Reading(source.is_csv, is_exact=is_recorded, has_decimals=source.has_decimals)
     amounts = Amounts(lambda: amount_cells(table.records(layout)), stated=source.mark, is_exact=is_recorded)
+    # Early builds of 0.2.0 read some cells differently, and may have paid this file under other ids.
     in_0_2_0 = reading_in_0_2_0(reading, table.text)
     read_as_0_2_0 = partial(to_payment, reading=in_0_2_0, amounts=amounts) if in_0_2_0 else None
-    skipped = {name for name in COLUMNS if name in ignored}
+    ignored_columns = {name for name in COLUMNS if name in ignored}
     payments: list[Payment] = []
     faults: list[Fault] = []
     unpaid_ids: set[str] = set()  # of the exported rows that moved no money
     forced_holds: set[str] = set()  # The captures of these holds count as forced, too.
     for line, cells in table.records(layout):
         try:
-            if isinstance(cells, ValueError):
+            if isinstance(cells, ValueError):  # The row could not be split into cells.
                 raise cells
             record = record_of(cells, ignored) if is_recorded else None
             if record is not None and not has_moved_money(record):
@@ -114,12 +116,15 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
                 if has_force(record):
                     forced_holds.add(str(record.get("tx_id", "")))
                 continue
-            if skipped or is_recorded:
-                cells = [None if name in skipped else cell for name, cell in zip(COLUMNS, cells, strict=False)]
+            if ignored_columns or is_recorded:
+                cells = [None if name in ignored_columns else cell for name, cell in zip(COLUMNS, cells, strict=False)]
             payment = to_payment(len(payments) + 1, line, cells, reading, amounts)
-            payment = with_reading_of_0_2_0(payment, cells, read_as_0_2_0) if read_as_0_2_0 else payment
+            if read_as_0_2_0:
+                payment = with_reading_of_0_2_0(payment, cells, read_as_0_2_0)
             if record is not None:
-                payment = as_recorded(payment, record, forced_holds, keeps_transactions="transaction" not in skipped)
+                payment = as_recorded(
+                    payment, record, forced_holds, keeps_transactions="transaction" not in ignored_columns
+                )
             if source.labels:
                 payment = attrs.evolve(payment, labels=join_labels(payment.labels, source.labels))
             payments.append(payment)
@@ -130,19 +135,25 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
                 note_skipped(line)
             else:
                 faults.append(Fault(line, f"{error}; {SKIP_ZERO}"))
-    if is_recorded and not faults:  # otherwise the missing leg may just be a faulty row
+    # Look for transactions that lack a leg only if every row was parsed. Otherwise the leg may be a faulty row.
+    if is_recorded and not faults:
         faults += incomplete(payments, unpaid_ids)
     if not is_recorded and not faults:
         faults += unpaid_rows(table)
-    faults += number_legs(payments)
-    total = None if is_recorded else find_total(payments, source)
-    faults += [total, *check(payments[:-1])] if total else check(payments)
+    faults += number_legs(payments)  # This also changes `payments`.
+    total_row_fault = None if is_recorded else find_total(payments, source)
+    if total_row_fault:
+        faults += [total_row_fault, *check(payments[:-1])]
+    else:
+        faults += check(payments)
     if faults:
         raise BatchInvalid(sorted([*faults, *likely_faults(payments)], key=lambda fault: fault.line), payments)
-    # Whether `firm,ann,1,630` is an error depends on the currency, so the message is stored for `currencies`.
-    is_suspect = source.is_csv and not source.expected_totals
-    if is_suspect and (doubt := find_split_thousands(table.text, layout, source.naming)):
-        return [attrs.evolve(row, doubt=doubt[row.line]) if row.line in doubt else row for row in payments]
+    # In the row `firm,ann,1,630`, an unquoted comma may have split the amount 1,630 into two cells. Whether that is a
+    # fault depends on the currency, so the message is stored in `Payment.doubt` for currencies.py.
+    if source.is_csv and not source.expected_totals:
+        doubts = find_split_thousands(table.text, layout, source.naming)
+        if doubts:
+            return [attrs.evolve(row, doubt=doubts[row.line]) if row.line in doubts else row for row in payments]
     return payments
 
 
@@ -177,12 +188,14 @@ def find_total(payments: Sequence[Payment], source: Source) -> Fault | None:
     has_payer = "from" in source.naming.supplied  # --from gives every row a payer, even a total row.
     message = f"amount: {TOTAL_ADVICE}"
     last = payments[-1]
-    is_label = TOTAL.match if has_payer else TOTAL.fullmatch
+    says_total = TOTAL.match if has_payer else TOTAL.fullmatch
     if last.source and last.target:
-        # An account may be called "total". A sum has several rows above it, with one payer, and no other row pays it.
+        # The row has both accounts, so it may be a real payment to an account that is called "total". Suspect a sum
+        # only if all rows above it have the same payer as this one, and none of them pays that account.
         rows = payments[:-1]
         message = PAYMENTS.suspicion(message)
-        if source.expected_totals or not is_label(last.target) or not (has_payer or len(rows) > 1):
+        has_enough_rows = has_payer or len(rows) > 1
+        if source.expected_totals or not says_total(last.target) or not has_enough_rows:
             return None
         if any(row.source != last.source or row.target == last.target for row in rows):
             return None
@@ -194,7 +207,8 @@ def find_total(payments: Sequence[Payment], source: Source) -> Fault | None:
 def likely_faults(payments: Sequence[Payment]) -> Iterator[Fault]:
     """Yield a fault for each ambiguous amount, unless other rows show that the file may have other currencies.
 
-    They are listed with the faults of a file that is refused before the ledger is asked for its currencies.
+    Whether an amount such as 1.250 is ambiguous depends on its currency. But a file with other faults is refused before
+    the ledger is asked for its currencies. These likely faults are then listed too, so that one edit can fix them all.
     """
     ambiguous = {
         row.number: Fault(row.line, f"amount: {row.written.ambiguity}")
@@ -224,10 +238,11 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: 
     written_id = "" if cells[3] is None else cells[3]  # 0 and false are not "no id"
     source, target, tx_id = to_text("from", cells[0]), to_text("to", cells[1]), to_text("tx_id", written_id)
     normalized = (reading.account(source), reading.account(target), reading.value(tx_id))
-    if reading.is_exact:  # bankctl wrote these names, so there is no typed variant to look up.
-        source, target = normalized[:2]
+    normal_source, normal_target, normal_id = normalized
+    if reading.is_exact:  # bankctl wrote these names, so no person's spelling of them needs to be kept in `typed`.
+        source, target = normal_source, normal_target
     else:
-        require_value("tx_id", normalized[2])
+        require_value("tx_id", normal_id)
     typed = None if normalized == (source, target, tx_id) else Typed(source, target, tx_id)
     optional = {
         column.name: value
@@ -235,16 +250,16 @@ def to_payment(number: int, line: int, cells: Cells, reading: Reading, amounts: 
         if cell not in (None, "") and (value := to_value(column, cell, reading))
     } or NO_VALUES
     amount, written = csv_amount(cells[2], amounts) if reading.has_decimals else (json_amount(cells[2]), None)
-    id_amount = hundredths(written.units, written.decimals) if written else amount
+    id_amount = hundredths(written.units, written.decimals) if written else amount  # Computed ids hash this form.
     details = to_details(cells[FIRST_DETAIL:], reading)
     return Payment(
         number,
         line,
-        normalized[0],
-        normalized[1],
+        normal_source,
+        normal_target,
         amount,
         id_amount,
-        normalized[2],
+        normal_id,
         typed,
         optional,
         reading.is_exact,
@@ -307,7 +322,8 @@ def to_value(column: Column, cell: object, reading: Reading) -> str | int:
         if column.name == "reverses" and not reading.is_exact:
             require_value(column.name, text)
         return text
-    if not re.fullmatch("[0-9]{0,19}", digits := tidy(str(cell))):
+    digits = tidy(str(cell))
+    if not re.fullmatch("[0-9]{0,19}", digits):
         raise ValueError(f"{column.name}: must be a whole number from 0 to {column.limit}, not {json.dumps(cell)}")
     return int(digits or 0)
 
@@ -330,7 +346,8 @@ def csv_amount(cell: object, amounts: Amounts) -> tuple[int, Written | None]:
     except ValueError as error:
         raise ValueError(f"amount: {error}") from None
     # The amount is provisional. Clamp it, so that 0.001 passes validation until its currency is known.
-    return min(max(written.units * 100 // 10**written.decimals, 1), BALANCE_MAX), written
+    cents = written.units * 100 // 10**written.decimals
+    return min(max(cents, 1), BALANCE_MAX), written
 
 
 def json_amount(cell: object) -> int:
@@ -351,20 +368,25 @@ def check(payments: Sequence[Payment]) -> Iterator[Fault]:
         # A row without an id gets a valid placeholder.
         ids = [row.tx_id or "none" for row in rows]
         sources = [row.source for row in rows]
-        others = zip(*[(row.target, row.amount, row.optional) for row in rows], strict=True)
+        targets, amounts, optional_values = zip(*[(row.target, row.amount, row.optional) for row in rows], strict=True)
         # Validate the whole chunk at once, and look at single rows only if that fails.
-        if not are_transfers_valid(ids, sources, *others):
+        if not are_transfers_valid(ids, sources, targets, amounts, optional_values):
             yield from (Fault(row.line, message) for row in rows if (message := fault_of(row)))
-    written = [payment.row_id for payment in payments if payment.tx_id]
-    if len(set(written)) < len(written) or any(payment.legs for payment in payments):
+    given_ids = [payment.row_id for payment in payments if payment.tx_id]
+    if len(set(given_ids)) < len(given_ids) or any(payment.legs for payment in payments):
         yield from repeated_ids(payments)
 
 
 def repeated_ids(payments: Sequence[Payment]) -> Iterator[Fault]:
-    """Yield a fault for each id that is used twice. A leg uses its own id, and shares that of its transaction."""
+    """Yield a fault for each id that is used twice.
+
+    A leg uses two ids: its own `row_id`, such as "order-7#2", and the `tx_id` "order-7", which its fellow legs share.
+    """
     owners: dict[str, Payment] = {}
     for payment in payments:
-        for tx_id in dict.fromkeys((payment.tx_id, payment.row_id)) if payment.tx_id else ():
+        if not payment.tx_id:
+            continue
+        for tx_id in dict.fromkeys((payment.tx_id, payment.row_id)):
             first = owners.setdefault(tx_id, payment)
             is_shared = tx_id != payment.row_id and first.legs and first.transaction == payment.transaction
             if first is not payment and not is_shared:

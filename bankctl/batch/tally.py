@@ -89,8 +89,10 @@ class Tally:
         """Count the next rows, each with its outcome in a few words. Call it before the rows are printed."""
         for words, error in outcomes:
             self._counts[words] += 1
-            if error is not None and SEVERITY.index(code := exit_code(error)) > SEVERITY.index(self._exit):
-                self._exit, self._worst = code, error
+            if error is not None:
+                code = exit_code(error)
+                if SEVERITY.index(code) > SEVERITY.index(self._exit):
+                    self._exit, self._worst = code, error
         self._publish(self._counts)
         self._progress.advance(len(outcomes))
         self._progress.hide()
@@ -110,7 +112,7 @@ class Tally:
         if self._worst is None or self._exit in CONTINUES_AFTER:
             printer.note(summary)
         elif printer.takes_notes:
-            # The caller is restricted to a prefix. The rows show only the error's name, so print its full message.
+            # The rows show only the error's name. If the caller is restricted to a prefix, the full message says which.
             if self._worst.metadata.keys() & {"read_prefix", "id_prefix", "target_prefix"}:
                 printer.note(failure_of(self._worst).sentence)
             printer.note(f"{summary} ({self._resume_hint})")
@@ -122,8 +124,9 @@ class Tally:
     def _publish(self, counts: Counter[str]) -> None:
         """Store the counts in the context, for the error of an interrupted command. Uncounted rows are "not sent"."""
         counts = counts + Counter({error_words(NOT_SENT.reason): self._rows - counts.total()})
-        in_doubt = {"file": self._file} if counts[error_words(IN_DOUBT.reason)] else {}
-        self._context.reached = Reached(self._summary(counts), self._resume_hint, in_doubt)
+        rows_in_doubt = counts[error_words(IN_DOUBT.reason)]
+        metadata = {"file": self._file} if rows_in_doubt else {}
+        self._context.reached = Reached(self._summary(counts), self._resume_hint, metadata)
 
     def _summary(self, counts: Counter[str]) -> str:
         parts = ", ".join(f"{count} {words}" for words, count in counts.items())

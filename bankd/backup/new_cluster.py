@@ -72,14 +72,16 @@ def restore_file(
 ) -> NewNode:
     """Restore the backup in a file. Raises as `restore` does, and FileUnusable."""
 
+    # This is recorded as the time of the restore. The operator gives up only the writes that the backup archive had by
+    # then, and not those that the old cluster uploads later.
+    began_ns = time.time_ns()
+
     def write_notes(base_index: LogIndex) -> None:
         """Record in the new directory which state was restored and when, for the continuous backup."""
         restored = objects.Point(base_index, backup.header.digest, backup.header.time_ns, seen_ns=began_ns)
         replace_file(OsDisk(), Path(config.node.data_dir, RESTORE_TIME), objects.encode(restored))
         before_usable(base_index)
 
-    # Recorded as the time of the restore. Writes that reach the archive later do not count as deliberately discarded.
-    began_ns = time.time_ns()
     try:
         with closing(open_snapshot(file)) as backup:
             watch = partial(in_mebibytes(report, "MiB checked"), total_bytes=backup.header.history_bytes)
@@ -106,7 +108,7 @@ def restore(
       ConfigInvalid: this node is not among the first members of the new cluster; nothing was made.
       SnapshotDamaged, DataDirForeign: the backup is damaged, or a newer release wrote it; nothing was made.
       DataDirLocked, DataDirUnusable: the directory is in use, not empty, or cannot be made.
-      DiskFailed, DiskFull: nothing that starts was made.
+      DiskFailed, DiskFull: the directory is incomplete, and no node can start from it.
     """
     if config.node.id not in config.cluster.bootstrap:
         problem = f"{config.node.id} is not in cluster.bootstrap, which names the members of the new cluster"
@@ -118,7 +120,8 @@ def restore(
         other_rows = history.check(frozen, watch)  # counts the rows that are not payments, such as holds
     accounts = state.ledger.account_count
     transfers = state.ledger.transfer_count - other_rows.total()
-    identity = _identity(config, backup.ref.content_id, new_u64() or 1)  # 0 stands for "not known"
+    directory_id = new_u64() or 1  # 0 would mean "not known".
+    identity = _identity(config, backup.ref.content_id, directory_id)
     bootstrap = config.cluster.bootstrap
     configuration = Configuration(voters=frozenset(bootstrap), version=state.configuration.version)
     members = encode_configuration(configuration, bootstrap)
@@ -127,7 +130,8 @@ def restore(
     options = wal_options(config, new_u64)
     with closing(BackupHistory(backup)) as history:
         backup_folder = backup.path.parent
-        ids_from = backup_folder, backup_folder.parent / HISTORY  # the latter for a copied data directory
+        # The id index is beside the backup, or in ../hist if the backup is part of a copied data directory.
+        ids_from = backup_folder, backup_folder.parent / HISTORY
         create_with_state(
             disk, path, identity, header, backup.chunks(), options, history, ids_from, before_usable=before_usable
         )
@@ -158,7 +162,7 @@ def create_with_state(
 
     `history` opens the history files that the header lists, which hold the oldest transfers. `ids_from` are directories
     that may have the id index of these files, which finds a transfer by its id. Without an index, the first start takes
-    some 20 s for 10 million transfers.
+    some 20 s for 10 million transfers. `peers` has the last known start of other nodes (storage/peer_starts.py).
 
     Raises as `create_data_dir`, and SnapshotDamaged.
     """

@@ -72,8 +72,9 @@ class Report:
     a second belongs to `previous`. `turnover` holds the figures behind the report, with their period, time zone and log
     index.
 
-    Two fields warn of opening balances. `late_openings` is as in a `Turnover`. In a balance sheet, `negative_assets`
-    has one account of each class of assets in which an account with an opening balance is a negative asset.
+    Two fields warn of opening balances. `late_openings` names accounts whose opening balance the figures lack, because
+    payments are dated before the opening. In a balance sheet, `negative_assets` names asset accounts that got an
+    opening balance and now show a negative value, at most one for each class.
     """
 
     title: str

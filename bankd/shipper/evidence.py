@@ -1,9 +1,12 @@
-"""Read what comparison.py needs from the archive, the bank and the notes.
+"""Gather the facts from which comparison.py decides whether a bank may continue its backup archive.
 
-A *timeline* is one gapless history in the backup archive. The *notes* are what the bank's shipper remembers, such as
-`left_at`, the position where it stopped. A `Point` is the state after one log entry. Its `digest` is the ledger's
-running hash, and `last_write` is the digest after the last client write. Nodes forget old digests, but can recompute a
-write's *stamp*, a hash of its index, time and id.
+For example, if a bank's folder was replaced by last week's copy, the archive has writes that the bank lacks. To detect
+that, `compare` reads where each *timeline* (a gapless history in the archive) ends, and asks the bank whether it has
+had that state. It also reads the shipper's local *notes*, such as `left_at`, the position where it last stopped.
+
+A `Point` is the state after one log entry. Its `digest` is the ledger's running hash, and `last_write` is the digest
+after the last client write. Nodes forget old digests, but can recompute a write's *stamp*, a hash of its index, time
+and id.
 
 Usually only a few timelines are read, however many there are: the two newest, the one that the bank last shipped to or
 was restored from, and those named in the archive's *marks*: FORKS (rival timelines) and CHOICE (an operator's pick).
@@ -29,7 +32,7 @@ from bankd.storage.replica.jobs import Work, io_step
 def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point | None) -> Work[ArchiveComparison]:
     """Read the archive, and ask the bank about the end of each timeline. `last_seen` is a recent state of the bank."""
     left_at = notes.position()
-    page = yield from io_step(partial(source.read_log, NO_ENTRIES))
+    page = yield from io_step(partial(source.read_log, NO_ENTRIES))  # This page has only the bank's current state.
     timelines, marks = yield from _read_timelines(catalog, left_at, notes.restore, generation_of(page.applied_index))
     yield from io_step(partial(notes.find_restore, origin_times(timelines)))
     restored_from = yield from _read_restored_from(catalog, timelines, left_at, notes.restore)
@@ -39,25 +42,36 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
     else:
         relation, _ = yield from _relate(source, left_at.end)
         checkpoint = None if relation is Relation.DIFFERS else left_at.end
-    relations, recorded = {}, {}
+    relations, has_last_write = {}, {}
     for timeline in timelines:
-        relations[timeline.number], recorded[timeline.number] = yield from _relate(source, timeline.end)
+        relations[timeline.number], has_last_write[timeline.number] = yield from _relate(source, timeline.end)
     # Find the newest state that the bank is known to have had. If no client has written since, the bank's current state
     # inherits its `last_write`, and so compares as equal to it.
     own_digests = page.digest, page.last_write
     ends_in_history = [
         one.end for one in timelines if relations[one.number] in HAD_STATE or one.end.digest in own_digests
     ]
-    stamped = [*_after_last_writes([one for one in timelines if one.may_be_the_bank and recorded[one.number]])]
+    proven_by_stamp = [one for one in timelines if one.may_be_the_bank and has_last_write[one.number]]
+    stamped = [*_after_last_writes(proven_by_stamp)]
     covered = yield from _last_covered(source, notes)
     known = furthest([*ends_in_history, *stamped, checkpoint, last_seen, covered])
     now, _ = yield from newest_since(source, known, write_index=page.write_index)
     if left_at is not None and all(timeline.number != left_at.timeline for timeline in timelines):
         checkpoint = None  # The notes say nothing about an older copy of the archive, which lacks their timeline.
-    from_notes = (left_at, checkpoint, notes.restore, notes.restored)
-    locations = (catalog.store.location, notes.site.folder)
     return ArchiveComparison(
-        timelines, relations, recorded, stamped, marks, *from_notes, now, *locations, restored_from
+        timelines=timelines,
+        relations=relations,
+        recorded=has_last_write,
+        stamped=stamped,
+        marks=marks,
+        left_at=left_at,
+        checkpoint=checkpoint,
+        restore=notes.restore,
+        restored=notes.restored,
+        now=now,
+        archive=catalog.store.location,
+        folder=notes.site.folder,
+        restored_from=restored_from,
     )
 
 
@@ -67,7 +81,7 @@ def newest_since(
     """Return the bank's current state, and the page that reported it.
 
     `known` is an earlier state of the bank. If no client has written since, the result keeps its `last_write`, so that
-    both compare as the same history.
+    both compare as the same history. `asked_ns` is the time of this call by the shipper's clock.
 
     `write_index` is that of a write which the bank is known to have. If it comes after `known`, the bank was not idle,
     and no page of entries is downloaded to find that out.
@@ -86,7 +100,7 @@ def _is_idle_since(known: Point, page: LogPage) -> bool:
 
 
 def _after_last_writes(timelines: list[Timeline]) -> Iterator[Point]:
-    """Yield the state right after the last write of each timeline, without the starts and repeats that follow it."""
+    """Yield the state right after the last write of each timeline, before any later restart or repeated request."""
     for end in [timeline.end for timeline in timelines]:
         if end.stamp is not None and end.digest != UNKNOWN_DIGEST:
             yield attrs.evolve(end, index=end.stamp.index, digest=end.stamp.digest, write_digest=end.last_write)
@@ -95,10 +109,11 @@ def _after_last_writes(timelines: list[Timeline]) -> Iterator[Point]:
 def _last_covered(source: LogSource, notes: Notes) -> Work[Point | None]:
     """Return the state in the folder's last report of progress, if the bank has or had that state.
 
-    A dormant bank, an idle copy, ships nothing, so its noted position gets stale. Its progress report is still updated,
-    and links a more recent digest to the same `last_write`.
+    An idle copy of a bank ships nothing, so its noted position gets stale. Its progress report is still updated, and
+    links a more recent digest to the same `last_write`.
     """
-    covered = None if (progress := notes.progress()) is None else progress.covered
+    progress = notes.progress()
+    covered = None if progress is None else progress.covered
     if covered is None or not covered.write_digest:
         return None
     page = yield from io_step(partial(source.read_log, covered.index))
@@ -112,7 +127,7 @@ def _read_timelines(
     wanted = {*numbers[-2:], *marks.numbers}
     if left_at is not None:
         wanted.add(left_at.timeline)
-    # The source of the restore may be a head that FORKS does not name, if its shipper died before reporting.
+    # The timeline that the bank was restored from may be a rival whose shipper died before it could update FORKS.
     elif restore is not None:
         wanted.add(restore.source)
     read = partial(catalog.timeline, may_stop_at_hole=left_at is not None)
@@ -127,7 +142,8 @@ def _read_restored_from(
 ) -> Work[Timeline | None]:
     """Return the timeline that the bank was restored from, if it was read already or the bank's own has no base.
 
-    A bank that was killed before its first base has its writes only there.
+    A *base* is a snapshot in the archive. If a restored bank was killed before it had uploaded one, the writes that it
+    was restored with are archived only in the timeline that it came from.
     """
     if restore is None:
         return None
@@ -152,18 +168,23 @@ def _relate(source: LogSource, point: Point) -> Work[tuple[Relation, bool | None
     at_write = relation_of(Point(stamp.index, stamp.digest), page)
     has_stamp = at_write in HAD_STATE
     if at_write is Relation.UNKNOWN:
-        if (own_hash := (yield from io_step(partial(source.stamp_hash_at, stamp.index)))) is None:
+        own_hash = yield from io_step(partial(source.stamp_hash_at, stamp.index))
+        if own_hash is None:
             return relation, None
         has_stamp = own_hash == stamp.hash
-    # The stamp of an earlier write can disprove that the bank has the last write, but cannot prove it.
-    return (relation, stamp.is_last or None) if has_stamp else (Relation.DIFFERS, False)
+    if not has_stamp:
+        return Relation.DIFFERS, False
+    if not stamp.is_last:
+        return relation, None  # The bank has an earlier write, which does not prove that it has the last one.
+    return relation, True
 
 
 def _further_numbers(timelines: list[Timeline], generation: int) -> set[int]:
     """Return the numbers of the additional timelines to read.
 
-    If the newest ORIGIN is lost, these are all earlier timelines. Otherwise it is the last earlier timeline of the
-    bank's own generation (the log between two restores), which may be far back if other copies were restored since.
+    The `origin` of the newest timeline lists the earlier ones. If it is lost, they must all be read. Otherwise one is
+    enough: the last of the bank's own generation (the log between two restores). It may be far back if other copies
+    were restored since.
     """
     if not timelines:
         return set()

@@ -127,10 +127,12 @@ def status(context: CommandContext) -> Exit:
     for node in view.nodes:
         for remark in filter(None, (reached_elsewhere(node), problem_of(node), warning_of(node))):
             context.printer.note(f"{node.name} {remark}")
-    if ahead := log_time_warning(view.latest_status.clock):
-        context.printer.note(f"the time {ahead}")
-    if view.latest_status.holds is not None and (holds := check_holds(view.latest_status.holds)).warns:
-        context.printer.note(f"holds {holds.detail}")
+    if clock_warning := log_time_warning(view.latest_status.clock):
+        context.printer.note(f"the time {clock_warning}")
+    if view.latest_status.holds is not None:
+        holds_check = check_holds(view.latest_status.holds)
+        if holds_check.warns:
+            context.printer.note(f"holds {holds_check.detail}")
     if change := unfinished_change(view.latest_status):
         context.printer.note(change)
     if advice := upgrade_advice(view):
@@ -322,7 +324,8 @@ def diagnose(context: CommandContext) -> Diagnosis:
 def diagnose_until_healthy(context: CommandContext) -> Diagnosis:
     """Check again until the cluster is healthy or the time is up, and return the last result.
 
-    Raises BankError: as `diagnose`, if the last try that had enough time has failed.
+    If the last try raises BankError, so does this function. But a try near the deadline may fail merely for lack of
+    time, so then the diagnosis before it is returned, if there is one.
     """
     last_reported: list[str] = []
     diagnosis: Diagnosis | None = None
@@ -331,7 +334,7 @@ def diagnose_until_healthy(context: CommandContext) -> Diagnosis:
         # more reliable than a worse new one.
         is_near_deadline = not context.has_time(2 * NODE_S_MAX)
         try:
-            previous, diagnosis = diagnosis, diagnose(context)
+            view, checks = diagnose(context)
         except NotAllowed as error:  # The nodes may not have read a new file of callers yet.
             if not context.has_time(NODE_S_MAX):  # With less time, a try could time out and hide this error.
                 raise
@@ -340,16 +343,20 @@ def diagnose_until_healthy(context: CommandContext) -> Diagnosis:
                 context.printer.note(f"waiting until this caller is accepted: {error}")
                 last_reported = [error.reason]
         except (BankError, OutOfTime):
-            diagnosis = diagnosis if is_near_deadline else None
+            if not is_near_deadline:
+                diagnosis = None  # This try had enough time, so the previous diagnosis is out of date.
             if not context.has_time(2 * PAUSE_S):
                 if diagnosis is None:
                     raise
                 return diagnosis
         else:
-            # Fewer nodes responded than last time. Keep the previous diagnosis, unless the new one is healthy.
-            if is_near_deadline and previous is not None and len(diagnosis[0].reached) < len(previous[0].reached):
-                diagnosis = diagnosis if all(check.good for check in diagnosis[1]) else previous
-            failed = [check.name for check in diagnosis[1] if not check.good]
+            if is_near_deadline and diagnosis is not None:
+                previous_view, _ = diagnosis
+                has_fewer_answers = len(view.reached) < len(previous_view.reached)
+                if has_fewer_answers and not all(check.good for check in checks):
+                    view, checks = diagnosis
+            diagnosis = view, checks
+            failed = [check.name for check in checks if not check.good]
             if not failed or not context.has_time(2 * PAUSE_S):
                 return diagnosis
             if failed != last_reported:

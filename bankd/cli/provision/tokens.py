@@ -48,7 +48,7 @@ MANAGER_NOTE: Final = (
 ROTATION_NOTE: Final = (
     "note: until --finish, a bankd before 0.6.0 refuses the whole file (upgrade every node before you copy it)\n"
 )
-# The keys in the file that restrict a caller by prefixes, each with its flag. `add` relies on this order.
+# The keys in the file that restrict a caller by prefixes, each with its flag.
 _PREFIX_FLAGS: Final = {
     "read_prefixes": "--read-prefix",
     "id_prefixes": "--id-prefix",
@@ -83,7 +83,11 @@ def add(
         raise UsageError("--account and --prefix are for tellers and managers (add --role teller)")
     if token_file is not None and not has_token:
         raise UsageError("--token-file is for a token (leave out --no-token)")
-    limits = dict(zip(_PREFIX_FLAGS, map(list, (read_prefixes, id_prefixes, target_prefixes)), strict=True))
+    limits = {
+        "read_prefixes": list(read_prefixes),
+        "id_prefixes": list(id_prefixes),
+        "target_prefixes": list(target_prefixes),
+    }
     for key, texts in limits.items():
         if texts and (fault := fault_of_prefixes(key, texts, role)):
             raise UsageError(f"{_PREFIX_FLAGS[key]} {fault}")
@@ -96,7 +100,7 @@ def add(
         "accounts": list(accounts),
         "prefixes": list(prefixes),
         **limits,
-        "token": token and hash_token(token),
+        "token": hash_token(token) if token else "",
     }
     # JSON's syntax for strings and lists serves as TOML here. Empty values are left out.
     lines = [f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in values.items() if value]
@@ -112,7 +116,8 @@ def add(
     if Role(role) is Role.MANAGER:
         tell(MANAGER_NOTE)
     if any(limits.values()):
-        for note in _notes_on_tenant(parse_callers(entry, str(file)).by_name[name].rights, callers):
+        added = parse_callers(entry, str(file)).by_name[name]
+        for note in _notes_on_tenant(added.rights, callers):
             tell(f"note: {note}\n")
     return Exit.OK
 
@@ -131,14 +136,14 @@ def _notes_on_tenant(rights: Rights, others: Callers) -> Iterator[str]:
         if not rights.id_prefixes:
             yield "without --id-prefix it can use up the ids of others, and learn which ones are taken"
     for key in ("read_prefixes", "id_prefixes"):
-        pairs = (
-            f"{_PREFIX_FLAGS[key]} {own!r} overlaps {theirs!r} of {other.name}"
+        overlaps = (
+            f"{_PREFIX_FLAGS[key]} {ours!r} overlaps {theirs!r} of {other.name}"
             for other in others.by_name.values()
             for theirs in getattr(other.rights, key)
-            for own in getattr(rights, key)
-            if own != theirs and (own.startswith(theirs) or theirs.startswith(own))
+            for ours in getattr(rights, key)
+            if ours != theirs and (ours.startswith(theirs) or theirs.startswith(ours))
         )
-        if overlap := next(pairs, ""):
+        if overlap := next(overlaps, ""):
             yield f'{overlap} (to keep tenants apart, end each prefix with a separator such as ":")'
     yield "an older bankd refuses the whole file now (upgrade every node before you copy it)"
 
@@ -166,7 +171,7 @@ def rotate(file: Path, name: str, token_file: Path | None = None) -> int:
       ConfigInvalid, FileUnusable: the file is invalid, or cannot be written.
     """
     text, callers = _read(file)
-    caller = _find(file, callers, name)
+    caller = _require_caller(file, callers, name)
     finish = f"bankd token rotate {name} --finish --file {shell_word(file)}"
     if not caller.token:
         raise UsageError(f"{name} has a certificate and no token (bankd cert client --replace renews a certificate)")
@@ -192,7 +197,7 @@ def rotate(file: Path, name: str, token_file: Path | None = None) -> int:
 def finish_rotation(file: Path, name: str) -> int:
     """Remove the old token of a caller, if it has one. Raises UsageError, ConfigInvalid, FileUnusable."""
     text, callers = _read(file)
-    caller = _find(file, callers, name)
+    caller = _require_caller(file, callers, name)
     if not caller.old_token:
         tell(f"{file}: {name} has no old token, so nothing was changed\n")
         return Exit.OK
@@ -224,7 +229,7 @@ def _check_edit(file: Path, text: str, expected: Caller) -> None:
     )
 
 
-def _find(file: Path, callers: Callers, name: str) -> Caller:
+def _require_caller(file: Path, callers: Callers, name: str) -> Caller:
     if name not in callers.by_name:
         raise UsageError(f"{file} has no caller {name} (bankd token list shows them)")
     return callers.by_name[name]
@@ -233,7 +238,7 @@ def _find(file: Path, callers: Callers, name: str) -> Caller:
 def revoke(file: Path, name: str) -> int:
     """Remove a caller. Raises UsageError, ConfigInvalid, FileUnusable."""
     text, callers = _read(file)
-    _find(file, callers, name)
+    _require_caller(file, callers, name)
     # Delete from the caller's header to the next table or the end. Comments above the next table belong to that table.
     until_next = r"(?=^\s*(?:#[^\n]*\n\s*)*\[|\Z)"
     rest = re.sub(rf"^{re.escape(_header(name))}[^\n]*\n.*?{until_next}", "", text, flags=re.DOTALL | re.MULTILINE)
@@ -264,7 +269,7 @@ def show(file: Path, *, as_table: bool) -> int:
     if not as_table:
         print(json.dumps(rows, ensure_ascii=False))
         return Exit.OK
-    width = max((len(caller) for caller in callers.by_name), default=0)
+    width = max((len(name) for name in callers.by_name), default=0)
     for caller in callers.by_name.values():
         rights = caller.rights
         parts = [

@@ -41,7 +41,8 @@ PAUSE_FACTOR: Final = 9  # the pause after rendering, as a multiple of the CPU t
 HANDSHAKE_S_MAX: Final = 5.0
 REQUEST_S_MAX: Final = 120.0  # a scraper keeps its connection between two scrapes, mostly a minute apart at most
 UNTRUSTED_S_MAX: Final = 10.0
-# The time for an untrusted caller's last request. Added to UNTRUSTED_S_MAX, it matches no usual probe interval.
+# After UNTRUSTED_S_MAX, an unauthenticated connection has this long to send its last request. Then it is closed. The
+# sum of both, 35 s, is no usual interval between a load balancer's probes, so the close is unlikely to cross one.
 PROBE_S_MAX: Final = 25.0
 ACCEPT_RETRY_S: Final = 0.1  # after a failure: mostly the process has too many open files
 
@@ -115,8 +116,8 @@ class HttpServer:
         # Both times apply only while the connection is unauthenticated.
         close_after_s = request_deadline_s = anyio.current_time() + UNTRUSTED_S_MAX
         context = self._tls_context()
-        owner = None  # the name in the client's certificate, if it shows one
-        host = str(stream.extra(SocketAttribute.remote_address, ("?", 0))[0])
+        certificate = None  # the name in the client's certificate, if it shows one
+        client_ip = str(stream.extra(SocketAttribute.remote_address, ("?", 0))[0])
         if context is not None:
             with anyio.move_on_after(HANDSHAKE_S_MAX) as handshake_scope:
                 try:
@@ -130,23 +131,21 @@ class HttpServer:
             if handshake_scope.cancel_called:
                 return
             stream = encrypted
-            with suppress(ValueError):  # one of its names is no text
-                owner = name_in_certificate(stream.extra(TLSAttribute.ssl_object).getpeercert() or {})
+            with suppress(ValueError):  # A name in the certificate cannot be decoded.
+                certificate = name_in_certificate(stream.extra(TLSAttribute.ssl_object).getpeercert() or {})
         connection = HttpConnection(stream)
         while True:
             request = None
-            with (
-                anyio.CancelScope(deadline=request_deadline_s)
-                if eviction_scope in self._untrusted
-                else self._idle(REQUEST_S_MAX)
-            ):
+            is_untrusted = eviction_scope in self._untrusted
+            with anyio.CancelScope(deadline=request_deadline_s) if is_untrusted else self._idle(REQUEST_S_MAX):
                 request = await connection.receive()
             if request is None:
                 return
-            rights = await self._rights(request, owner)
+            rights = await self._rights(request, certificate)
             if rights is not None:
                 self._untrusted.pop(eviction_scope, None)
-            response = await self._answer(request, owner, self._check(request, rights, host))
+            denial = self._check(request, rights, client_ip)
+            response = await self._answer(request, certificate, denial)
             if eviction_scope in self._untrusted and anyio.current_time() >= close_after_s:
                 response = attrs.evolve(response, headers=(*response.headers, ("connection", "close")))
             await self._respond(connection, request, response)
@@ -175,20 +174,21 @@ class HttpServer:
         oldest.cancel()
         return True
 
-    def _check(self, request: Request, rights: Rights | None, host: str) -> Refusal | None:
+    def _check(self, request: Request, rights: Rights | None, client_ip: str) -> Refusal | None:
         """Return why this request is denied, and log that. Return None if it is allowed."""
         who = name_for_log("" if rights is None else rights.caller, has_token=bool(request.token))
         if not self._hosts.has(request.host):
             reason = HOST_NOT_ALLOWED.reason if self._hosts.is_enforced else "FOREIGN_HOST_SERVED"
-            self._log_denial(who, host, "page", f"listen.http_hosts lacks the Host {request.host}", reason)
+            self._log_denial(who, client_ip, "page", f"listen.http_hosts lacks the Host {request.host}", reason)
             if self._hosts.is_enforced:
                 return HOST_NOT_ALLOWED
         denial = check_page(rights, request.path) if request.path in self._pages else None
         if denial is not None:
-            self._log_denial(who, host, "page", f"{request.path}: {denial.message}", denial.reason)
+            self._log_denial(who, client_ip, "page", f"{request.path}: {denial.message}", denial.reason)
         return denial
 
-    async def _answer(self, request: Request, owner: CertificateName | None, denial: Refusal | None) -> Response:
+    async def _answer(self, request: Request, certificate: CertificateName | None, denial: Refusal | None) -> Response:
+        """Render the response. A long page is an iterator, and is joined here. A stream is an async generator."""
         async with self._page_lock:
             response = await _run_throttled(lambda: answer(self._pages, request) if denial is None else refuse(denial))
             body = response.body
@@ -199,20 +199,20 @@ class HttpServer:
                 response = attrs.evolve(response, body=b"".join(pieces))
             await anyio.sleep(PAGE_PAUSE_S_MIN)
         if isinstance(body, AsyncGenerator):
-            return attrs.evolve(response, body=self._while_allowed(request, owner, body))
+            return attrs.evolve(response, body=self._while_allowed(request, certificate, body))
         return response
 
-    async def _rights(self, request: Request, owner: CertificateName | None) -> Rights | None:
+    async def _rights(self, request: Request, certificate: CertificateName | None) -> Rights | None:
         """Authenticate a request. Return None for an unknown caller, and for a public or missing page."""
-        return await self._find_rights(request.token, owner) if PAGES.get(request.path) else None
+        return await self._find_rights(request.token, certificate) if PAGES.get(request.path) else None
 
     async def _while_allowed(
-        self, request: Request, owner: CertificateName | None, pieces: AsyncGenerator[bytes, None]
+        self, request: Request, certificate: CertificateName | None, pieces: AsyncGenerator[bytes, None]
     ) -> AsyncGenerator[bytes, None]:
         """End a stream when its reader loses the right to it, as when its token is revoked."""
         async with aclosing(pieces):
             async for piece in pieces:
-                if check_page(await self._rights(request, owner), request.path) is not None:
+                if check_page(await self._rights(request, certificate), request.path) is not None:
                     return
                 yield piece
 

@@ -51,7 +51,7 @@ class Driver(Protocol):
         """Take a turn at this time."""
 
     def release_appends_at(self, at_ns: int) -> None:
-        """Call `SpareAppends.release` at this time, and not at the time that was given before."""
+        """Call `SpareAppends.release` at this time. This replaces the timer of any earlier call."""
 
 
 class Turns:
@@ -64,6 +64,7 @@ class Turns:
         self.events: list[Event] = []  # The driver appends the events for the next turn.
         self.last_turn_ns = now_ns
         self.ticks = Ticks(driver.tick_at)
+        # Messages leave through this, which briefly holds back appends to followers that the quorum does not need.
         self.spare_appends = SpareAppends(replica.raft.is_spare, handler.send, driver.release_appends_at)
         self._replica = replica
         self._handler = handler
@@ -100,9 +101,10 @@ class Turns:
                 handler.keep(effects)
             if effects.persists:
                 self._driver.write(effects)
-        # A timer that is set for one of the next two ticks is soon enough for everything.
-        # A negative difference means that the timer's tick has passed, so it must be set again.
-        if not 0 <= ticks.wakes_ns - ticks.next_ns <= ticks.period_ns:
+        # Leave the timer alone if it is set for the next tick or the one after, which is soon enough for any deadline.
+        # Set it again if it is set for later, or if its tick has passed.
+        timer_after_next_tick_ns = ticks.wakes_ns - ticks.next_ns
+        if not 0 <= timer_after_next_tick_ns <= ticks.period_ns:
             ticks.set_timer(self._ticks_until_due())
         return effects.more
 
@@ -117,7 +119,7 @@ class Turns:
         return self._replica.raft.persisted(write_seq)
 
     def _pass_ticks(self, now_ns: int) -> list[Event]:
-        """Pass the ticks since the last turn to the replica. Return an event for each that did more than count.
+        """Pass the ticks since the last turn to the replica. Return an event for each tick that was not quiet.
 
         A *quiet* tick is one at which nothing is due. Runs of quiet ticks are passed in one call.
         """

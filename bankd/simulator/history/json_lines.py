@@ -15,7 +15,8 @@ A line has at most 16 MiB of UTF-8. examples/history.jsonl shows the lines.
 - A balance needs `held` and `incoming` unless they are 0.
 - A move may have the columns `currencies` and `reverses`. Record all reversals with their original, or none.
 
-Findings count records from 0, so record 7 is the eighth call. Refusals of the file count lines from 1.
+The checker's findings number the records from 0, so record 7 is the eighth call. The parse errors of this module
+number the lines from 1.
 """
 
 import json
@@ -204,10 +205,10 @@ def _to_json(item: object) -> object:
 def record_of(line: str | bytes) -> Record:
     """Parse one line of a history. Raises FieldWrong if the line is not a record."""
     fields = _require_type(dict, _value_of(line), "the line")
-    operation = _take(fields, "operation", dict, "")
-    fields["operation"] = asked = _operation(operation)
+    operation = _operation(_take(fields, "operation", dict, ""))
+    fields["operation"] = operation
     if "result" in fields:
-        fields["result"] = _result(_take(fields, "result", dict, ""), asked)
+        fields["result"] = _result(_take(fields, "result", dict, ""), operation)
     record: Record = _read_instance(Record, fields, "")
     if (record.result is None) != (record.return_ns is None):
         raise FieldWrong("return_ns and result belong together: an unknown outcome has neither")
@@ -227,8 +228,9 @@ def _operation(fields: dict[str, Any]) -> Operation:
     operation: Operation = _read_instance(OPERATIONS[kind], fields, "operation.")
     if isinstance(operation, Move):
         columns = attrs.astuple(operation, recurse=False)
-        # The first four columns are required. The others may be empty.
-        if len(set(map(len, [*columns[:4], *filter(None, columns[4:])]))) > 1 or not operation.tx_ids:
+        required, optional = columns[:4], columns[4:]
+        lengths = set(map(len, [*required, *filter(None, optional)]))  # An optional column may be empty.
+        if len(lengths) > 1 or not operation.tx_ids:
             raise FieldWrong("operation.tx_ids and the other columns must be equally long, and not empty")
     if isinstance(operation, Transact):
         _check_legs(operation.legs)
@@ -246,9 +248,9 @@ def _check_legs(legs: tuple[Leg, ...]) -> None:
 def _mode(fields: dict[str, Any]) -> ReadMode:
     name = _take(fields, "read", str, "operation.")
     if name == "bounded":
-        return Bounded(_index(_take(fields, "max_age_ms", int, "operation."), "operation.max_age_ms"))
+        return Bounded(_non_negative(_take(fields, "max_age_ms", int, "operation."), "operation.max_age_ms"))
     if name == "at_least":
-        return AtLeast(_index(_take(fields, "at_least", int, "operation."), "operation.at_least"))
+        return AtLeast(_non_negative(_take(fields, "at_least", int, "operation."), "operation.at_least"))
     if name not in PLAIN_MODES:
         raise FieldWrong(f"operation.read is {name!r}, which is none of {', '.join(PLAIN_MODES)}, bounded, at_least")
     return PLAIN_MODES[name]
@@ -321,21 +323,26 @@ def _reader(type_: Any) -> Read:
     """
     origin, args = get_origin(type_), get_args(type_)
     if type(None) in args:
-        return _reader(args[0]) if len(args) == 2 else lambda value, where: value
+        is_one_optional_type = len(args) == 2  # as in `int | None`
+        return _reader(args[0]) if is_one_optional_type else lambda value, where: value
     if type_ is LogIndex:
-        return _index
+        return _non_negative
     if type_ is bytes:
         return _statuses
     if origin is tuple:
         return partial(_column, _reader(args[0]))
     if origin is Mapping:
-        return _labels if args[0] is str else _times if args[0] is LogIndex else partial(_by_row, _reader(args[1]))
+        key_type, value_type = args
+        if key_type is str:
+            return _labels
+        if key_type is LogIndex:
+            return _times
+        return partial(_by_row, _reader(value_type))
     if type_ in (Leg, Limit):
         return lambda value, where: _read_instance(type_, _require_type(dict, value, where), f"{where}.")
     if isinstance(type_, type) and issubclass(type_, Enum):
-        return partial(
-            _member, {member.value if isinstance(member, StrEnum) else member.name: member for member in type_}
-        )
+        members = {member.value if isinstance(member, StrEnum) else member.name: member for member in type_}
+        return partial(_member, members)
     plain_type = getattr(type_, "__supertype__", type_)  # of a NewType
     return partial(_require_type, plain_type) if plain_type in KINDS else lambda value, where: value
 
@@ -355,7 +362,7 @@ def _take(fields: dict[str, Any], name: str, kind: type[Any], path: str) -> Any:
     return _require_type(kind, fields.pop(name), path + name)
 
 
-def _index(value: object, where: str) -> Any:
+def _non_negative(value: object, where: str) -> Any:
     if _require_type(int, value, where) < 0:
         raise FieldWrong(f"{where} must not be negative")
     return value
@@ -409,7 +416,7 @@ def _value_of(line: str | bytes) -> object:
         raise FieldWrong("not UTF-8") from None
     except (json.JSONDecodeError, RecursionError) as error:
         raise FieldWrong(f"not JSON: {error}") from None
-    except FieldWrong:
+    except FieldWrong:  # A key is repeated. This is a ValueError, too, so the next clause would hide it.
         raise
     except ValueError:  # Python refuses to parse an integer with thousands of digits.
         raise FieldWrong(f"holds a number that must be smaller than 2**{NUMBER_BITS_MAX} either way") from None

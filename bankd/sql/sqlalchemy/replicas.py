@@ -1,9 +1,10 @@
 """Keep a SQLAlchemy session of the outbox from reading its database through a replica.
 
 A lagging replica may lack the outcome of the previous payment, so reads in the outbox's transactions must go to the
-*primary*: the database that gets a write without a model. Reads of an unrelated second database keep their route.
-core/routing.py has the rule that tells the two apart. Below, the *router* is the application's `Session.get_bind`, and
-`usual` is the bind that it has chosen.
+*primary*: the database that the session chooses for a write that names no ORM model. Reads of an unrelated second
+database keep their route. core/routing.py has the rule that tells a replica from a second database.
+
+Below, the *router* is the application's `Session.get_bind`, and `usual` is the bind that it has chosen.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -32,10 +33,10 @@ def bind_of_a_write(session: Session, get_bind: Callable[..., Any], /, *mapper: 
 
 def read_own_writes(session: Session, routing: Routing) -> None:
     """Replace the `get_bind` of a new session, which lasts for one transaction."""
-    session.get_bind = _Router(session, routing).get_bind  # type: ignore[method-assign]
+    session.get_bind = _ReplicaGuard(session, routing).get_bind  # type: ignore[method-assign]
 
 
-class _Router:
+class _ReplicaGuard:
     """Wraps the application's `get_bind`, and redirects reads from a replica to the primary, the outbox's database."""
 
     def __init__(self, session: Session, routing: Routing) -> None:
@@ -55,12 +56,13 @@ class _Router:
         usual = self._get_usual_bind(mapper=mapper, clause=clause, **options)
         if usual is self._primary or options.get("bind") is not None or getattr(clause, "is_dml", False):
             return usual
-        if (replicas := self._routing.replicas) is not None:
+        if (replicas := self._routing.replicas) is not None:  # The application has listed its replicas.
             if any(usual.engine.pool is replica.pool for replica in replicas):  # `execution_options` keeps the pool.
                 return self._primary
             # Another engine with a replica's URL may be that replica, or may reach another schema by `connect_args`.
             if all(usual.engine.url != replica.url for replica in replicas):
                 return usual
+        # From here on it is a guess. For a read, advise the application to list its replicas.
         if not self._session._flushing:
             self._routing.warn_once()
         return self._primary if self._seems_replica(usual, mapper, clause, options) else usual
@@ -76,8 +78,9 @@ class _Router:
             return False
         if not tables:
             return not self._is_routed_by_sql_text(usual, clause, options)
+        tables_in_statement = _tables_of(None, clause)  # `tables` may have only those of the model.
         # If the primary never had a row in these tables, their data probably lives in a second database.
-        is_unused = all(map(self._is_unused, [*tables, *_tables_of(None, clause)]))
+        is_unused = all(map(self._is_unused, [*tables, *tables_in_statement]))
         return not (is_unused and _only_reads_its_tables(clause))
 
     def _writes_go_to_primary(
@@ -85,9 +88,8 @@ class _Router:
     ) -> bool:
         try:
             write = self._as_write(clause, tables)
-            return (
-                bind_of_a_write(self._session, self._get_usual_bind, mapper, clause=write, **options) is self._primary
-            )
+            bind = bind_of_a_write(self._session, self._get_usual_bind, mapper, clause=write, **options)
+            return bind is self._primary
         except Exception:  # A router may raise an error to forbid writes to a model.
             return False
 
@@ -110,17 +112,18 @@ class _Router:
         It must then be looking at the SQL text, which suggests that `usual` is a second database, and not a replica.
         """
 
-        def goes_there(read: Any) -> Iterator[bool]:
+        def samples_go_to_usual(read: Any) -> Iterator[bool]:
             binds = (self._get_usual_bind(mapper=None, clause=read, **options) for _ in range(ROUTER_SAMPLES))
             return (bind is usual for bind in binds)
 
         probes: list[sa.Executable] = [sa.text("SELECT 1"), sa.text("SELECT 1").columns(), sa.select(1)]
         try:
-            if any(any(goes_there(read.execution_options(**_options_of(clause)))) for read in probes):
-                return False
+            for probe in probes:
+                if any(samples_go_to_usual(probe.execution_options(**_options_of(clause)))):
+                    return False
         except Exception:  # The router may fail on probe statements that its application never runs.
             return False
-        return all(goes_there(clause))
+        return all(samples_go_to_usual(clause))
 
     def _has_table(self, table: sa.TableClause) -> bool:
         if table not in self._existing:
@@ -129,6 +132,8 @@ class _Router:
         return self._existing[table]
 
     def _is_unused(self, table: sa.TableClause) -> bool:
+        """Return whether the table provably never had a row in the primary."""
+
         def finds_row(query: str) -> bool:
             return connection.execute(sa.text(query), {"name": name}).first() is not None
 

@@ -63,7 +63,7 @@ class _HoldFigures(NamedTuple):
 
 
 _FIGURES_OF: Final = attrgetter(*_HoldFigures._fields)
-_PACKED: Final = Struct("<2I7QI")  # as a tuple, a hold would take nearly twice the memory
+_PACKED: Final = Struct("<2I7QI")  # one `_HoldFigures`, which as a tuple would take nearly twice the memory
 
 
 class HoldCheck:
@@ -74,19 +74,21 @@ class HoldCheck:
         self._placed = 0
 
     def add(self, entries: EntryRows, rows: TransferRows) -> None:
-        """Replay the next rows. `entries` has the time of each run of rows, starting with the first of `rows`."""
+        """Replay the next rows. `entries` has the times of their log entries, and starts at the first of `rows`."""
         columns = [(name, rows.optional[name]) for name in _COLUMNS if name in rows.optional]
         for at, kind in rows.optional.get("kind", {}).items():
             if kind in KINDS_OF_HOLDS and rows.statuses[at] == _OK:
-                time_ns = entries.times[bisect_right(entries.first_rows, entries.first_rows[0] + at) - 1]
+                row_in_history = entries.first_rows[0] + at
+                entry_at = bisect_right(entries.first_rows, row_in_history) - 1
+                time_ns = entries.times[entry_at]
                 values = {name: column[at] for name, column in columns if at in column}
                 amount = rows.amounts[at] - values.get("beyond", 0)
                 row = _HoldRow(kind, rows.ids[at], rows.sources[at], rows.targets[at], amount, time_ns, values)
                 if kind == LegKind.HOLD:
                     self._place(row)
-                # Skip a capture that names no hold and is all excess: `beyond_hold` allows that without an open hold
-                # (K63).
-                elif "hold" in values or amount or kind != LegKind.CAPTURE:
+                elif kind == LegKind.CAPTURE and "hold" not in values and not amount:
+                    pass  # With `beyond_hold`, a capture needs no open hold (K63). Its whole amount is then `beyond`.
+                else:
                     self._change(row)
 
     def finish(self, holds: Iterable[OpenHold], placed: int) -> None:
@@ -95,7 +97,8 @@ class HoldCheck:
             packed = self._open.pop(hold.hold_id, None)
             if packed is None:
                 raise _fault(hold.hold_id, "not to be open, because its rows have ended it or never placed it")
-            if (expected := _PACKED.unpack(packed)) != (actual := _FIGURES_OF(hold)):
+            expected, actual = _PACKED.unpack(packed), _FIGURES_OF(hold)
+            if expected != actual:
                 at = next(at for at, figure in enumerate(expected) if figure != actual[at])
                 difference = f"`{_HoldFigures._fields[at]}` {expected[at]}, not {actual[at]}"
                 raise _fault(hold.hold_id, f"as its rows leave it, with {difference}")
@@ -182,4 +185,5 @@ def _name(row: _HoldRow) -> str:
 
 
 def _fault(hold_id: str, expected: str) -> StateInvalid:
+    """Return an error whose text is read after "expected", as in "expected hold 'h1' to end with its expiry"."""
     return StateInvalid(f"hold {hold_id!r} {expected}")

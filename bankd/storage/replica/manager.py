@@ -9,17 +9,19 @@ Each kind of work has its own queue, so that none waits for another. `taking` ha
 snapshot. All of them use the same store, so the driver makes one blocking call at a time, across all queues.
 
 What happens after a failure:
-- No room on the disk: the file is abandoned, and the node continues. Its own snapshot is tried again later, the
-  leader's when the leader asks.
+- No room on the disk: the file is abandoned, and the node continues. If it was taking a snapshot, it tries again
+  later. If it was receiving one, it begins again when the leader next sends a chunk.
 - A chunk, or the whole, is not what the leader announced: the received part is dropped, and the transfer begins again.
-- A newer program or another cluster wrote it: it is ignored from then on, because the same bytes would fail again.
+- A newer program or another cluster wrote the received snapshot: that snapshot is ignored from then on, because the
+  same bytes would fail again.
 - A snapshot of this node cannot be read: the replica takes a new one.
-- The node lacks memory for a snapshot of the leader beside its own state: it restarts with the snapshot. If even that
-  does not fit, it is ignored.
+- The node lacks memory for a snapshot of the leader beside its own state: it restarts with the snapshot. If the
+  snapshot does not fit even alone, the node ignores it.
 - A snapshot is deleted before any of it was sent: the follower gets a newer one.
 - Any other disk error ends the node, because the log is on the same disk.
 
-After each sealed snapshot, taken or received, the log is pruned up to the index that two snapshots cover.
+After each sealed snapshot, taken or received, the log is pruned up to `covered_index`. Two snapshots contain the
+entries up to there, so one of them may be lost.
 
 Since cluster version 5, taking a snapshot begins with writing the oldest rows to history files (history.py).
 history_jobs.py looks after these.
@@ -151,9 +153,11 @@ class SnapshotManager:
         spilled = ledger.spilled
         if ledger.transfer_count - (0 if spilled is None else spilled.rows) < self._file_rows:
             return 0
-        newest = () if spilled is None else of_kind(spilled.files, RowKind.TRANSFERS)[-1:]  # with memos it is larger
+        # Memos make a file larger than usual, so expect the next file to be at least as large as the newest one.
+        newest = () if spilled is None else of_kind(spilled.files, RowKind.TRANSFERS)[-1:]
         sizes = [ROW_BYTES * self._file_rows, *[file.size_bytes + ID_BYTES * self._file_rows for file in newest]]
-        return max(sizes) + (LINK_BYTES * self._file_rows if ledger.holds_placed else 0)
+        hold_link_bytes = LINK_BYTES * self._file_rows if ledger.holds_placed else 0
+        return max(sizes) + hold_link_bytes
 
     def handle_effects(self, effects: Effects) -> None:
         """Queue the snapshot work and the history reads that the replica asks for."""
@@ -161,13 +165,13 @@ class SnapshotManager:
             self.taking.put(partial(self._take_paced, effects.snapshot_due))
         for wanted in effects.chunks_wanted:
             self.sending.put(partial(self._send, wanted))
-        for asked in effects.wanted:
-            self.history.read_later(asked)
+        for history_read in effects.wanted:
+            self.history.read_later(history_read)
         for received in effects.chunks_received:
             self.receiving.put(partial(self._receive, received))
 
     def close(self) -> None:
-        """Close what is open. Drafts stay, for the next start to remove."""
+        """Close what is open. Unsealed snapshots stay on disk, for the next start to remove."""
         for reader in self._readers.values():
             reader.close()
         self._readers.clear()
@@ -231,7 +235,7 @@ class SnapshotManager:
             self._give_up(due, error)
             return
         try:
-            yield from _write(due, spilled, writer, self._report)
+            yield from _write_state(due, spilled, writer, self._report)
             event = yield from io_step(lambda: self._seal(writer, spilled))
         except DiskFull as error:
             yield from io_step(writer.abandon)
@@ -337,9 +341,11 @@ class SnapshotManager:
         try:
             if not self._store.history.is_checked(file):
                 yield from self.history.check(file)
-            begin = offset - (snapshot.size_bytes - sum(file.size_bytes for file in files[number:]))
+            bytes_from_file_on = sum(one.size_bytes for one in files[number:])
+            file_start = snapshot.size_bytes - bytes_from_file_on
+            offset_in_file = offset - file_start
             # Read through the store. The snapshot's reader may still have a file open that was replaced since.
-            return (yield from io_step(lambda: self._store.history.reader(file).pread(size, begin)))
+            return (yield from io_step(lambda: self._store.history.reader(file).pread(size, offset_in_file)))
         except (SnapshotDamaged, HistoryUnreadable) as error:
             self.history.note_unusable(error)
             raise _HistoryUnusable(str(error)) from error
@@ -363,7 +369,7 @@ class SnapshotManager:
         return reader
 
     def _delete_covered(self, covered_index: LogIndex) -> Work[int]:
-        """After a snapshot was sealed, delete the log that is no longer needed. Return how many segments that were.
+        """After a snapshot was sealed, delete the log that is no longer needed. Return the count of deleted segments.
 
         Also close deleted snapshots that are no longer being sent, which frees their disk space. A snapshot counts as
         being sent if it was read since the previous seal, or within `keep_open_s`. The second rule is for slow links,
@@ -389,7 +395,7 @@ class SnapshotManager:
     def _receive(self, chunk: ChunkReceived) -> Work[None]:
         snapshot = chunk.snapshot
         if snapshot.index <= self._received_index or snapshot.content_id == self._ignored_content_id:
-            return  # the leader asked again while it was being restored; or it cannot be restored here
+            return  # The chunk was queued while its snapshot was being installed, or that snapshot is unusable here.
         try:
             incoming = yield from io_step(lambda: self._store.receive(snapshot))
         except DiskFull as error:
@@ -420,7 +426,8 @@ class SnapshotManager:
     def _install(self, incoming: IncomingSnapshot) -> Work[None]:
         """Restore the ledger from a fully received snapshot, seal the snapshot, and hand the ledger to the replica."""
         snapshot = incoming.snapshot
-        rows = yield from _count_rows(incoming, sum(file.kind.file_rows(self._file_rows) for file in incoming.files))
+        spilled_rows = sum(file.kind.file_rows(self._file_rows) for file in incoming.files)
+        rows = yield from _count_rows(incoming, spilled_rows)
         fit = self._fit(rows)
         if fit is Fit.NOWHERE:
             self._ignored_content_id = snapshot.content_id
@@ -428,7 +435,7 @@ class SnapshotManager:
             yield from io_step(incoming.abandon)
             return
         if fit is Fit.INSTEAD:
-            yield from self._restart_with(incoming)
+            yield from self._restart_with(incoming)  # This always raises.
         spilled = yield from self._indexer.add(incoming.files, self._report)
         state = yield from restore(snapshot, incoming, self._report, spilled)
         covered_index = (yield from io_step(lambda: self._seal(incoming))).covered_index
@@ -448,7 +455,7 @@ class SnapshotManager:
         )
 
     def _restart_with(self, incoming: IncomingSnapshot) -> Work[None]:
-        """Make the snapshot durable, and have the node start from it. A crash right after that does the same."""
+        """Seal the snapshot, and raise MustRestart. The node then starts from the snapshot, even if it crashes now."""
         yield from _verify(incoming.chunks())
         yield from io_step(lambda: self._seal(incoming))
         raise MustRestart(f"there is too little memory for snapshot {incoming.snapshot.index} beside the present state")
@@ -468,14 +475,13 @@ def _count_rows(incoming: IncomingSnapshot, spilled_rows: int) -> Work[int]:
     chunks = incoming.chunks()
     chunk = yield from io_step(lambda: next(chunks, b""))
     head = next(blocks_of(chunk, f"snapshot {incoming.snapshot.index}"), None)
-    return (
-        max(0, head.rows - spilled_rows) + spilled_rows // SPILLED_ROWS_PER_MEMORY_ROW
-        if isinstance(head, StateHead)
-        else 0
-    )
+    if not isinstance(head, StateHead):
+        return 0
+    rows_in_memory = max(0, head.rows - spilled_rows)
+    return rows_in_memory + spilled_rows // SPILLED_ROWS_PER_MEMORY_ROW
 
 
-def _write(due: SnapshotDue, spilled: Spilled | None, writer: SnapshotWriter, report: Report) -> Work[None]:
+def _write_state(due: SnapshotDue, spilled: Spilled | None, writer: SnapshotWriter, report: Report) -> Work[None]:
     """Encode the state block by block, a slice each, and write it in chunks.
 
     Joining the blocks of a chunk takes longer than a slice may, so it is part of the blocking step.
@@ -486,15 +492,15 @@ def _write(due: SnapshotDue, spilled: Spilled | None, writer: SnapshotWriter, re
     for number, block in enumerate(due.state.blocks(spilled)):
         encoded = encode_block(block)
         if size + len(encoded) > CHUNK_BYTES:
-            yield from io_step(partial(_add, writer, blocks))
+            yield from io_step(partial(_write_chunk, writer, blocks))
             blocks, size = [], 0
             report(f"rows of snapshot {due.index} written", min(number * ROWS_MAX, rows), rows)
         blocks.append(encoded)
         size += len(encoded)
         yield None
-    yield from io_step(partial(_add, writer, blocks))
+    yield from io_step(partial(_write_chunk, writer, blocks))
     report(f"rows of snapshot {due.index} written", rows, rows)
 
 
-def _add(writer: SnapshotWriter, blocks: list[bytes]) -> None:
+def _write_chunk(writer: SnapshotWriter, blocks: list[bytes]) -> None:
     writer.add(b"".join(blocks))

@@ -71,11 +71,12 @@ class _Endpoint:
         query = read_query(request.scope["query_string"]) if request.scope["query_string"] else {}
         method = "GET" if request.method == "HEAD" else request.method
         arguments = _id_of(request, query)
+        has_id = "id" in arguments
         for operation in self.operations:
-            if operation.method == method and operation.takes_id == bool(arguments):
+            if operation.method == method and operation.takes_id == has_id:
                 break
         else:
-            return self._no_operation(request, method, has_id=bool(arguments))
+            return self._no_operation(request, method, has_id=has_id)
         if arguments.get("id") == "":
             raise invalid("FIELD_INVALID", "id is empty")
         content_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
@@ -101,7 +102,7 @@ class _Endpoint:
     ) -> bytes:
         """Run the operation, and return the body of its answer."""
         if operation.is_list:
-            query = resumed(operation.path, query)
+            query = resumed(operation.path, query)  # This expands a `next` token into the next page's parameters.
         given = await self._parse_input(operation, request, query)
         limiter = operation.places
         try:
@@ -119,14 +120,16 @@ class _Endpoint:
 
     async def _parse_input(self, operation: Operation, request: Request, query: Query) -> Any:
         """Return the validated body of the request, or for a GET its validated query."""
-        if operation.given not in self._adapters:
-            self._adapters[operation.given] = TypeAdapter(operation.given)
+        input_type = operation.given
+        if input_type not in self._adapters:
+            self._adapters[input_type] = TypeAdapter(input_type)
+        adapter = self._adapters[input_type]
         if not operation.has_body:
             values = {name: many if name in _REPEATABLE else only_value(name, many) for name, many in query.items()}
-            return checked(self._adapters[operation.given], values)
+            return checked(adapter, values)
         if query:
             raise invalid("FIELD_INVALID", f"{min(query):.64} is not known in the query (this route takes a body)")
-        return checked(self._adapters[operation.given], read_body(await request.body()))
+        return checked(adapter, read_body(await request.body()))
 
     def _no_operation(self, request: Request, method: str, *, has_id: bool) -> Response:
         """Return the error if no operation matches: a wrong path or method, or a missing or extra id."""
@@ -159,6 +162,7 @@ def _id_of(request: Request, query: dict[str, list[str]]) -> dict[str, Any]:
 async def _recorded_refusal(bank: BankClient, error: BankError, key: str | None) -> Json:
     """Return extra fields for the problem document of a refusal: `repeated`, and the recorded `transaction`."""
     extra_fields: Json = {"repeated": True} if is_repeated(error) else {}
+    # The idempotency key is the transaction's id. An error masks whatever looks like a token, also in that id.
     if key is not None and status_of(error) == 402 and error.metadata.get("client_tx_id") == without_tokens(key):
         with suppress(BankError):  # The refusal is reported even if this read fails.
             if (recorded := await bank.get_transaction(key)) is not None:

@@ -38,7 +38,7 @@ class Step(NamedTuple):
 
     id: str
     leg: Leg
-    record: int
+    record: int  # the number of the client's call in the history
 
 
 @attrs.define(eq=False)
@@ -92,11 +92,11 @@ class Holds:
     _holds: dict[str, _TrackedHold] = attrs.field(factory=dict)
     # holds that a write with an unknown log index may have placed or changed
     _doubtful: set[str] = attrs.field(factory=set)
-    _maybe_added: Counter[str] = attrs.field(factory=Counter)  # by the extensions among these writes
+    _maybe_added: Counter[str] = attrs.field(factory=Counter)  # what these writes may have added to each hold
     _maybe_prolonged: set[str] = attrs.field(factory=set)  # holds whose expiry these writes may have postponed
     _maybe_due: list[tuple[int, str]] = attrs.field(factory=list)  # a heap of (`due_min_ns`, hold id)
     _surely_due: list[tuple[int, str]] = attrs.field(factory=list)  # a heap of (`due_max_ns`, hold id)
-    _limits: dict[AccountId, list[_LimitUsage]] = attrs.field(factory=dict)  # where they are certain
+    _limits: dict[AccountId, list[_LimitUsage]] = attrs.field(factory=dict)  # only limits that are known for sure
     _doubtful_limits: set[AccountId] = attrs.field(factory=set)  # accounts whose limits an unknown write may have set
 
     def doubt(self, id_: str, leg: Leg) -> None:
@@ -120,13 +120,13 @@ class Holds:
     def apply(self, index: int, steps: Sequence[Step]) -> None:
         """Apply the legs of one log entry. Call this in log order, for each index that has a call."""
         earliest, latest = self.times.at_index(index)
-        settlements = defaultdict[str, list[Step]](list)
-        setters = defaultdict[AccountId, list[Leg]](list)
+        settlements = defaultdict[str, list[Step]](list)  # extensions, captures and releases, by hold id
+        limit_changes = defaultdict[AccountId, list[Leg]](list)
         for step in steps:
             if step.leg.hold:
                 settlements[step.leg.hold].append(step)
             elif step.leg.velocity is not None:
-                setters[step.leg.source].append(step.leg)
+                limit_changes[step.leg.source].append(step.leg)
                 self._limits.pop(step.leg.source, None)
         # Count a leg only if the entry's exact time is known, because the time decides the limit's period.
         counted = [(step, self._limits_counting(step.leg, earliest) if earliest == latest else []) for step in steps]
@@ -135,8 +135,8 @@ class Holds:
                 self._holds[step.id] = _TrackedHold(step, index, counted_by=limits)
                 self._grow(self._holds[step.id], step.leg, index)
             elif step.leg.kind is LegKind.TRANSFER:
-                for used in limits:
-                    used.replace(0, step.leg.amount)
+                for usage in limits:
+                    usage.replace(0, step.leg.amount)
         for id_, hold_steps in settlements.items():
             if certain := [step for step in hold_steps if not step.leg.beyond_hold]:
                 self._settle(id_, index, earliest, certain)
@@ -147,20 +147,24 @@ class Holds:
         for step, limits in counted:
             self._check_limits(index, step, limits)
         # New limits are certain only if exactly one leg set them. An `open` with `exist_ok` may have changed nothing.
-        for account, [leg, *others] in setters.items():
+        for account, [leg, *others] in limit_changes.items():
             if not (others or leg.exist_ok or account in self._doubtful_limits):
                 self._limits[account] = [_LimitUsage(limit) for limit in leg.velocity or ()]
 
     def read(self, index: int, account: AccountId, answer: BalanceFound, record: int) -> None:
+        """Check that `held` and `incoming` in the answer to a balance read lie within their bounds."""
         for name, amount in ("held", answer.held), ("incoming", answer.incoming):
             least, most = self.least[account, name], self.most[account, name]
             if not least <= amount <= most:
-                left = f"at least {least}" if amount < least else f"at most {most}"
-                text = f"account {account} has {amount} {name} at index {index}, but its open holds have {left}"
+                bound = f"at least {least}" if amount < least else f"at most {most}"
+                text = f"account {account} has {amount} {name} at index {index}, but its open holds have {bound}"
                 self.findings.setdefault(("account", account), Finding("M8", text, (record,)))
 
     def not_open(self, index: int, leg: Leg, record: int) -> None:
-        """Check a leg that was refused with HOLD_NOT_OPEN. No earlier leg of its transaction may name its hold."""
+        """Report a leg that was refused with HOLD_NOT_OPEN, if its hold was certainly open.
+
+        Do not call this if an earlier leg of the same transaction names the hold, because that leg may have ended it.
+        """
         hold = self._holds.get(leg.hold)
         if (
             hold is not None
@@ -187,14 +191,15 @@ class Holds:
         hold = self._holds.get(step.leg.hold)
         if hold is None or _account_sides(step.leg) != _account_sides(hold.step.leg):
             return
-        if step.leg.ends_hold and hold.index < index and latest_ns < hold.due_min_ns:
+        is_within_lifetime = hold.index < index and latest_ns < hold.due_min_ns
+        if step.leg.ends_hold and is_within_lifetime:
             hold.left = 0
             self._update_sums(hold)
         else:
             self.doubt(step.id, step.leg)
 
     def _settle(self, id_: str, index: int, earliest_ns: int, steps: Sequence[Step]) -> None:
-        """Apply what one entry does to one hold. Extensions come first, because that order allows the most."""
+        """Apply what one entry does to one hold. Extensions come first, as that leaves the most to capture."""
         hold = self._holds.get(id_)
         records = [step.record for step in steps]
         extensions = [step for step in steps if step.leg.kind is LegKind.EXTEND]
@@ -224,14 +229,16 @@ class Holds:
     def _expire(self, earliest_ns: int, latest_ns: int) -> None:
         """Mark the holds that may be due, or must be. An extended hold leaves stale items in the heaps."""
         while self._maybe_due and self._maybe_due[0][0] <= latest_ns:
-            hold = self._holds[heappop(self._maybe_due)[1]]
+            _, id_ = heappop(self._maybe_due)
+            hold = self._holds[id_]
             hold.is_surely_open = latest_ns < hold.due_min_ns
             self._update_sums(hold)
         # From `overload_ns` on, the ledger may have a backlog of expiries, so a due hold may still be reserved.
         while self._surely_due and self._surely_due[0][0] <= min(earliest_ns, self.times.overload_ns - 1, NEVER - 1):
             due_ns, id_ = heappop(self._surely_due)
             hold = self._holds[id_]
-            hold.is_expired = due_ns == hold.due_max_ns and id_ not in self._maybe_prolonged
+            is_stale = due_ns != hold.due_max_ns
+            hold.is_expired = not is_stale and id_ not in self._maybe_prolonged
             self._update_sums(hold)
 
     def _update_sums(self, hold: _TrackedHold) -> None:
@@ -242,8 +249,8 @@ class Holds:
         for side in _account_sides(hold.step.leg):
             self.least[side] += now.least - before.least
             self.most[side] += now.most - before.most
-        for used in hold.counted_by:
-            used.replace(before.counted, now.counted)
+        for usage in hold.counted_by:
+            usage.replace(before.counted, now.counted)
 
     def _limits_counting(self, leg: Leg, time_ns: int) -> list[_LimitUsage]:
         """Return the usage of each velocity limit that counts this leg (K44).
@@ -260,14 +267,14 @@ class Holds:
                 _LimitUsage(usage.limit, period_end_ns(usage.limit, time_ns)) if usage.end_ns <= time_ns else usage
                 for usage in limits
             ]
-            counting += [used for used in limits if used.limit.direction == direction]
+            counting += [usage for usage in limits if usage.limit.direction == direction]
         return counting
 
     def _check_limits(self, index: int, step: Step, limits: Sequence[_LimitUsage]) -> None:
-        for used in limits:
-            limit = used.limit
+        for usage in limits:
+            limit = usage.limit
             account = step.leg.source if limit.direction == "out" else step.leg.target
-            for name, reached, most in ("amount", used.amount, limit.amount), ("count", used.count, limit.count):
+            for name, reached, most in ("amount", usage.amount, limit.amount), ("count", usage.count, limit.count):
                 if most is not None and reached > most:
                     text = f"account {account} reaches the {name} {reached} at index {index}, "
                     text += f"past its velocity limit of {most} ({limit.direction}, each {limit.period})"

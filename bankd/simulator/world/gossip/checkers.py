@@ -50,7 +50,7 @@ LOSS_PPM_MAX: Final = 50_000
 GONE: Final = (MemberState.DEAD, MemberState.LEFT)
 
 EXCHANGES: Final = 2  # push/pulls until every table is complete again
-MESSAGE_HEAD_BYTES: Final = 1_000
+MESSAGE_HEAD_BYTES: Final = 1_000  # A message may exceed `MeshOptions.letter_bytes_max` by this allowance.
 IDLE_MESSAGES: Final = 3  # An idle member may send this many messages in a period.
 PUSH_PULL_SCALE_MIN: Final = 32  # up to this size every member starts push/pulls equally often; beyond it, less often
 
@@ -99,12 +99,12 @@ class GossipChecker(Watcher):
     def __init__(self, plan: GossipPlan, hosts: Mapping[NodeId, Host]) -> None:
         self._limits = GossipLimits(plan.options, len(plan.nodes))
         self._hosts = hosts
-        self._safety_ns = plan.safety_ns
+        self._safety_ns = plan.safety_ns  # when the phase with faults ends
         self._is_lossy = plan.network.loss_ppm > LOSS_PPM_MAX
         self._incarnations: dict[Identity, int] = {}  # the highest that each member had
         self._left: set[tuple[Identity, int]] = set()  # at which incarnations members left
         self._views: dict[NodeId, View] = {}
-        self._undisturbed_ns = dict.fromkeys(plan.nodes, 0)  # when each member's last disturbance ends
+        self._disturbed_until_ns = dict.fromkeys(plan.nodes, 0)  # when each member's last disturbance ends
         self._calm_ns = 0  # the end of the last storm
         self._splits: list[tuple[int, frozenset[NodeId]]] = []  # for each split: when its effects end, and one side
 
@@ -113,7 +113,8 @@ class GossipChecker(Watcher):
     def fault_began(self, now_ns: int, fault: Fault) -> None:
         match fault:
             case Split(side=side, for_ns=for_ns):
-                self._splits.append((min(now_ns + for_ns, self._safety_ns) + self._limits.quiet_ns, frozenset(side)))
+                healed_ns = min(now_ns + for_ns, self._safety_ns)
+                self._splits.append((healed_ns + self._limits.quiet_ns, frozenset(side)))
             case Storm(for_ns=for_ns):
                 self._calm_ns = max(self._calm_ns, min(now_ns + for_ns, self._safety_ns))
             case Twin(node=node) if not self._is_undisturbed(now_ns, node):  # some members may meet the twin first
@@ -121,17 +122,18 @@ class GossipChecker(Watcher):
             case Crash() | Wipe() | Leave():
                 self._disturb(fault.node, now_ns + fault.for_ns)
             case BrokenLinks(links=links, for_ns=for_ns):
+                # Indirect probes normally bypass a broken link, but the members that relay them may have faults, too.
                 for node in {node for link in links for node in link}:
-                    self._disturb(node, now_ns + for_ns)  # the members that could help may have faults, too
+                    self._disturb(node, now_ns + for_ns)
             case Pause(node=node, for_ns=for_ns) if for_ns > self._limits.pause_ns_max:
                 self._disturb(node, now_ns + for_ns)
             case Busy(node=node, for_ns=for_ns) if fault.turn_ns > self._limits.turn_ns_max:
                 self._disturb(node, now_ns + for_ns)
-            case Forgery(node=node, forged=Forged.SLANDER.value):
+            case Forgery(node=node, forged=Forged.SLANDER.value):  # a credible forged claim that the member is dead
                 self._disturb(node, now_ns)
 
     def _disturb(self, node: NodeId, until_ns: int) -> None:
-        self._undisturbed_ns[node] = max(self._undisturbed_ns[node], until_ns)
+        self._disturbed_until_ns[node] = max(self._disturbed_until_ns[node], until_ns)
 
     def process_started(self, now_ns: int, host: Host) -> None:
         # A twin is not in `_hosts`.
@@ -141,8 +143,9 @@ class GossipChecker(Watcher):
     def turned(self, now_ns: int, host: Host, ready: MeshReady) -> None:
         """Record a host's claims about itself, and check its view. The view of a `Twin` process is not checked."""
         self._note_claim(host, host.claim)
+        # The first claim in each message is the sender's own, which may have changed in the middle of the turn.
         for claim in {envelope.message.claims[0] for envelope in ready.envelopes}:
-            self._note_claim(host, claim)  # it may have changed in the middle of the turn
+            self._note_claim(host, claim)
         if self._hosts[host.name] is host:
             view = self._views[host.name]
             if ready.events or now_ns - view.looked_ns >= self._limits.period_ns:
@@ -164,9 +167,8 @@ class GossipChecker(Watcher):
             claim, before = member.claim, claims.get(node)
             if claim is not before:
                 claims[node] = claim
-                wrong = self._impossible(host, view, before, claim) or self._false_accusation(
-                    now_ns, host, before, claim
-                )
+                wrong = self._impossible(host, view, before, claim)
+                wrong = wrong or self._false_accusation(now_ns, host, before, claim)
                 if wrong:
                     was = "nothing" if before is None else described(before)
                     raise Violation("G1", f"{wrong}; before, it believed {was}", host.name)
@@ -175,7 +177,7 @@ class GossipChecker(Watcher):
                 del claims[node]
 
     def _impossible(self, host: Host, view: View, before: Claim | None, claim: Claim) -> str:
-        """Say why no correct member can hold this belief, or return "" if one can."""
+        """Say why no correct member can hold this belief, or return "" if one can. Also update `view.gone_at`."""
         node = claim.node_id
         identity = (claim.node_id, claim.directory_id)
         incarnation = claim.incarnation
@@ -207,19 +209,19 @@ class GossipChecker(Watcher):
             or self._is_lossy
             or not self._is_undisturbed(now_ns, node)
             or self._are_split(now_ns, host.name, node)
-            # A new member learns what the other half believes.
+            # If `host` first hears of `node` now, it may be from a member that a split had cut off from `node`.
             or (before is None and self._splits_have_effects(now_ns))
         ):
             return ""
         directory_id = self._hosts[node].directory_id
         if claim.state is MemberState.DEAD and claim.directory_id == directory_id:
             return f"declares {described(claim)}, which is well"
-        if before is not None and before.directory_id == directory_id != claim.directory_id:
+        if before is not None and before.directory_id == directory_id and claim.directory_id != directory_id:
             return f"takes another node for {node}, which is well"
         return ""
 
     def _is_undisturbed(self, now_ns: int, node: NodeId) -> bool:
-        since_ns = max(self._undisturbed_ns[node], self._calm_ns)
+        since_ns = max(self._disturbed_until_ns[node], self._calm_ns)
         return self._hosts[node].runs and now_ns > since_ns + self._limits.quiet_ns
 
     def _are_split(self, now_ns: int, one: NodeId, other: NodeId) -> bool:

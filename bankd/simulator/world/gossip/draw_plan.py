@@ -3,8 +3,8 @@
 To *draw* is to generate from a seeded random stream. `gossip/plan.py` explains the classes of faults, which happen in
 the first `safety_ns` of a run. `seed` is the random seed, whereas `seeds` are the members through which others join.
 
-Most clusters are small, because most faults need only three members. Some have 50 members, a few have 200 and little
-time. The product promises to survive everything that is drawn.
+Most clusters are small, because most faults need only three members. Some have 50 members, and a few up to 200. These
+run only briefly. The product promises to survive everything that is drawn.
 
 Each kind of fault has a random stream that is named after its function: a function with another name draws other runs.
 """
@@ -57,7 +57,7 @@ RESTARTED_MAX: Final = 50  # members that restart at the same time
 
 @attrs.define(eq=False, kw_only=True)
 class Draw(replica_faults.Draw):
-    """What the faults of a mesh are drawn from. `timeout_ns` is the period of the protocol."""
+    """What the faults of a gossip cluster are drawn from. `timeout_ns` is the period of the protocol."""
 
     seeds: Sequence[NodeId]
 
@@ -65,7 +65,9 @@ class Draw(replica_faults.Draw):
 def splits(draw: Draw) -> Iterator[Fault]:
     stream = draw.stream
     for at_ns, for_ns in draw.times():
-        side = stream.shuffled(draw.nodes)[: stream.pick((1, stream.between(1, len(draw.nodes) - 1)))]
+        shuffled = stream.shuffled(draw.nodes)
+        any_size = stream.between(1, len(draw.nodes) - 1)
+        side = shuffled[: stream.pick((1, any_size))]  # At least half of the splits cut off a single member.
         kind = OneWay if stream.chance(PPM // 3) else Split
         yield kind(at_ns, for_ns, tuple(sorted(side)))
 
@@ -81,14 +83,18 @@ def broken_links(draw: Draw) -> Iterator[Fault]:
     if len(draw.nodes) > 3:
         for at_ns, for_ns in draw.times():
             one, other, *_ = draw.stream.shuffled(draw.nodes)
-            # The slice breaks the link in one direction, or in both.
-            yield BrokenLinks(at_ns, 10 * for_ns, ((one, other), (other, one))[: draw.stream.between(1, 2)])
+            both_ways = (one, other), (other, one)
+            directions = draw.stream.between(1, 2)
+            yield BrokenLinks(at_ns, 10 * for_ns, both_ways[:directions])
 
 
 def storms(draw: Draw) -> Iterator[Fault]:
     below = draw.stream.below
     for at_ns, for_ns in draw.times():
-        yield Storm(at_ns, for_ns, (), below(PPM // 2), below(PPM // 3), below(3 * draw.timeout_ns))
+        loss_ppm = below(PPM // 2)
+        duplicate_ppm = below(PPM // 3)
+        delay_ns_max = below(3 * draw.timeout_ns)
+        yield Storm(at_ns, for_ns, (), loss_ppm, duplicate_ppm, delay_ns_max)  # It lists no links, as it hits all.
 
 
 def crashes(draw: Draw) -> Iterator[Fault]:
@@ -134,7 +140,7 @@ def naps(draw: Draw) -> Iterator[Fault]:
 
 
 def sleepers(draw: Draw) -> Iterator[Fault]:
-    """Half of the members pause again and again. Some of them suspect a member that refutes it meanwhile."""
+    """Half of the members pause again and again. One may suspect a member, and sleep through the refutation."""
     for node in draw.stream.shuffled(draw.nodes)[: len(draw.nodes) // 2]:
         at_ns = draw.stream.below(draw.safety_ns)
         while at_ns < draw.safety_ns:

@@ -37,30 +37,30 @@ async def question_about(
     """
     named_holds = await expired_holds_named_by(bank, entry)
     other_holds = []
-    question = _question(entry, result, is_recorded=is_recorded, lacks_hold=bool(named_holds))
+    question = _question(entry, result, is_recorded=is_recorded, names_expired_hold=bool(named_holds))
     # An expiry frees reserved money. So even a hold that the entry does not name can change its amounts, or fail a
     # balance check.
     if entry.state == State.LOST and (result.ok or isinstance(result.error, errors.CheckFailed)):
         other_holds = [hold for hold in await _expired_of_sources(bank, entry, result) if hold not in named_holds]
-    left = {
-        hold.id: await expiries.held_before(entry, hold)
-        for hold in named_holds + other_holds
-        if entry.state == State.LOST
-    }
+    left: dict[str, int] = {}  # what each hold still reserved when the lost payment was first made
+    if entry.state == State.LOST:
+        left = {hold.id: await expiries.held_before(entry, hold) for hold in named_holds + other_holds}
     holds = named_holds + [hold for hold in other_holds if left[hold.id]]
-    return Question(entry.tx_id, f"{question}; {_describe_holds(holds, left)}", question.answer) if holds else question
+    if not holds:
+        return question
+    return Question(entry.tx_id, f"{question}; {_describe_holds(holds, left)}", question.answer)
 
 
-def _question(entry: Entry, result: Transaction, *, is_recorded: bool, lacks_hold: bool) -> Question:
+def _question(entry: Entry, result: Transaction, *, is_recorded: bool, names_expired_hold: bool) -> Question:
     cause = resending.difference(entry, result)
     dismiss = f"dismiss({entry.tx_id!r})"
     fix = next((fix for kind, fix in _FIXES.items() if isinstance(result.error, kind)), "fix the cause")
-    if lacks_hold and type(result.error) is errors.InsufficientFunds:
+    if names_expired_hold and type(result.error) is errors.InsufficientFunds:
         fix = (
             "if you have replaced an expired hold, release the replacement with the bank's client; "
             "otherwise lend the payer what is missing, to take it back with force after the repair"
         )
-    if result.ok:
+    if result.ok:  # The payment succeeds, but with other amounts than the first time.
         fix = "its accounts have more or less money than then: repeat lost writes, or replace an expired hold or credit"
     if entry.state == State.PENDING:
         cause = f"a lost payment needs the money of this pending entry, but the bank refuses it: {cause}"
@@ -98,7 +98,7 @@ async def describe_expired(expiries: Expiries, holds: Sequence[Hold]) -> str:
 
 
 def _describe_holds(holds: Sequence[Hold], left: Mapping[str, int]) -> str:
-    """Name expired holds with their amounts, in minor units. `left` has what each still reserved, by its id."""
+    """Name expired holds with their amounts, in minor units. `left` has what each still reserved, or is empty."""
     phrases = []
     for hold in holds[:IDS_SHOWN_MAX]:
         rest = f", with {left[hold.id]} left" if left and left[hold.id] != hold.amount else ""

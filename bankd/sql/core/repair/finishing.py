@@ -8,8 +8,8 @@ A handler that the repair has run again may have added a payment that the bank l
 sent before the restore, or it was paid under another id, because a deploy has changed the id or the id is random. No
 rule tells the two cases apart, so the repair asks. The operator dismisses the entry, or approves it with `send_new`.
 
-The repair sends approved entries itself. They may have lost their keys, so if they were left to the background worker,
-a new order could overtake them.
+The repair sends approved entries itself. An entry's *keys* make later payments with the same key wait for it, but
+these entries may have lost theirs. If they were left to the background worker, a new payment could overtake them.
 """
 
 from typing import Any
@@ -30,7 +30,7 @@ async def approved_ids(run: Run, sender: Sender[Any]) -> set[str]:
 
     Call this before the run marks anything, so that it approves only questions that the operator has seen.
     """
-    return set(await _marked(run, sender, Mark.ASKED)) if run.sends_new else set()
+    return set(await _pending_ids_marked(run, sender, Mark.ASKED)) if run.sends_new else set()
 
 
 async def finish(run: Run, sender: Sender[Any], approved: set[str], expiries: Expiries) -> list[str]:
@@ -84,7 +84,8 @@ def _planned_expiries(run: Run) -> dict[str, list[str]]:
     planned: dict[str, list[str]] = {}
     for step in run.steps:
         if run.is_dry and step.action == "release":
-            planned.setdefault(step.tx_id.partition("#")[0], []).append(step.tx_id)
+            transaction_id = step.tx_id.partition("#")[0]  # A hold that leg 2 of "order-7" placed is "order-7#2".
+            planned.setdefault(transaction_id, []).append(step.tx_id)
     return planned
 
 
@@ -99,6 +100,7 @@ async def _describe_expired_holds(
 
 
 def _advice_for_capture(expired: str, *, is_sent: bool) -> str:
+    """Advise on a capture of an expired hold. `is_sent` means that the repair sends it, and not the worker."""
     first = "finish the repair" if is_sent else "start your processes, and wait for its refusal"
     return f"this pending capture is left out, because {expired}; {first}; then, {LEFT_CAPTURE_ADVICE}"
 
@@ -130,7 +132,8 @@ async def _send_approved(run: Run, sender: Sender[Any], expiries: Expiries) -> d
     """Send the approved entries and those that their handlers add. Return the errors of any that stay pending."""
     failures: dict[str, Pending] = {}
     for _ in range(worker.ROUNDS_MAX):
-        if not (approved := [tx_id for tx_id in await _marked(run, sender, Mark.APPROVED) if tx_id not in failures]):
+        approved = [tx_id for tx_id in await _pending_ids_marked(run, sender, Mark.APPROVED) if tx_id not in failures]
+        if not approved:
             break
         for done, tx_id in enumerate(approved, 1):
             try:
@@ -154,11 +157,11 @@ async def _pending(run: Run, sender: Sender[Any]) -> list[Entry]:
     pending: list[Entry] = []
     while batch := await sender.entries.pending_after(pending[-1].id if pending else 0):
         pending += batch
-    planned = {step.tx_id for step in run.steps} if run.is_dry else set()
-    return [entry for entry in pending if entry.tx_id not in planned]
+    would_have_ended = {step.tx_id for step in run.steps} if run.is_dry else set()
+    return [entry for entry in pending if entry.tx_id not in would_have_ended]
 
 
-async def _marked(run: Run, sender: Sender[Any], mark: Mark) -> list[str]:
+async def _pending_ids_marked(run: Run, sender: Sender[Any], mark: Mark) -> list[str]:
     marked = await marks.read_all(sender.entries.database)
     return [entry.tx_id for entry in await _pending(run, sender) if marked.get(entry.tx_id) == mark]
 
@@ -186,4 +189,6 @@ async def dismiss(sender: Sender[Any], tx_id: str) -> bool:
         async with entries.transaction() as session:
             mark = await marks.read(entries.database, session, tx_id)
         entry = await entries.find(tx_id) if mark == Mark.ASKED else None
-    return entry is not None and entry.state == State.PENDING and await sender.cancel(tx_id, is_dismissal=True)
+    if entry is None or entry.state != State.PENDING:
+        return False
+    return await sender.cancel(tx_id, is_dismissal=True)

@@ -36,14 +36,21 @@ class Counts(NamedTuple):
     holds_due: int = 0  # open holds whose expiry time has come
 
 
+class _ConfigurationEntry(NamedTuple):
+    """A committed Raft configuration, in the two encodings that `Bank.configurations` returns."""
+
+    log_index: LogIndex
+    as_written: bytes
+    with_version: bytes
+
+
 class Bank(ReferenceBank):
     def __init__(self) -> None:
         super().__init__()
         self.outcomes: dict[LogIndex, list[Outcome]] = {}  # of entries with commands
-        self.commands_bytes = [0]  # by index: in all entries up to there
+        self.commands_bytes = [0]  # by index: the total size of the commands in all entries up to that one
         self.counts = [Counts()]  # by index
-        # Each configuration: its index, its body as it was written, and its body with the cluster version added.
-        self._configurations: list[tuple[LogIndex, bytes, bytes]] = []
+        self._configurations: list[_ConfigurationEntry] = []
         self._last_read: tuple[LogIndex, BankAt] | None = None
 
     def at(self, index: LogIndex) -> BankAt:
@@ -57,7 +64,7 @@ class Bank(ReferenceBank):
         size = len(entry.body) if entry.type is EntryType.COMMANDS else 0
         self.commands_bytes.append(self.commands_bytes[-1] + size)
         if entry.type is EntryType.CONFIG:
-            self._configurations.append((entry.index, entry.body, self._with_version(entry.body)))
+            self._configurations.append(_ConfigurationEntry(entry.index, entry.body, self._with_version(entry.body)))
         if entry.type is EntryType.COMMANDS:
             self._apply_commands(entry)
         holds = self.books.holds.values()
@@ -89,13 +96,18 @@ class Bank(ReferenceBank):
         The forms differ if a leader on the old release wrote the entry after the version was raised. Only new releases
         add the version.
         """
-        count = bisect_right(self._configurations, index, key=lambda known: known[0])
-        return self._configurations[count - 1][1:] if count else (b"", b"")
+        count = bisect_right(self._configurations, index, key=lambda known: known.log_index)
+        if count == 0:
+            return b"", b""
+        newest = self._configurations[count - 1]
+        return newest.as_written, newest.with_version
 
     def _with_version(self, body: bytes) -> bytes:
         """Return an encoded configuration, with its cluster version raised to the previous one's if it is lower."""
         configuration, addresses = decode_configuration(body)
-        before = decode_configuration(self._configurations[-1][2])[0].version if self._configurations else 0
-        if configuration.version >= before:
+        if not self._configurations:
             return body
-        return encode_configuration(attrs.evolve(configuration, version=before), addresses)
+        previous, _ = decode_configuration(self._configurations[-1].with_version)
+        if configuration.version >= previous.version:
+            return body
+        return encode_configuration(attrs.evolve(configuration, version=previous.version), addresses)
