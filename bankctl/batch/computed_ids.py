@@ -1,11 +1,13 @@
 """Compute idempotency keys for the rows of a payment file that have no `tx_id`. This module does no I/O itself.
 
-An id is "batch-", 32 hex digits from all payments of the file, and a number. The same payments have the same ids in any
-encoding, with any separators, and in any order of rows or columns. So a file that was cut short is sent again to
-continue, and a file that was sent before moves nothing. Two equal rows of one file have two numbers and are two
-payments. The ids belong to the file as a whole: with one row changed, all are new. Otherwise an ordinary payment of
-another day, in another file, would be taken for this one. To pay the same file again on purpose, the user gives it a
-new name with --run or --batch-id. That name (`run`) becomes a part of each id.
+An id is "batch-", a hash of all payments of the file in 32 hex digits, and a number for the row. The same payments have
+the same ids in any encoding, with any separators, and in any order of rows or columns. So after an interruption the
+user sends the file again to continue, and a file that was sent before moves nothing. Two equal rows of one file have
+two numbers and are two payments.
+
+The ids belong to the file as a whole: with one row changed, all are new. If each row were hashed alone, this month's
+rent would be taken for a repeat of last month's. To pay the same file again on purpose, the user gives it a new name
+with --run or --batch-id. That name (`run`) becomes a part of each id.
 
 The value of --id-prefix is put in front of the whole id. A file that was partly or fully sent without a prefix keeps
 its ids, so a caller who gets a prefix pays nothing twice. The ids under another prefix cannot be guessed, so under a
@@ -15,10 +17,10 @@ The input of the hash must never change, because the ledger stores the ids. It c
 - Accounts, amounts, written ids, and the HASHED columns. An amount counts as the file has it: CSV in hundredths, JSON
   in minor units. So the ids do not depend on the accounts' currencies, or on whether the accounts exist yet.
 - No other column, and no future one. With or without its value dates and labels a file has the same ids, and the ledger
-  itself prevents a second payment. So a file can have been sent in at most 15 other forms, one for each set of HASHED
-  columns that is left out.
+  itself prevents a second payment. But adding a HASHED column changes the ids. There are four, so the file can have
+  been sent in at most 15 other forms, one for each set of them that was left out.
 - There is one exception. If these ids are on record with value dates that the file does not have, it is the same
-  payments for another day. Then the digits cover the value dates, too.
+  payments for another day. Then the hash covers the value dates, too.
 
 `sent_before` looks these variants up in the ledger, and chooses the ids to use.
 """
@@ -34,7 +36,8 @@ from bankd.core.columns import Values
 from bankd.types import ID_BYTES_MAX, LEGS_MAX
 
 HASH_DIGITS: Final = 32  # 128 bits, so that collisions are negligible
-NAMES_BYTES_MAX: Final = ID_BYTES_MAX - HASH_DIGITS - len(f"batch---99999999#{LEGS_MAX}")  # of the prefix and the run
+# What the longest id, PREFIXbatch-RUN-HASH-NUMBER#LEG, leaves for PREFIX and RUN together.
+NAMES_BYTES_MAX: Final = ID_BYTES_MAX - HASH_DIGITS - len(f"batch---99999999#{LEGS_MAX}")
 TEXTS: Final = ("memo", "reference", "reverses")
 HASHED: Final = (*TEXTS, "transaction")
 

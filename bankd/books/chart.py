@@ -124,7 +124,8 @@ def _check_limits(path: object, text: str) -> None:
     for word in _WORD.finditer(outline):
         if len(word[0]) > WORD_CHARACTERS_MAX:
             raise refusal(word, f"a key or a value has more than {WORD_CHARACTERS_MAX} characters outside quotes")
-    if one_too_many := next(islice(_STRUCTURE_MARK.finditer(outline), STRUCTURE_MARKS_MAX, None), None):
+    marks_over_limit = islice(_STRUCTURE_MARK.finditer(outline), STRUCTURE_MARKS_MAX, None)
+    if one_too_many := next(marks_over_limit, None):
         raise refusal(one_too_many, f"the file has more than {STRUCTURE_MARKS_MAX:,} keys, tables and lists")
 
 
@@ -215,9 +216,11 @@ def _not_toml(path: object, error: Exception) -> str:
     tomllib ends its messages with the line and the column, or with "at end of document".
     """
     found = re.fullmatch(r"(.*) \(at line (\d+), column (\d+)\)", str(error), re.DOTALL)
-    where = (
-        f"{path}:{found[2]} column {found[3]}: {_truncate(found[1])}" if found else f"{path}: {_truncate(str(error))}"
-    )
+    if found:
+        message, line, column = found.groups()
+        where = f"{path}:{line} column {column}: {_truncate(message)}"
+    else:
+        where = f"{path}: {_truncate(str(error))}"
     return f"{where} (the file is not TOML; a class stands once, and in straight quotes, as in {EXAMPLE})"
 
 
@@ -229,10 +232,12 @@ def _line_of(text: str, near: tuple[str, ...]) -> int:
     text = re.sub(r"(?m)^[ \t]*#.*", "", text)
     offset = 0
     for word in near:
-        if len(word) > SHOWN_CHARACTERS_MAX:  # A regular expression takes far more memory than its text.
+        if len(word) > SHOWN_CHARACTERS_MAX:  # Compiling a huge word as a pattern would take too much memory.
             offset = max(offset, text.find(word[:SHOWN_CHARACTERS_MAX], offset))
+            continue
         # Match only a whole key or string: at the start of a line or after a quote or dot, and before a delimiter.
-        elif match := re.compile(rf"""(?m)(?:^[ \t\[]*|["'.]){re.escape(word)}["' \t=.\]]""").search(text, offset):
+        whole_word = re.compile(rf"""(?m)(?:^[ \t\[]*|["'.]){re.escape(word)}["' \t=.\]]""")
+        if match := whole_word.search(text, offset):
             offset = match.end()
     return text.count("\n", 0, offset) + 1
 

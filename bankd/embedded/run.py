@@ -59,6 +59,8 @@ FLAG_POLL_S: Final = 0.05  # Setting a flag wakes one waiting thread at once. Th
 
 CLOSED: Final = Refusal(Code.UNAVAILABLE, "CLIENT_CLOSED", "the bank is closed")
 
+_runs: Final[set["Run"]] = set()  # the runs whose threads are still alive
+
 
 class _Flag:
     """An event that survives Ctrl-C. An interrupted `threading.Event.wait` can keep the lock that `set` needs."""
@@ -82,7 +84,8 @@ class Run:
     """One run of a node: its thread, and how the thread ended.
 
     `folder` is None for a bank in memory, which ignores `disk`. With `listens`, the node also opens a TCP port. `inbox`
-    is an optional in-process queue for calls, which is faster than a socket.
+    is an optional in-process queue for calls, which is faster than a socket. The node's thread may *linger* on that
+    queue, waiting for the next call outside its event loop. `stop_lingering` sends it back to the loop.
 
     If `disk` is a `HostDisk`, the node is the *host* of a shared folder: it also serves other processes, through a Unix
     socket in the folder. A host stops by itself when `bankd serve --shared` asks to take the folder over.
@@ -162,7 +165,8 @@ class Run:
     def run_in_node(self, function: Callable[[Node], Awaitable[None]]) -> None:
         """Run a function in the event loop of a node that is ready. Return when it is done, or the node has ended."""
         try:
-            if (node := self._node) is not None:
+            node = self._node
+            if node is not None:
                 if self._inbox is not None:
                     self._inbox.stop_lingering()
                 trio.from_thread.run(function, node, trio_token=self._trio_token)
@@ -262,10 +266,11 @@ class Run:
             self._stop_asked.set()
 
     async def _shut_down_when_asked(self, health: Health, shutdown: trio.Event) -> None:
-        """Wait for `stop`, and let a snapshot finish before the shutdown. A server would abandon the snapshot.
+        """Wait for `stop`, and let a snapshot finish before the shutdown.
 
-        Otherwise a bank that is only ever open for a moment would never get a snapshot, and each start would take
-        longer. If the log is long, this also takes a new snapshot, so that the next start need not replay it.
+        A server abandons its snapshot at a shutdown. But an embedded bank that is only ever open for a moment would
+        then never get one, and each start would take longer. If the log is long, this also takes a new snapshot, so
+        that the next start need not replay it.
         """
         await self._stop_asked.wait()
         with trio.move_on_after(self._config.limits.drain_timeout_s):
@@ -297,7 +302,9 @@ async def settle(node: Node, clock_ns: Callable[[], int]) -> None:
 
 async def _wait_until(node: Node, is_reached: Callable[[], bool]) -> None:
     """Wait until the node has answered a read and the condition holds. Give up if it is stuck or shutting down."""
-    while not (node.replica.is_stuck or node.draining or (await can_read(node) and is_reached())):  # noqa: ASYNC110
+    while not (node.replica.is_stuck or node.draining):
+        if await can_read(node) and is_reached():
+            return
         await trio.sleep(POLL_S)
 
 
@@ -319,7 +326,8 @@ async def _shorten_next_start(node: Node, timeout_s: float) -> None:
     node.snapshot_manager.taking.urgent = True  # The program is blocked in `close`.
     if node.replica.snapshots.would_shorten_start:
         call = InternalCall(quiet=True)
-        node.submit([], (SnapshotCall(call, LogIndex(0), monotonic_ns() + int(timeout_s * 1e9)),))
+        deadline_ns = monotonic_ns() + int(timeout_s * 1e9)
+        node.submit([], (SnapshotCall(call, LogIndex(0), deadline_ns),))
         await call.wait_answered()
 
 
@@ -349,9 +357,6 @@ def _refusal_in_child(folder: Path | None, parent: int) -> Refusal:
         f"processes, open {'it' if folder else 'a folder'} with shared=True, or serve it with `bankd serve`)"
     )
     return Refusal(Code.UNAVAILABLE, "FORKED", message)
-
-
-_runs: Final[set[Run]] = set()  # the runs whose threads are still alive
 
 
 def dial_host(folder: Path) -> socket | None:

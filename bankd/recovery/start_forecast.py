@@ -98,11 +98,11 @@ class Evidence:
         """Why `wal/STATE`, the copy of the term and vote, prevents a start, or None."""
         state, identity = self.state, self.identity
         if state.content is None:
-            return f"the disk cannot read {state.file}" if state.lines else None
-        newest = state.content.newest
-        if newest is None or identity is None or newest.owner == Owner.of(identity):
+            return f"the disk cannot read {state.file}" if state.lines else None  # It has `lines` if the file exists.
+        record = state.content.newest
+        if record is None or identity is None or record.owner == Owner.of(identity):
             return None
-        return f"{state.file} belongs to {newest.owner}"
+        return f"{state.file} belongs to {record.owner}"
 
     @property
     def state_doubt(self) -> str | None:
@@ -135,7 +135,8 @@ def forecast_start(evidence: Evidence) -> Start:
         )
     if evidence.marker.lines and evidence.marker.content is None:  # The file exists, but is unreadable.
         return _refused(f"the disk cannot read {evidence.marker.file}")
-    if (obstacle := evidence.snapshots_obstacle or evidence.log_obstacle) is not None:
+    obstacle = evidence.snapshots_obstacle or evidence.log_obstacle
+    if obstacle is not None:
         return _refused(obstacle)
     facts = _start_facts(evidence, evidence.identity.node_id)
     decision = decide_start(facts)
@@ -174,9 +175,11 @@ def _history_repair(facts: StartFacts, newest: SnapshotCheck | None) -> str:
 
 def _with_advice(evidence: Evidence, refusal: str) -> str:
     if evidence.unfinished is None:
-        # A sound log may only lack the snapshot before it. To restore a backup would lose the writes since then.
-        is_history = evidence.history_damaged and evidence.log.is_readable
-        return f"{refusal}; {'copy each damaged history file from' if is_history else 'restore'} a backup"
+        # If the log is intact, the node may lack only a history file of its snapshot. Copying that file loses nothing,
+        # whereas restoring a whole backup would lose the writes since then.
+        if evidence.history_damaged and evidence.log.is_readable:
+            return f"{refusal}; copy each damaged history file from a backup"
+        return f"{refusal}; restore a backup"
     return f"{evidence.marker.file} is damaged, and {refusal}; if nothing else is wrong, move it away"
 
 
@@ -201,11 +204,10 @@ def _refused(why: str) -> Start:
 def _voters(evidence: Evidence) -> frozenset[NodeId]:
     """Return the voters from a snapshot header, or else from the log. The set is empty if they are unknown."""
     snapshots = (evidence.newest, *reversed(evidence.snapshots))
-    header = next(
-        (snapshot.header for snapshot in snapshots if snapshot is not None and snapshot.header is not None), None
-    )
-    first = next((entry.body for entry in evidence.log.entries if entry.type is EntryType.CONFIG), b"")
-    body = first if header is None else header.configuration
+    headers = (snapshot.header for snapshot in snapshots if snapshot is not None and snapshot.header is not None)
+    header = next(headers, None)
+    first_in_log = next((entry.body for entry in evidence.log.entries if entry.type is EntryType.CONFIG), b"")
+    body = first_in_log if header is None else header.configuration
     try:
         return decode_configuration(body)[0].voters
     except ProtocolError:

@@ -115,10 +115,10 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
 
     # Read the small files.
     state = check_state(data_dir, log, owner)
-    marker = check_marker(data_dir)
+    marker = check_marker(data_dir)  # REFILL exists while the node waits for a leader to resend lost data.
     peers = check_peers(data_dir)
-    copy = check_copy(data_dir, identity)
-    meta = _require_meta(meta, log, state)
+    copy = check_copy(data_dir, identity)  # COPY exists if the directory was found to be a copy of a running node's.
+    meta = _with_missing_meta_as_damage(meta, log, state)
 
     evidence = Evidence(
         identity=identity,
@@ -165,7 +165,7 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
 
 
 def _with_damaged_history(snapshots: Sequence[SnapshotCheck], damages: Sequence[Finding]) -> list[SnapshotCheck]:
-    """Judge each snapshot that lists a damaged history file as a start would."""
+    """Recheck each snapshot that lists a damaged history file. It counts as sound if a node could still load it."""
     damaged = {damage.file for damage in damages}
     return [as_start_uses_it(snapshot) if snapshot.history_files & damaged else snapshot for snapshot in snapshots]
 
@@ -176,7 +176,9 @@ def _check_rows(replay: Replay) -> list[Finding]:
     return [damage for damage in damages if damage is not None]
 
 
-def _require_meta(meta: FileCheck[Identity], log: LogCheck, state: FileCheck[StateFound]) -> FileCheck[Identity]:
+def _with_missing_meta_as_damage(
+    meta: FileCheck[Identity], log: LogCheck, state: FileCheck[StateFound]
+) -> FileCheck[Identity]:
     """Count a missing META as damage if a node has written here. Otherwise the directory is only new."""
     is_written = log.damages or state.lines or any(line.batches for line in log.files)
     if meta.lines or not is_written:  # A check has `lines` only if its file exists.
@@ -193,11 +195,10 @@ def _files(directory: Path, read_name: Callable[[str], object]) -> list[Path]:
 
 def _check_snapshots(paths: Sequence[Path], identity: Identity | None, progress: Progress) -> list[SnapshotCheck]:
     """Check each snapshot file, and return the results, oldest first."""
+    cluster_id = None if identity is None else identity.cluster_id
     snapshots = []
     for path in paths:
-        snapshots.append(
-            check_own_snapshot(path, f"{SNAPSHOTS}/{path.name}", None if identity is None else identity.cluster_id)
-        )
+        snapshots.append(check_own_snapshot(path, f"{SNAPSHOTS}/{path.name}", cluster_id))
         progress.advance(path.stat().st_size, "checked")
     return snapshots
 
@@ -206,10 +207,11 @@ def _replay(replay: Replay, log: LogCheck, snapshots: Sequence[SnapshotCheck], p
     """Replay from the first entry or the oldest snapshot that the log continues; end with the newest state."""
     sound = [snapshot for snapshot in snapshots if snapshot.damage is None]
     continued_by_log = [snapshot for snapshot in sound if continues_snapshot(log, snapshot)]
-    # A `base_index` above 0 means that the log lacks its first entries, so the replay needs a snapshot to start from.
-    if log.base_index and continued_by_log:
+    needs_snapshot = log.base_index != 0  # The log lacks its first entries.
+    if needs_snapshot and continued_by_log:
         replay.load_snapshot(continued_by_log.pop(0))
-    if not log.base_index or replay.ledger.applied_index:
+    has_loaded_snapshot = replay.ledger.applied_index > 0
+    if not needs_snapshot or has_loaded_snapshot:
         replay.run(log, progress, [snapshot for snapshot in continued_by_log if not snapshot.lacks_history])
     if sound and not continues_snapshot(log, sound[-1]):
         replay.load_snapshot(sound[-1])  # a start would continue from it

@@ -79,6 +79,7 @@ class Shipment:
             self.renewed_at_s = -inf
 
     def is_behind(self, other: Position | None) -> TypeGuard[Position]:
+        """Return whether `other` is on this timeline, and beyond what this shipment has stored."""
         return other is not None and other.timeline == self.timeline and other.end.index > self.buffer.stored.index
 
     def skip_to(self, position: Position) -> None:
@@ -89,7 +90,8 @@ class Shipment:
             self.buffer = Buffer(position.end)
             self.read_at_s = -inf
             self.goals.clear()
-        self.objects_since_base += position.serial - self.serial if self.serial else 1
+        skipped_objects = (position.serial - self.serial) if self.serial else 1  # Without a serial, assume one.
+        self.objects_since_base += skipped_objects
         self.last_object, self.serial = position.last_object, position.serial
         self.adopt_base([position.base])
 
@@ -123,7 +125,7 @@ def _has_end(catalog: Catalog, position: Position) -> Work[bool]:
 
 
 def _has_base(catalog: Catalog, position: Position) -> Work[bool]:
-    """Return whether no prune has passed `position`.
+    """Return whether the log at `position` has survived every *prune*, which deletes the archive's oldest objects.
 
     A prune frees the names of old log objects. A shipper that is far behind could create them again, because its
     conditional puts would succeed. A prune deletes a base before its log, so it is enough to check the base.
@@ -131,4 +133,6 @@ def _has_base(catalog: Catalog, position: Position) -> Work[bool]:
     if position.base:
         # One byte shows that it exists.
         return bool((yield from catalog.get(objects.base_name(position.timeline, position.base), 1)))
-    return min((yield from catalog.bases(position.timeline)), default=0) <= position.end.index
+    # This shipper knows no base. If even the oldest one is beyond `position`, the log before it may have been pruned.
+    bases = yield from catalog.bases(position.timeline)
+    return min(bases, default=0) <= position.end.index

@@ -67,7 +67,8 @@ class RunningShipper:
         self._nodes = Nodes(bank)
         clocks = Clocks(real_monotonic, time.time_ns)
         self.core = Shipper(self._nodes, Catalog(store), clocks, notes, warn, interval_s, repair=repair)
-        # Carry over the last covered state. evidence.py needs it, and our first progress report would overwrite it.
+        # The previous shipper's progress report says up to which state the archive can restore the bank. Carry that
+        # over, because evidence.py needs it, and our first report would overwrite it.
         if (earlier := notes.progress()) is not None:
             self.core.restorable = earlier.covered
         self.health = Health(self.core, store.location, interval_s, clocks, warn, inform)
@@ -82,7 +83,8 @@ class RunningShipper:
         self._running = 0  # the number of live threads; the last one to end closes the resources
         self._hurry_until_s = -inf
         self._steps_s = deque([0.0], maxlen=STEPS_TIMED)
-        self._noted: tuple[object, float] = None, -inf  # the last progress in the notes, and its time
+        self._noted_summary: object = None  # of the progress that `_report` has last saved in the notes
+        self._noted_at_s = -inf
 
     def start(self) -> None:
         for job in (self.core.read, self.core.ship, self.core.save_base):
@@ -176,11 +178,12 @@ class RunningShipper:
 
         New tickets do not, because many waiting callers would then flood a failing store with retries.
         """
-        hurry_until_s = self._hurry_until_s
+        hurry_until_s = self._hurry_until_s  # Each call of `finish` changes this.
         self._pause.wait_for(lambda: self.is_stopped or self._hurry_until_s != hurry_until_s, pause_s)
 
     def _run_round(self, job: Callable[[], Work[bool]]) -> bool:
-        step = self._take_timed_step if job == self.core.ship else self._take_step
+        """Run one round of a job, if this process should. Return whether the job has more to do at once."""
+        step = self._take_timed_step if job == self.core.ship else self._take_step_unlocked
         if self._may_ship() or self._tickets:
             return run_steps(job(), step)
         if job == self.core.ship and not self.core.is_prepared:
@@ -190,12 +193,12 @@ class RunningShipper:
     def _take_timed_step(self, step: Callable[[], None]) -> None:
         self.health.asked_at_s = asked_at_s = real_monotonic()
         try:
-            self._take_step(step)
+            self._take_step_unlocked(step)
         finally:
-            self.health.asked_at_s = inf
+            self.health.asked_at_s = inf  # No request is in flight.
         self._steps_s.append(real_monotonic() - asked_at_s)
 
-    def _take_step(self, step: Callable[[], None]) -> None:
+    def _take_step_unlocked(self, step: Callable[[], None]) -> None:
         if self.is_stopped:
             raise InterruptedError
         self._lock.release()
@@ -212,9 +215,12 @@ class RunningShipper:
         self.health.working_since_s = min(self.health.working_since_s, now_s)
         self.health.report()
         progress = self.health.progress()
-        summary = progress.covered and progress.covered.index, progress.problem is None
-        if summary != self._noted[0] or now_s >= self._noted[1] + NOTE_PROGRESS_S:
-            self._noted = summary, now_s
+        covered_index = None if progress.covered is None else progress.covered.index
+        is_healthy = progress.problem is None
+        summary = covered_index, is_healthy
+        if summary != self._noted_summary or now_s >= self._noted_at_s + NOTE_PROGRESS_S:
+            self._noted_summary = summary
+            self._noted_at_s = now_s
             self._notes.note_progress(progress)
 
 

@@ -53,18 +53,20 @@ def reserve(
     expires_in: timedelta | Never = EXPIRES_IN_DEFAULT,
 ) -> Call:
     """Reserve `amount` minor units of the accounts with a prefix. `expires_in` counts from the bank's decision."""
-    payment, expiry = spend(sources, target, amount, currency=currency), lifetime(expires_in)
+    payment = spend(sources, target, amount, currency=currency)
+    expiry = lifetime(expires_in)
     expires_in_ms = None if "never_expires" in expiry else expiry.get("expires_in_ms", EXPIRES_IN_MS_DEFAULT)
     return Call({**payment._arguments, "name": "reserve", "expires_in_ms": expires_in_ms}, payment._sample)
 
 
 def settle(reservation: TextLike, amount: IntLike, *, force: bool = False, beyond_hold: bool = False) -> Call:
     """Charge `amount` minor units of the reservation with this id, and release the rest. The amount 0 releases all."""
-    # Release 0.6.0 would ignore a new argument, and record a refusal. It leaves a call with an unknown name pending.
+    # During a deploy, a process on version 0.6.0 may pick up this entry. It would ignore an argument `beyond_hold`, and
+    # record a refusal. So the call gets another name instead: a process leaves a call with an unknown name pending.
     name = "settle_beyond_hold" if flag("beyond_hold", beyond_hold) else "settle"
     reservation, amount = identifier("reservation", reservation), money("amount", amount)
     arguments = {"name": name, "reservation": reservation, "amount": amount, "force": flag("force", force)}
-    return Call(arguments, _sample(amount or 1))
+    return Call(arguments, _sample(amount or 1))  # A settlement may be 0, but a placeholder leg may not.
 
 
 def reverse_transaction(
@@ -79,14 +81,17 @@ def reverse_transaction(
     payer: PayerLike | None = None,
 ) -> Call:
     """Pay back what is left of the transaction with the id `original`, or the part that the other arguments name."""
-    original, refund = identifier("original", original), Refund.of(amount, pro_rata, currency, account, prefix, payer)
+    original = identifier("original", original)
+    refund = Refund.of(amount, pro_rata, currency, account, prefix, payer)
     if refund.lacks_amount:
         raise refund.missing_amount()
     arguments = {"original": original, "amount": refund.amount, "force": flag("force", force)}
     if refund.has_only_amount and refund.payer is None:
         return Call({"name": "reverse_transaction", **arguments}, _sample(1))
-    # Release 0.8.0 would ignore `payer`, and 0.7.0 the other arguments, too. Both leave an unknown name pending.
-    name, given = "reverse_part" if refund.payer is None else "reverse_for_payer", refund.given()
+    # As in `settle`, new names keep older processes from sending the call. Version 0.8.0 would ignore `payer`, and
+    # 0.7.0 also `pro_rata`, `currency`, `account` and `prefix`.
+    name = "reverse_part" if refund.payer is None else "reverse_for_payer"
+    given = refund.given()
     if isinstance(refund.payer, Prefix):
         given["payer"] = {"prefix": refund.payer.prefix}
     return Call({"name": name, **arguments, **given}, _sample(1, currency=refund.currency or ""))

@@ -84,15 +84,16 @@ class Rpc:
       is_slow: says whether a read takes so long that no bound on its staleness can be promised. The node then serves
         a bounded read as a linearizable one.
       has_rows: the request may be long, and has size limits of its own. All other requests must be short.
-      needs_leader: a follower forwards the call. This is true for every write.
+      needs_leader: a follower forwards the call to the leader. Writes are always forwarded, and need not set this.
       answer_bytes: about how long the answer is, or a function that says so for a decoded request.
       feature: what a node must announce to get this call.
       later_fields: maps a feature to the attributes that need it, separated by spaces. Older nodes ignore these.
       nested_features: returns the features that are needed by newer fields nested in the attributes of a request.
       tenant_fields: the attributes of `request` that a tenant may set, separated by spaces. None denies tenants the
         call. "" allows a call that has no such attributes.
-      is_shown_whole: the answer has only what the query has selected, or what all callers share. Any other answer
-        reaches a tenant only if `bankd/server/auth/tenants.py` filters it.
+      is_shown_whole: a tenant may see the answer unfiltered, because it has only the accounts that the query was
+        allowed to select, or data that all callers share. Any other answer reaches a tenant only if
+        `bankd/server/auth/tenants.py` filters it.
     """
 
     method: Method
@@ -136,7 +137,10 @@ class Rpc:
         """Run the checks that need no ledger state. Return the first refusal, or None."""
         for name, check in self.checks.items():
             value = getattr(request, name)
-            if value is not self._defaults[name] and (refusal := check(name, value)) is not None:  # Defaults are valid.
+            if value is self._defaults[name]:
+                continue  # Defaults are valid.
+            refusal = check(name, value)
+            if refusal is not None:
                 return refusal
         return None
 
@@ -171,7 +175,8 @@ def _dry_run_answer_bytes(read: Any) -> int:
 
 
 def _page_answer_bytes(record_bytes: int) -> Callable[[Any], int]:
-    # A watch mostly gets a single change, much later. It must not keep the connection from taking other calls.
+    # A read with `wait_ms` is a long poll, which mostly gets a single change, much later. It counts as 1 byte, so that
+    # it does not use up the connection's budget while it waits.
     return lambda read: 1 if read.wait_ms else ANSWER_BYTES + read.query.limit * record_bytes
 
 

@@ -62,7 +62,10 @@ def encode_batch_head(time_ns: TimeNs, version: int = CLUSTER_VERSION_FIRST) -> 
 
 
 def wrap_command(method: Method, request_body: bytes, origin: bytes = b"") -> bytes:
-    """Return a client's write request, unparsed, as one element of a batch. `origin` is an encoded Origin, or empty."""
+    """Return a client's write request, unparsed, as one element of a batch.
+
+    `origin` is an encoded `Origin`, which names the authenticated caller, or is empty.
+    """
     command = _COMMAND_TAGS[method] + varint(len(request_body)) + request_body
     if origin:
         command += bytes_field(_ORIGIN_TAG, origin)
@@ -91,7 +94,7 @@ def decode_batch(body: bytes, version_max: int = CLUSTER_VERSION_NEWEST) -> Deco
         batch = batch_class(version).FromString(body)
     except DecodeError:
         return _decode_one_by_one(body, version_max)
-    if batch.version != version:
+    if batch.version != version:  # The peek was wrong, and so was the schema.
         return _decode_one_by_one(body, version_max)
     _check_version(version, version_max)
     return DecodedBatch(TimeNs(batch.time_ns), [_command(one, version) for one in batch.commands[:]], version)
@@ -120,8 +123,8 @@ def _decode_one_by_one(body: bytes, version_max: int) -> DecodedBatch:
     except DecodeError:
         return DecodedBatch(TimeNs(0), [Unreadable()])
     _check_version(batch.version, version_max)
-    commands = [_decode_one_command(one, batch.version) for one in batch.commands]
-    return DecodedBatch(TimeNs(batch.time_ns), commands, batch.version)
+    decoded = [_decode_one_command(one, batch.version) for one in batch.commands]
+    return DecodedBatch(TimeNs(batch.time_ns), decoded, batch.version)
 
 
 def _check_version(version: int, version_max: int) -> None:
@@ -195,11 +198,12 @@ def decode_configuration(body: bytes, *, has_version: bool = True) -> tuple[Conf
 
     with_directory_id = (one for one in (*members, *message.former) if one.incarnation)
     directory_ids = frozenset((NodeId(one.node_id), DirectoryId(one.incarnation)) for one in with_directory_id)
+    written_version = message.version if has_version else 0
     configuration = Configuration(
-        ids(message.voters),
-        ids(message.voters_outgoing),
-        ids(message.learners),
-        directory_ids,
-        (message.version if has_version else 0) or CLUSTER_VERSION_FIRST,
+        voters=ids(message.voters),
+        voters_outgoing=ids(message.voters_outgoing),
+        learners=ids(message.learners),
+        directory_ids=directory_ids,
+        version=written_version or CLUSTER_VERSION_FIRST,
     )
     return configuration, {NodeId(member.node_id): member.address for member in members}

@@ -36,7 +36,9 @@ BANK_LETTERS: Final = 6
 TIME_LETTERS: Final = 9
 
 _SUFFIXED: Final = re.compile(rf"([^-]+)-([a-z]{{{BANK_LETTERS + TIME_LETTERS}}})", re.ASCII)
-_TOKEN: Final = re.compile(r"([0-9]{1,18})\.([0-9]{1,18})\.([0-9]{1,18})\.([0-9a-f]{8})", re.ASCII)
+_TOKEN: Final = re.compile(
+    r"(?P<index>[0-9]{1,18})\.(?P<rows>[0-9]{1,18})\.(?P<row>[0-9]{1,18})\.(?P<checksum>[0-9a-f]{8})", re.ASCII
+)
 _CHANGE: Final = re.compile(r"([0-9]{1,18})(?:_([0-9]{1,18}))?", re.ASCII)
 
 _BASE: Final = len(ascii_lowercase)
@@ -51,9 +53,10 @@ def decode_token(query: ListTransfers, token: str) -> tuple[Position, Mark | Non
     """Decode a page token, or refuse it if it does not belong to `query`, the rest of the request."""
     bare, suffix = split_suffix(token)
     found = _TOKEN.fullmatch(bare)
-    if found is None or found[4] != _checksum(query):
+    if found is None or found["checksum"] != _checksum(query):
         return refuse_token(query, "belongs to another request: repeat all conditions with it, or begin without one")
-    return Position(LogIndex(int(found[1])), int(found[2]), int(found[3])), _decode_suffix(suffix)
+    position = Position(LogIndex(int(found["index"])), int(found["rows"]), int(found["row"]))
+    return position, _decode_suffix(suffix)
 
 
 def refuse_token(query: ListTransfers, why: str) -> Refusal:
@@ -81,8 +84,9 @@ def decode_position(text: str) -> tuple[ChangePosition, Mark | None] | Refusal:
         )
         return Refusal(Code.INVALID_ARGUMENT, "POSITION_INVALID", message)
     index, place = found.groups()
-    # A bare index means the end of that entry, which is the start of the next entry.
-    return ChangePosition(LogIndex(int(index) + (place is None)), int(place or 0)), _decode_suffix(suffix)
+    if place is None:  # A bare index means the end of that entry, which is the start of the next entry.
+        return ChangePosition(LogIndex(int(index) + 1), 0), _decode_suffix(suffix)
+    return ChangePosition(LogIndex(int(index)), int(place)), _decode_suffix(suffix)
 
 
 @lru_cache(maxsize=1)  # the tokens of one page have the same mark
@@ -127,10 +131,11 @@ def _checksum(query: ListTransfers) -> str:
     # Ignore the kind "extend": clients request it only from newer nodes, and a token must be valid on all nodes.
     kinds = [kind for kind in query.kinds if kind != LegKind.EXTEND]
     newer_filters = [",".join(kinds), query.reference, query.value_date_min, query.value_date_max]
-    newer_filters += [query.caller] if query.caller or query.is_search else []
-    newer_filters += (
-        [query.labels, str(query.amount_min), str(query.amount_max), query.prefix] if query.is_search else []
-    )
+    if query.caller or query.is_search:
+        newer_filters.append(query.caller)
+    if query.is_search:
+        newer_filters += [query.labels, str(query.amount_min), str(query.amount_max), query.prefix]
     # Without the newer filters, a token is the one that older nodes make and expect.
     checksummed = (*conditions, *newer_filters) if any(newer_filters) else conditions
-    return f"{crc32(chr(0).join(map(str, checksummed)).encode()):08x}"
+    text = "\0".join(map(str, checksummed))
+    return f"{crc32(text.encode()):08x}"

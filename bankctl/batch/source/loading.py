@@ -2,7 +2,8 @@
 
 `batch` and `account import` call `read_versions`, and `reconcile` calls `read_source`. Both load the whole file, detect
 its format, and convert a workbook to CSV and Parquet to JSON lines. The result is a `Source`: the bytes, and the flags
-for parsing them. A `Layout` lists the columns that the command expects.
+for parsing them. A `Layout` lists the columns that the command expects. It `is_foreign` if the file comes from
+elsewhere and is only compared with the ledger, and not sent.
 """
 
 import os
@@ -33,7 +34,7 @@ SUFFIXES: Final[Mapping[str, str]] = {
     ".xlsx": "xlsx",
 }
 READ_BYTES: Final = 1024 * 1024  # in one step
-FAULTS_SHOWN: Final = 100  # JSON has them all
+FAULTS_SHOWN: Final = 100  # The error's JSON form lists all faults.
 
 
 class FileFlags(TypedDict):
@@ -62,13 +63,21 @@ def read_versions(
     `supplied` has the values that flags such as --from give to a whole column. Raises CommandFailed (usage).
     """
     naming = Naming(flags["ignore"], flags["column"], supplied or {})
-    if unknown := [name for name in naming.renamed.values() if name not in (*layout.columns, *naming.ignored)]:
+    unknown = [name for name in naming.renamed.values() if name not in (*layout.columns, *naming.ignored)]
+    if unknown:
         raise usage(f"--column: {layout.item} has no column {unknown[0]}", f"it has {words(layout.columns)}")
     content = read_file(context, file)
     file_format = format_of(file, content, flags["format"])
     if flags["sheet"] and file_format != "xlsx":
         raise usage(f"{file} is not a workbook, so it has no sheets", "leave --sheet out")
-    source = Source(content, file_format, naming, flags["encoding"], flags["decimal_mark"] or "", flags["units"])
+    source = Source(
+        content,
+        file_format,
+        naming,
+        code_page=flags["encoding"],
+        mark=flags["decimal_mark"] or "",
+        units=flags["units"],
+    )
     is_text = file_format not in ("parquet", "xlsx")
     versions = FileVersions(source) if is_text else converted(context, file, source, layout, flags["sheet"])
     refuse_partition(file, versions.present, layout)
@@ -87,7 +96,8 @@ def converted(context: CommandContext, file: str, source: Source, layout: Layout
             from bankctl.batch.source.workbook import to_csv
         return to_csv(source, layout, sheet, context.printer.warn)
     except Unreadable as error:
-        raise usage(f"{file} {error.args[0]}", f"nothing was sent; {error.args[1]}") from None
+        why, advice = error.args[:2]
+        raise usage(f"{file} {why}", f"nothing was sent; {advice}") from None
     except BatchInvalid as error:
         raise refuse_file(context, file, error, layout) from None
 
@@ -110,8 +120,10 @@ def refuse_partition(file: str, source: Source, layout: Layout) -> None:
     Spark, DuckDB and pandas can move a column from the rows to a folder name, such as `currency=JPY`. The file would
     otherwise be read silently without that column.
     """
+    if file == "-":
+        return
     naming = source.naming
-    for folder in Path(os.path.abspath(file)).parent.parts if file != "-" else ():
+    for folder in Path(os.path.abspath(file)).parent.parts:
         heading, equals, _ = folder.partition("=")
         name = naming.key(heading)
         is_read = equals and name in layout.columns and name not in (*naming.ignored, *naming.supplied)
@@ -152,7 +164,11 @@ def read_in_steps(stream: BinaryIO) -> bytes:
 
 
 def format_of(file: str, content: bytes, stated: str | None) -> str:
-    """Return the format of a file. Its first bytes win over its name, and those of a workbook also over --format."""
+    """Return the format of a file. `stated` is the value of --format.
+
+    A workbook is recognized by its first bytes, and refused if --format says otherwise. For any other file --format
+    decides, then the marks of Parquet, and then the suffix of the name.
+    """
     if content.startswith(OLD_WORKBOOK_MARK):
         what = "an .xls workbook, or a workbook with a password"
         raise usage(f"{file} is {what}", "nothing was sent; save it as .xlsx without a password, or as CSV")

@@ -57,7 +57,8 @@ def is_larger(content: bytes, file: pq.ParquetFile, limit_bytes: int) -> bool:
 def _pages_bytes(content: bytes, groups: Sequence[Any]) -> int:
     """Return the uncompressed size of all pages."""
     chunks = [group.column(column) for group in groups for column in range(group.num_columns)]
-    if sum(abs(chunk.total_compressed_size) for chunk in chunks) > len(content):  # Pages would be read many times.
+    # Chunks that add up to more than the file may overlap, and the same pages would then be parsed many times.
+    if sum(abs(chunk.total_compressed_size) for chunk in chunks) > len(content):
         raise pa.ArrowInvalid("its columns are larger than the file")
     return sum(unpacked_bytes(content, chunk) for chunk in chunks)
 
@@ -67,12 +68,15 @@ def _text_bytes(content: bytes, metadata: Any, group: int, column: int, limit_by
     chunk = metadata.row_group(group).column(column)
     if any(encoding.startswith("DELTA") for encoding in chunk.encodings):  # pyarrow cannot read it as a dictionary.
         # One text can be as long as the whole chunk, so read only as many rows at once as fit in that case.
-        dictionaries, step_rows = [], min(STEP_BYTES_MAX // (unpacked_bytes(content, chunk) + 1) + 1, STEP_ROWS)
+        text_bytes_max = unpacked_bytes(content, chunk) + 1  # The 1 avoids a division by 0.
+        step_rows = min(STEP_BYTES_MAX // text_bytes_max + 1, STEP_ROWS)
+        dictionary_columns = []
     elif chunk.has_dictionary_page or any("DICTIONARY" in encoding for encoding in chunk.encodings):
-        dictionaries, step_rows = [column], STEP_ROWS
+        step_rows = STEP_ROWS
+        dictionary_columns = [column]  # pyarrow then leaves the dictionary unexpanded.
     else:
         return unpacked_bytes(content, chunk)
-    reader = pq.ParquetFile(pa.BufferReader(content), metadata=metadata, read_dictionary=dictionaries).reader
+    reader = pq.ParquetFile(pa.BufferReader(content), metadata=metadata, read_dictionary=dictionary_columns).reader
     size = 0
     for batch in reader.iter_batches(step_rows, [group], column_indices=[column], use_threads=False):
         size += _decoded_bytes(batch.column(0))
@@ -84,7 +88,8 @@ def _text_bytes(content: bytes, metadata: Any, group: int, column: int, limit_by
 def _decoded_bytes(array: pa.Array) -> int:
     """Return the size that an array would have with its dictionaries expanded, without expanding them."""
     if isinstance(array, pa.DictionaryArray):
-        return pc.sum(pc.binary_length(array.dictionary).take(array.indices)).as_py() or 0
+        bytes_of_each_row = pc.binary_length(array.dictionary).take(array.indices)
+        return pc.sum(bytes_of_each_row).as_py() or 0
     if isinstance(array, pa.StructArray):
         return sum(map(_decoded_bytes, array.flatten()))
     return _decoded_bytes(array.values) if pa.types.is_nested(array.type) else int(array.nbytes)

@@ -30,7 +30,8 @@ _FLAG: Final = rf"--[a-z-]+[ =](?!--){_ARGUMENT}"  # a flag with its value
 _QUANTITY: Final = r"[^ ]*\d (?:[A-Z][A-Z0-9_]+|[KMGT]iB|B|ms|s|min|h)\b"  # such as "12.50 EUR" or "3 ms"
 # Captures a gap and a word. A whole command, a flag with its value, and a number with its unit each count as one word.
 _WORD: Final = rf"( *)((?:{_COMMAND}|{_FLAG}|{_QUANTITY}|[^ ])[^ ]*)"
-_LABEL: Final = r" *(?:[^ ]{1,17}|[a-z]{1,8}(?: [a-z]{1,8}){1,2}) {2,}(?! |.*  )"  # the first of exactly two fields
+# The first of exactly two fields, with the gap after it: one word, or two or three short ones in lower case.
+_LABEL: Final = r" *(?:[^ ]{1,17}|[a-z]{1,8}(?: [a-z]{1,8}){1,2}) {2,}(?! |.*  )"
 
 
 def width(text: str) -> int:
@@ -52,7 +53,8 @@ def wrap(text: str, room: float) -> str:
 def _break_line(line: str, room: float) -> Iterator[str]:
     line = line.rstrip(" ")  # The search for a word would scan these spaces again from each of them.
     if label := re.match(_LABEL, line):  # Continuation lines are aligned with the second field.
-        indent, pieces = width(label[0]), re.findall(_WORD, line)
+        indent = width(label[0])
+        pieces = re.findall(_WORD, line)
     else:
         indent = len(line) - len(line.lstrip(" ")) + INDENT
         pieces = list(_split_fields(line, room - indent))
@@ -62,7 +64,7 @@ def _break_line(line: str, room: float) -> Iterator[str]:
             yield current
             current, gap = "", " " * indent
         current += gap + piece
-        if width(current) > room:
+        if width(current) > room:  # The piece is alone on its line, and is still too wide.
             *full, current = _break_piece(gap, piece, indent, room)
             yield from full
     yield current
@@ -76,15 +78,20 @@ def _split_fields(line: str, room: float) -> Iterator[tuple[str, str]]:
             fields.append([])
         fields[-1].append((gap, word))
     for words in fields:
-        gap, field = words[0][0], " ".join(word for _, word in words)
-        yield from [(gap, field)] if width(field) <= room else words
+        gap, _ = words[0]
+        field = " ".join(word for _, word in words)
+        if width(field) <= room:
+            yield gap, field
+        else:
+            yield from words
 
 
 def _break_piece(gap: str, piece: str, indent: int, room: float) -> Iterator[str]:
     """Break what should have stayed together, but is too long for a line of its own."""
     ending = CONTINUED if re.match(_COMMAND, piece) else ""
     # Split at the spaces outside of quotes, but keep a flag together with a short value.
-    first, *words = re.findall(rf"(?:--[a-z-]+ (?=[^ -][^ ]{{0,{VALUE_CHARS_MAX}}}(?: |$)))?(?:{_QUOTED}|[^ ])+", piece)
+    flag_before_short_value = rf"--[a-z-]+ (?=[^ -][^ ]{{0,{VALUE_CHARS_MAX}}}(?: |$))"
+    first, *words = re.findall(rf"(?:{flag_before_short_value})?(?:{_QUOTED}|[^ ])+", piece)
     current = gap + first
     for word in words:
         if width(f"{current} {word}{ending}") > room:

@@ -1,9 +1,10 @@
 """Read the accounts and the rows of a bank in their stored blocks, from nodes or from a backup.
 
-Parquet exports and seals read through this module. A *row* is one record of the history, and rows are numbered from 0.
-The *head* of a state (`StateHead`) has its log index, and its numbers of accounts and of rows (`transfers`). Older rows
-are *spilled*: a node has moved them from memory to immutable history files. Newer rows arrive in the encoding of
-snapshots. This module re-encodes them as a history file would have them, so that one decoder serves all rows.
+Parquet exports and audit seals read through this module. A *row* is one record of the history, and rows are numbered
+from 0. The *head* of a state (`StateHead`) has its log index, and its numbers of accounts and of rows (`transfers`).
+
+Older rows are *spilled*: a node has moved them from memory to immutable history files. Newer rows arrive in the
+encoding of snapshots. This module re-encodes them as a history file would have them, so that one decoder serves all.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -86,7 +87,7 @@ class NodeSource:
 
     def blocks(self, begin: int, end: int) -> Iterator[HistoryBlock]:
         while begin < end:
-            blocks = self._read_with_failover(False, begin, partial(_decode_rows, begin))
+            blocks = self._read_with_failover(begin, partial(_decode_rows, begin), of_accounts=False)
             yield from (block for block in blocks if block.first_row < end)
             begin = blocks[-1].first_row + len(blocks[-1])
 
@@ -95,11 +96,12 @@ class NodeSource:
             node.close()
 
     def _accounts_from(self, first: int) -> BlocksFound:
-        found = self._read_with_failover(True, first, partial(decode_blocks_found, of_accounts=True, first=first))
+        decode = partial(decode_blocks_found, of_accounts=True, first=first)
+        found = self._read_with_failover(first, decode, of_accounts=True)
         self._index = max(self._index, found.head.applied_index)
         return found
 
-    def _read_with_failover(self, of_accounts: bool, first: int, decode: Callable[[bytes], T]) -> T:
+    def _read_with_failover(self, first: int, decode: Callable[[bytes], T], *, of_accounts: bool) -> T:
         """Read blocks of accounts, or else of rows, from number `first` on. A node that fails is not asked again."""
         query = ReadBlocks(of_accounts, first)
         mode = AtLeast(self._index)
@@ -119,7 +121,7 @@ def _decode_rows(row: int, body: bytes) -> list[HistoryBlock]:
 
     Raises ProtocolError if the answer has no blocks that reach `row`.
     """
-    found = decode_blocks_found(body, False, row)
+    found = decode_blocks_found(body, of_accounts=False, first=row)
     blocks = list[HistoryBlock]()
     first_row = found.first
     try:
@@ -150,7 +152,8 @@ class BackupSource:
     def read_accounts(self, take: TakeAccounts) -> StateHead:
         """Call `take` with each block of accounts. The snapshot is read to its end, because only that verifies it."""
         blocks = blocks_in(self._snapshot)
-        if not isinstance(head := next(blocks, None), StateHead):
+        head = next(blocks, None)
+        if not isinstance(head, StateHead):
             raise damaged(self._snapshot.path, 0, "the head of a ledger")
         for block in blocks:
             if isinstance(block, AccountRows):
@@ -165,8 +168,9 @@ class BackupSource:
                 # Verify the file's hash. `content_id` hashes in steps, and yields the result last.
                 if list(reader.content_id())[-1] != file.content_id:
                     raise damaged(reader.path, 0, f"the content {file.content_id.hex()}")
-                # Visit the first row of each block, starting with the block that has the first wanted row.
-                for row in range(reader.block_rows(max(begin, reader.first_row)).start, reader.end_row, ROWS_MAX):
+                first_wanted = max(begin, reader.first_row)
+                block_start = reader.block_rows(first_wanted).start
+                for row in range(block_start, reader.end_row, ROWS_MAX):  # the first row of each block
                     yield reader.block(row)
         yield from self._blocks_in_snapshot(0 if spilled is None else spilled.rows, begin)
 
@@ -179,7 +183,8 @@ class BackupSource:
             elif isinstance(block, TransferRows):
                 end = first_row + len(block.statuses)
                 if begin < end:
-                    yield decode_block(encode_block(runs.rows(first_row, end, ROWS_MAX)[0], block), first_row)
+                    entries, _ = runs.rows(first_row, end, ROWS_MAX)
+                    yield decode_block(encode_block(entries, block), first_row)
                 first_row = end
 
     def close(self) -> None:

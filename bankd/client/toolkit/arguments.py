@@ -73,7 +73,8 @@ def day(name: str, value: object) -> str:
 
 def one_of(name: str, value: object, choices: Sequence[str]) -> str:
     """Return a text that is one of `choices`. Raises TypeError or ValueError."""
-    if (chosen := text(name, value)) not in choices:
+    chosen = text(name, value)
+    if chosen not in choices:
         raise ValueError(f"{name} must be one of {', '.join(choices)}, not {chosen[:64]!r}")
     return chosen
 
@@ -113,7 +114,8 @@ def moment(name: str, value: object) -> int:
     """
     if value is None:
         return 0
-    if not hasattr(value := start_of_day(value), "utcoffset"):
+    value = start_of_day(value)
+    if not hasattr(value, "utcoffset"):  # It is no datetime, so it must be a number.
         ns = whole(name, value, " of nanoseconds, a date or a datetime")
         if (refusal := validate_time(name, ns)) is not None:
             raise ValueError(refusal.message)

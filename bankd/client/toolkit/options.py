@@ -121,11 +121,11 @@ def _load_credentials(options: "ClientOptions") -> "Credentials | None":
         return Credentials(CertificateFiles(*[str(path or "") for path in (ca, certificate, key)]))
     except CertificateUnusable as error:
         why = without_tokens(str(error))
-    raise ValueError(why)  # Raised inside the `except` block, it would keep the first error as its context.
+    raise ValueError(why)  # This is outside `except`, so that the first error, which may show a token, is not chained.
 
 
 def _new_outages(options: "ClientOptions") -> Outages:
-    """Return a new record of outages. A node that can only run in this process logs its failures itself."""
+    """Return a new record of outages. They are not logged for an unshared embedded node, which logs its own."""
     return Outages(is_logged=options.local_node is None or options.shared_folder is not None)
 
 
@@ -143,7 +143,7 @@ def _time_limit(timeout_s: float) -> float:
 
 
 def _read_mode(read: ReadMode) -> ReadMode:
-    return read_mode(read, None, LINEARIZABLE)
+    return read_mode(read, at_least=None, default=LINEARIZABLE)
 
 
 def _refuse_token(what: str, text: str) -> None:
@@ -216,8 +216,8 @@ class ClientOptions:
     def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY, *, any_bank: bool = False) -> "ClientOptions":
         """Return these options for a client that speaks only to the node at `address`. By default it tries once.
 
-        With `any_bank`, the node need not have the client's ledger. That is for requests such as a status, which a node
-        without accounts must answer, too.
+        A client normally refuses a node whose ledger has another bank number than the one it has pinned. `any_bank`
+        turns that check off, for requests such as a status, which a node without accounts must answer, too.
         """
         if self.shared_folder is not None:  # The address that the host process reports may belong to another bank.
             address = self.shared_folder.address

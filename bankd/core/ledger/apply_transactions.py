@@ -78,7 +78,7 @@ class _NewRow:
     source: int = NO_ACCOUNT  # account numbers
     target: int = NO_ACCOUNT
     reason: Reason = _OK
-    available: int = 0  # the figure that explains a refusal, such as the available funds
+    available: int = 0  # the amount that a refusal reports; for INSUFFICIENT_FUNDS, what the source could pay
     is_in_chain: bool = False
 
 
@@ -122,24 +122,28 @@ def is_retry(transaction: Transaction, records: Sequence[TransferRecord], defaul
 def apply_transactions(recorder: Recorder, commands: Sequence[SubmitTransactions]) -> list[TransactionsDone]:
     """Apply consecutive commands, which must be well formed. Return one answer for each."""
     sent = TransactionColumns.join([command.transactions for command in commands])
-    recorder.leg_work += len(sent.values) + sum(map(len, sent.values))
-    is_new = recorder.transfers.add_whole(sent.row_ids, sent.row_counts)
+    recorder.leg_work += len(sent.values) + sum(map(len, sent.values))  # only to estimate how long this takes
+    is_new = recorder.transfers.add_whole(sent.row_ids, sent.row_counts)  # None if all transactions are new
     outcomes = _Applier(recorder, commands, sent, is_new).apply()
+    # The trace is hashed into the ledger's digest, by which nodes notice that they have decided differently.
     recorder.trace.append(bytes([outcome.reason or ROW_ID_CONFLICT for outcome in outcomes]))
     answers = []
     begin = 0
     for command in commands:
         codes = [values["currency"] for values in command.transactions.values if "currency" in values]
         end = begin + len(command.transactions.tx_ids)
-        answers.append(
-            TransactionsDone(outcomes[begin:end], recorder.accounts.currencies.named(codes) if codes else ())
-        )
+        currencies = recorder.accounts.currencies.named(codes) if codes else ()
+        answers.append(TransactionsDone(outcomes[begin:end], currencies))
         begin = end
     return answers
 
 
 class _Applier:
-    """Decides, records and answers the transactions of one run of commands. The new ids are in the index already."""
+    """Decides, records and answers the transactions of one run of commands. The new ids are in the index already.
+
+    A transaction's `position` counts all that were sent, and `at` counts only the new ones. If a retry is followed by a
+    new transaction, that one has `position` 1 and `at` 0. An `offset` counts the rows of the new transactions.
+    """
 
     def __init__(
         self,
@@ -153,7 +157,7 @@ class _Applier:
         self._transfers = recorder.transfers
         self._sent = sent
         self._is_new = is_new or [True] * len(sent.tx_ids)
-        # From here on, `at` is the index of a transaction among the new ones.
+        # The command that each new transaction came in.
         self._commands = [command for command in commands for _ in command.transactions.tx_ids]
         if is_new is not None:
             sent = in_columns(list(compress(sent, is_new)))
@@ -162,7 +166,7 @@ class _Applier:
         # Where the current transaction starts in `_rows`, and those of its rows that the rules have accepted so far.
         self._current_start = 0
         self._current_rows: list[_NewRow] = []
-        self._refused: dict[int, _NewRow] = {}  # by row
+        self._refused: dict[int, _NewRow] = {}  # by offset
 
     @cached_property
     def _reversals(self) -> Reversals:
@@ -177,7 +181,7 @@ class _Applier:
         moments = self._decide_all()
         optional = self._record()
         outcomes = self._answers_of_new(optional)
-        if len(outcomes) < len(self._is_new):
+        if len(outcomes) < len(self._is_new):  # Make room for the answers to the retries.
             of_new = iter(outcomes)
             outcomes = [next(of_new) if is_new else _UNDECIDED for is_new in self._is_new]
         for position, moment in moments.items():
@@ -197,9 +201,11 @@ class _Applier:
             if is_new:
                 new = range(decided, decided + count)
                 # `accept` applies the simple transactions itself, and yields only those that need the rules.
-                for at in fast_path.accept(new) if self._recorder.uses_fast_path else new:
+                needing_rules = fast_path.accept(new) if self._recorder.uses_fast_path else new
+                retries_before = position - decided
+                for at in needing_rules:
                     if not self._decide(at):
-                        moments[position + at - decided] = self._moment(at + 1)
+                        moments[retries_before + at] = self._moment(at + 1)
                 decided += count
             else:
                 moments |= dict.fromkeys(range(position, position + count), self._moment(decided))
@@ -221,7 +227,7 @@ class _Applier:
                 took_effect = False
                 break
             self._current_rows.append(row)
-        self._rules.keep()
+        self._rules.keep()  # After a refusal, everything is undone already, so this keeps nothing.
         for row in rows:
             if row.leg.values or row.leg.kind is _HOLD:
                 self._settle_values(row)
@@ -229,23 +235,27 @@ class _Applier:
         return took_effect
 
     def _run(self, row: _NewRow, tx_id: TxId, command: SubmitTransactions) -> bool:
-        """Let the rules decide one leg. Return whether it took effect."""
+        """Let the rules decide one leg. Return whether it took effect.
+
+        Each rule returns a reason, a figure, and values to add to the row. If the reason is OK, the figure is the
+        amount that moved. Otherwise it is the amount that the refusal reports.
+        """
         leg = row.leg
         numbers = self._accounts.numbers
         row.source, row.target = numbers.get(leg.source, NO_ACCOUNT), numbers.get(leg.target, NO_ACCOUNT)
         is_dated_back = "value_date" in row.values and row.values["value_date"] <= self._recorder.periods.last_day
         if row.is_in_chain:
-            reason, figure, decided = self._rules.link(leg, tx_id, command.caller, row.source, row.target)
+            reason, figure, new_values = self._rules.link(leg, tx_id, command.caller, row.source, row.target)
         elif leg.kind is _TRANSFER:
-            reason, figure, decided = self._rules.transfer(
+            reason, figure, new_values = self._rules.transfer(
                 row.source, row.target, leg.amount, leg.values, command.unforced
             )
         else:
-            reason, figure, decided = self._run_other(row, tx_id, command)
+            reason, figure, new_values = self._run_other(row, tx_id, command)
         if is_dated_back and reason is _OK:  # this rule is the last one (K46); `_refuse` undoes what the leg did
             reason, figure = Reason.PERIOD_CLOSED, 0
-        elif decided:
-            row.values.update(decided)
+        elif new_values:
+            row.values.update(new_values)
         if reason is _OK:
             row.amount = figure
             return True
@@ -277,6 +287,7 @@ class _Applier:
         if "beyond_hold" in values and "held" not in values:  # It has changed no hold, so it is linked to none (K63).
             values["named_hold"] = values.pop("hold")
         # Only now is it certain which code the default currency has: a leg that gave it one may have been undone.
+        # Rows do not store the default currency's code, so `stored` returns "" for it.
         is_default = "currency" in values and not self._accounts.currencies.stored(values["currency"])
         if is_default and row.leg.kind is not LegKind.CURRENCY:
             del values["currency"]
@@ -284,7 +295,7 @@ class _Applier:
     def _refuse(self, rows: Sequence[_NewRow], cause: _NewRow, ids: Sequence[TxId]) -> None:
         """Undo a transaction, and mark all its rows as refused. `cause` is the row that broke a rule."""
         self._rules.undo()
-        account_numbers = (cause.source, cause.target)
+        numbers_before_undo = (cause.source, cause.target)
         number_of = self._accounts.numbers.get
         for row, tx_id in zip(rows, ids, strict=True):
             self._reversals.forget(tx_id)
@@ -296,28 +307,27 @@ class _Applier:
             if row is not cause:
                 row.reason = Reason.OTHER_LEG_REFUSED
                 row.values.pop("beyond", None)
-        # One account is unknown, and the other lost its number only in the rollback. Record that side (1: source, 2:
-        # target), so that it is not reported as missing, too.
-        if cause.reason is Reason.INVALID_ACCOUNT and account_numbers != (cause.source, cause.target):
-            cause.values["undone"] = 1 if account_numbers[0] != cause.source else 2
+        # Suppose that leg 1 opens account A, and leg 2 pays from A to an unknown account B. After the rollback neither
+        # exists, but only B must be reported as missing. So record which side was undone (1: source, 2: target).
+        if cause.reason is Reason.INVALID_ACCOUNT and numbers_before_undo != (cause.source, cause.target):
+            cause.values["undone"] = 1 if numbers_before_undo[0] != cause.source else 2
 
     def _store(self, decided: Sequence[_NewRow]) -> None:
         """Write rows of the present transaction into the columns."""
         rows = self._rows
-        for row_number, row in enumerate(decided, self._current_start):
-            rows.sources[row_number], rows.targets[row_number], rows.amounts[row_number] = (
-                row.source,
-                row.target,
-                row.amount,
-            )
-            rows.statuses[row_number], rows.values[row_number] = row.reason, row.values
-            rows.kinds[row_number] = row.values.get("kind", _TRANSFER)
+        for offset, row in enumerate(decided, self._current_start):
+            rows.sources[offset] = row.source
+            rows.targets[offset] = row.target
+            rows.amounts[offset] = row.amount
+            rows.statuses[offset] = row.reason
+            rows.values[offset] = row.values
+            rows.kinds[offset] = row.values.get("kind", _TRANSFER)
 
     def _new_original(self, offset: int) -> Original | None:
         """Return a new row as the original of a reversal, or None if it is undecided or cannot be reversed."""
         if offset >= self._current_start + len(self._current_rows):
             return None
-        if offset >= self._current_start:
+        if offset >= self._current_start:  # It is an earlier leg of this transaction, and not in the columns yet.
             self._store(self._current_rows)
         rows = self._rows
         if rows.statuses[offset] != _OK or rows.amounts[offset] == 0 or "reverses" in rows.values[offset]:
@@ -334,6 +344,7 @@ class _Applier:
         unknown_pairs = []
         optional = _optional_columns(rows)
         if refused:
+            # Only some reasons store `available`. A row that lacks an account number stores its accounts' ids.
             available.extend([refused[offset].available for offset in places(statuses, *WITH_AVAILABLE)])
             named = [refused[offset].leg for offset in named_rows(statuses, sources, targets)]
             unknown_pairs = [(leg.source, leg.target) for leg in named]
@@ -354,7 +365,8 @@ class _Applier:
         answers = [TransactionDone(_OK, index, time_ns)] * len(self._commands)
         if _AMOUNT_FLAGS.isdisjoint(optional) and "beyond" not in optional:
             return answers
-        for at, legs in self._transactions_with([row for name in _AMOUNT_FLAGS for row in optional.get(name, ())]):
+        flagged_rows = [row for name in _AMOUNT_FLAGS for row in optional.get(name, ())]
+        for at, legs in self._transactions_with(flagged_rows):
             amounts = tuple(map(effective_amount, rows.amounts[legs], rows.values[legs]))
             answers[at] = TransactionDone(_OK, index, time_ns, amounts=amounts)
         for at, legs in self._transactions_with(optional.get("beyond", ())):
@@ -364,8 +376,9 @@ class _Applier:
     def _transactions_with(self, some_rows: Iterable[int]) -> list[tuple[int, slice]]:
         """Return the new transactions that have one of these rows, each with the rows of its legs."""
         starts, leg_counts = self._rows.starts, self._rows.sent.leg_counts
-        positions = {bisect_right(starts, row) - 1 for row in some_rows}
-        return [(at, slice(starts[at + 1] - leg_counts[at], starts[at + 1])) for at in positions]
+        transactions = {bisect_right(starts, row) - 1 for row in some_rows}
+        # The legs are the last rows of a transaction, after its header if it has one.
+        return [(at, slice(starts[at + 1] - leg_counts[at], starts[at + 1])) for at in transactions]
 
     def _moment(self, decided: int) -> _Moment:
         """Return the current state, after this many new transactions were decided."""

@@ -54,10 +54,12 @@ class KeyLock(Generic[S]):
                 # block. `around_commit` is entered first, so that its contexts also see an error of the commit.
                 async with AsyncExitStack() as around_commit, entries.transaction() as session:
                     claims = await entries.lock(session, self._keys)
-                    if earlier := [claim for claim in claims if claim < self._arrived_ns]:
-                        await self._note_backoff(session, min(earlier))
+                    earlier_claims = [claim for claim in claims if claim < self._arrived_ns]
+                    if earlier_claims:
+                        await self._note_backoff(session, min(earlier_claims))
                     elif ahead := await entries.last_pending(session, self._keys):
-                        # The earlier handler can fail as late as the commit, on a deferred constraint.
+                        # `ahead` has the ids of pending entries. A handler's changes can fail as late as the commit, on
+                        # a deferred constraint. Such an error becomes Pending, and then Unavailable.
                         around_commit.enter_context(_as_unavailable())
                         around_commit.enter_context(self._sender.as_pending(ahead[0]))
                         ahead = await self._finish_under_lock(session, ahead)
@@ -66,7 +68,8 @@ class KeyLock(Generic[S]):
                             await entries.end_claim(session, self._keys, claim)
                         yield session
                         return
-                if earlier:
+                # The transaction has committed, so the keys are unlocked again.
+                if earlier_claims:
                     await entries.database.sleep(BACKOFF_S)
                 else:
                     await self._finish_without_lock(ahead)
@@ -81,9 +84,10 @@ class KeyLock(Generic[S]):
             await self._claim(session)
 
     async def _finish_under_lock(self, session: S, ahead: list[str]) -> list[str]:
-        """Finish the entry that is ahead, if one transaction can. Return the entries that are left to finish.
+        """Finish the entry that is ahead, if there is only one. Return the entries that are left to finish.
 
-        This only saves work. Without the lock, every caller that waits for a busy key would send the same entry.
+        Doing this under the lock only saves work: otherwise every caller that waits for a busy key would send the same
+        entry.
         """
         if len(ahead) == 1:
             await self._sender.finish_within(session, ahead[0])

@@ -209,7 +209,7 @@ class Host:
             poller=MemoryPoller,
             disk=self.disk,
             read_disk=self._read_disk,
-            commit=partial(self._commit, process),
+            commit=partial(self._make_committer, process),
             worker_thread=partial(SimulatedWorkerThread, self.disk),
             close=partial(self._close, process),
             read_resources=self._read_resources,
@@ -222,7 +222,7 @@ class Host:
             owns_process=self.owns_process,
         )
 
-    def _commit(self, process: Process, wal: Wal, on_durable: OnDurable, on_failed: OnFailed) -> LoopCommitter:
+    def _make_committer(self, process: Process, wal: Wal, on_durable: OnDurable, on_failed: OnFailed) -> LoopCommitter:
         self._committer = LoopCommitter(
             wal, on_durable, on_failed,
             process=process, disk=self.disk, timers=self._network.timers, inline=self.inline,

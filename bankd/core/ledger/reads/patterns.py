@@ -30,7 +30,8 @@ class Wildcard(str):
 
 def is_wildcard(pattern: str) -> bool:
     """Return whether a pattern has stars before its end, and each of them is alone between two colons."""
-    return 0 < len(_starred_parts(pattern)) == pattern.removesuffix("*").count("*")
+    stars_between_colons = len(_starred_parts(pattern))
+    return stars_between_colons > 0 and stars_between_colons == pattern.removesuffix("*").count("*")
 
 
 def specificity(pattern: str) -> int:
@@ -62,7 +63,7 @@ class _Table:
     """Maps exact patterns and prefixes to the index of their group."""
 
     def __init__(self, group_indexes: dict[str, int]) -> None:
-        self.whole = {
+        self.exact = {
             pattern: group_index for pattern, group_index in group_indexes.items() if not pattern.endswith("*")
         }
         self.prefixes = {
@@ -96,8 +97,8 @@ class Patterns:
 
     def group_of(self, account: str) -> int:
         """Return the index of the account's group, or the number of groups if no pattern matches."""
-        if account in self._plain.whole:
-            return self._plain.whole[account]
+        if account in self._plain.exact:
+            return self._plain.exact[account]
         prefix = self._plain.longest_prefix(account)
         best_group = self._no_group if prefix is None else self._plain.prefixes[prefix]
         if self._wildcards:
@@ -111,12 +112,12 @@ class Patterns:
         """Yield the specificity and the group's index for each wildcard that may win."""
         for stars, table in self._wildcards.items():
             parts = account.split(":")
-            if len(parts) <= stars[-1]:
+            if len(parts) <= stars[-1]:  # The id has no part at the position of the last star.
                 continue
             for number in stars:
                 parts[number] = "*"
             starred = ":".join(parts)
-            if starred in table.whole:
-                yield specificity(starred), table.whole[starred]
+            if starred in table.exact:
+                yield specificity(starred), table.exact[starred]
             if (prefix := table.longest_prefix(starred)) is not None:
                 yield specificity(prefix), table.prefixes[prefix]

@@ -11,9 +11,9 @@ The third limit matters where other members have more room, and so still take wr
 writes that are under way when the refusals begin can still be stored. The room below it is for the node's next start,
 for membership changes, and for elections.
 
-A new leader may need such a follower before it can serve reads. So the follower stores what it has missed once for each
-leader (core/raft/follower.py), as long as it has CATCH_UP_SHARE of the room at the third limit. The rest is for its
-next start.
+A new leader serves reads only after it has committed an entry, and its quorum may need a follower that is used up. So
+such a follower stores what it has missed once for each leader (core/raft/follower.py), as long as its free room is at
+least CATCH_UP_SHARE of the third limit. The rest is for its next start.
 
 A snapshot, the node's own or a leader's, must leave half of storage.min_free (storage/replica/start.py). So a follower
 that needs entries which the leader's log no longer has catches up only when there is room for the snapshot and for that
@@ -98,9 +98,9 @@ class Resource:
             return f"{has}, less than {self.reserve}: it stores no more writes"
         if self.is_short:
             return f"{has}, less than {self.least}: while it leads, writes are refused"
-        return (
-            f"{has}; below {byte_size(self.min_bytes)} writes are refused" if self.is_low else f"{has}, which is enough"
-        )
+        if self.is_low:
+            return f"{has}; below {byte_size(self.min_bytes)} writes are refused"
+        return f"{has}, which is enough"
 
 
 class Resources:
@@ -108,10 +108,16 @@ class Resources:
 
     def __init__(self, min_free_bytes: int) -> None:
         self._min_free_bytes = min_free_bytes
-        self.disk = Resource("disk", "left on its disk", "", "", DISK_LOW, DISK_USED_UP)
-        self._set_disk_limit(0)
-        least, reserve = "a third of what it can get", "a quarter of what it can get"
-        self.memory = Resource("memory", "of memory left", least, reserve, MEMORY_LOW, MEMORY_USED_UP)
+        self.disk = Resource("disk", place="left on its disk", least="", reserve="", low=DISK_LOW, used_up=DISK_USED_UP)
+        self._set_disk_limit(history_bytes=0)  # This also sets `least` and `reserve`.
+        self.memory = Resource(
+            "memory",
+            place="of memory left",
+            least="a third of what it can get",
+            reserve="a quarter of what it can get",
+            low=MEMORY_LOW,
+            used_up=MEMORY_USED_UP,
+        )
 
     @property
     def short_of(self) -> str:
@@ -148,7 +154,7 @@ class Resources:
         return tuple(Shortage(one.name, one.text, one.is_short) for one in resources if one.is_low)
 
     def update_disk(self, free_bytes: int, history_bytes: int = 0) -> bool:
-        """Return whether the node passed a limit, in either direction. So does `update_memory`.
+        """Record the free disk space. Like `update_memory`, return whether a limit was crossed, in either direction.
 
         `history_bytes` is the size of the next history file, which moves old transfers from memory to disk. While that
         file does not fit, further transfers would only fill the memory.
@@ -158,13 +164,15 @@ class Resources:
 
     def _set_disk_limit(self, history_bytes: int) -> None:
         disk = self.disk
-        for_history = history_bytes + int(self._min_free_bytes * LOG_SHARE)
+        kept_free_for_log = int(self._min_free_bytes * LOG_SHARE)
+        for_history = history_bytes + kept_free_for_log
         disk.min_bytes = max(self._min_free_bytes, for_history)
         disk.least = "storage.min_free" if for_history <= self._min_free_bytes else "what its next history file needs"
         disk.reserve = f"a quarter of {disk.least}"
 
     def update_memory(self, memory: Memory) -> bool:
-        return self.memory.update(memory.left_bytes, (memory.used_bytes + memory.left_bytes) // MEMORY_LEFT_SHARE)
+        total_bytes = memory.used_bytes + memory.left_bytes
+        return self.memory.update(memory.left_bytes, total_bytes // MEMORY_LEFT_SHARE)
 
 
 def refusal_of_writes(

@@ -47,7 +47,7 @@ from bankd.wire.tracing.setup import is_on
 BUNDLED: Final = frozenset({Method.TRANSFER, Method.SUBMIT_TRANSACTIONS, Method.GET_BALANCE})
 CALLERS_MAX: Final = 1000  # above this number, callers without a call in progress are forgotten
 TIMER_S: Final = 0.005  # the shortest time between two checks of the waiting calls
-TIMER_S_PER_CALL: Final = 5e-6  # added for each call; many times what checking one takes
+TIMER_S_PER_CALL: Final = 5e-6  # added to TIMER_S for each call, so that the checks take a small share of the time
 LEADER_S: Final = 0.02  # the time between two checks for a leader
 
 Together = Callable[[Callable[[], None]], None]
@@ -165,7 +165,7 @@ class NodeCalls:
             self._unregister(call)
             self._fail(call, final_error(internal_error()))
 
-    # Tries
+    # Attempts
 
     def _hold(self, call: RetriedCall) -> None:
         """Queue a write until `_release` adds it to a group."""
@@ -186,9 +186,11 @@ class NodeCalls:
     def _why_no_write(self) -> Refusal | None:
         """Return why a write would not reach a leader now, or None."""
         if self._node is None:
-            return self._health.absence
-        has_leader = self._node.replica.leads or ((link := self._node.leader_link) is not None and link.connected)
-        return None if has_leader else refusals.not_leader(None)
+            return self._health.absence  # the refusal that says why the node is not running yet
+        if self._node.replica.leads:
+            return None
+        link = self._node.leader_link
+        return None if link is not None and link.connected else refusals.not_leader(None)
 
     def _renumber(self, call: RetriedCall) -> None:
         """Give the next try a new number, so that a late answer to an earlier try is not taken for its answer."""
@@ -206,7 +208,9 @@ class NodeCalls:
         self._renumber(call)
         call.not_before = inf
         node = self._node
-        caller = None if node is None else self._callers.get(call.caller) or self._make_caller(node, *call.caller)
+        caller = None
+        if node is not None:
+            caller = self._callers.get(call.caller) or self._make_caller(node, *call.caller)
         call.begin_try()
         if caller is None:
             self._retry_or_fail(call, self._health.absence if node is None else TOKEN_NEEDED, now_s)
@@ -230,7 +234,7 @@ class NodeCalls:
             try:
                 caller.send_together(calls)
             except Exception:  # the calls are retried alone, so only the one that causes this fails
-                internal_error()
+                internal_error()  # This logs the exception.
                 for call in calls:
                     self._retry_or_fail(call, refusals.outcome_unknown(None), self._clock())
 
@@ -254,17 +258,16 @@ class NodeCalls:
         Writes get a `Caller` of their own, because the node takes no writes from a session that is congested by reads
         with long answers.
         """
-        name, rights = node.access.find_caller(token)
-        # `rights` is None if the node checks no calls, and returns None for an unknown token.
-        if token and rights is not None and rights() is None:
+        name, look_up_rights = node.access.find_caller(token)  # There is no lookup if the node checks no calls.
+        if token and look_up_rights is not None and look_up_rights() is None:
             return None
         if len(self._callers) >= CALLERS_MAX:
             self._callers = {key: caller for key, caller in self._callers.items() if caller.replies.busy}
-        caller = Caller(node, name, host, rights, self._take)
+        caller = Caller(node, name, host, look_up_rights, self._on_node_answers)
         self._callers[token, host, writes] = caller
         return caller
 
-    def _take(self, answers: Iterable[NodeAnswer]) -> None:
+    def _on_node_answers(self, answers: Iterable[NodeAnswer]) -> None:
         """Receive responses from the node, and keep `flush` from re-entering the node meanwhile."""
         self._is_answering = True
         try:
@@ -280,7 +283,8 @@ class NodeCalls:
 
     def _take_answer(self, call: RetriedCall, answer: bytes | Refusal | None) -> None:
         if isinstance(answer, bytes):
-            self._lost_leader = self._lost_leader and call.method not in WRITES
+            if self._lost_leader and call.method in WRITES:
+                self._lost_leader = False
             # If a lost attempt of this same call recorded the write, the caller must not see it flagged as a repeat.
             response = without_repeats(call.method, answer) if call.in_doubt else answer
             self._unregister(call)
@@ -289,7 +293,8 @@ class NodeCalls:
             self._retry_or_fail(call, answer, self._clock())
         else:  # The call had no effect as part of its bundle, so resubmit it on its own.
             self._leave_group(call)
-            call.is_sent, call.is_counted = False, True
+            call.is_sent = False
+            call.is_counted = True  # The bundle has already counted towards the caller's rate limit.
             self._start_attempt(call, self._clock())
             self._woken.set()
 
@@ -384,7 +389,10 @@ def _send_on(call: RetriedCall, caller: Caller) -> None:
 
 
 def _should_wait_for_leader(why_not: Refusal, call: RetriedCall) -> bool:
-    """Return whether a retry should wait until a leader is reachable. Some reads need no leader."""
+    """Return whether a retry should wait until a leader is reachable.
+
+    Some reads need no leader, so a read waits only if its last attempt was refused for the same reason as `why_not`.
+    """
     return call.method in WRITES or (call.refusal is not None and call.refusal.reason == why_not.reason)
 
 
