@@ -82,7 +82,9 @@ class Settings:
     def changes(self) -> dict[str, Any]:
         """The settings that are not the defaults, as the arguments of a leg."""
         own = {name: getattr(self, name) for name in SETTINGS if getattr(self, name) != getattr(DEFAULTS, name)}
-        return own | {"labels": unpack_labels(self.labels)} if self.labels else own
+        if self.labels:
+            own["labels"] = unpack_labels(self.labels)
+        return own
 
     @cached_property
     def opening(self) -> Leg:
@@ -147,7 +149,7 @@ def read_accounts(source: Source, currencies: Currencies = lambda: (DEFAULT_CURR
       BatchInvalid: with every fault that was found.
     """
     read = partial(_read_table, cache(currencies))
-    return source.read(read, lambda row: (row.account + row.settings.labels).isascii())
+    return source.read(read, is_ascii=lambda row: (row.account + row.settings.labels).isascii())
 
 
 def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
@@ -175,15 +177,16 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
             rows.append(reader.read(line, record))
         except ValueError as error:
             faults.append(Fault(line, str(error)))
-    faults += (
-        *_duplicate_account_faults(rows),
-        *_missing_balances(rows),
-        *(() if ends_with_account else _total_row_faults(rows)),
-    )
-    faults = faults or [*_heading_faults(rows, table, layout, currencies)]
+    faults += _duplicate_account_faults(rows)
+    faults += _missing_balances(rows)
+    if not ends_with_account:
+        faults += _total_row_faults(rows)
+    if not faults:
+        faults += _heading_faults(rows, table, layout, currencies)
     if faults:
         raise BatchInvalid(sorted(faults, key=lambda fault: fault.line), rows)
-    # If early builds read two rows as the same name, they refused the file and opened nothing.
+    # If early builds of 0.2.0 read two rows as the same name, they refused the file. So they opened no account under
+    # that name, and it can be forgotten.
     names = Counter(row.in_0_2_0 or row.account for row in rows)
     return [attrs.evolve(row, in_0_2_0="") if names[row.in_0_2_0] > 1 else row for row in rows]
 
@@ -200,29 +203,29 @@ class _RowReader:
         self._in_0_2_0 = in_0_2_0
         self._amounts = amounts
         self._currencies = currencies
-        self._amount = lru_cache(REMEMBERED_CELLS)(self._csv_amount)
-        self._known_settings = lru_cache(REMEMBERED_CELLS)(lambda cells: self._settings(dict(cells)))
+        self._cached_csv_amount = lru_cache(REMEMBERED_CELLS)(self._csv_amount)
+        self._cached_settings = lru_cache(REMEMBERED_CELLS)(lambda cells: self._settings(dict(cells)))
 
     def read(self, line: int, record: Record) -> NewAccount:
         cell = to_text("account", record.get("account", ""))
         account = self._reading.account(cell)
         refusal = validate_account_id(account, system_allowed=False)
-        if not account or refusal is not None:
-            raise ValueError(f"account: {refusal.message if account and refusal else 'an account is missing'}")
+        if not account:
+            raise ValueError("account: an account is missing")
+        if refusal is not None:
+            raise ValueError(f"account: {refusal.message}")
         cells = tuple([(name, record[name]) for name in ("currency", "exponent", *SETTINGS) if name in record])
-        settings = DEFAULTS
-        if cells:  # only CSV is cached: a JSON list cannot be hashed, and true equals 1
-            settings = (
-                self._known_settings(cells)
-                if self._reading.is_csv and not self._reading.is_exact
-                else self._settings(dict(cells))
-            )
+        if not cells:
+            settings = DEFAULTS
+        elif self._reading.is_csv and not self._reading.is_exact:
+            settings = self._cached_settings(cells)
+        else:  # JSON values cannot be cache keys: a list has no hash, and true equals 1.
+            settings = self._settings(dict(cells))
         balance = self._money("initial_balance", record.get("initial_balance"), settings.currency)
         _check_balance(balance, settings)
         in_0_2_0 = "" if settings.id_values else name_in_0_2_0(cell, account, self._in_0_2_0)
-        return NewAccount(
-            line, account, balance, "initial_balance" in record or bool(settings.code), in_0_2_0, settings
-        )
+        has_balance = "initial_balance" in record or bool(settings.code)
+        return NewAccount(line, account, balance, has_balance, in_0_2_0, settings)
 
     def _settings(self, record: Record) -> Settings:
         currency = self._currency(record)
@@ -262,10 +265,11 @@ class _RowReader:
             if cell is None:
                 return 0
             if self._reading.has_decimals:
-                return self._amount(str(cell), currency, is_bound)
+                return self._cached_csv_amount(str(cell), currency, is_bound)
             return _json_amount(cell, is_bound)
         except ValueError as error:
-            raise ValueError(f"{column}: {error}{f' (for no {column}, write none)' if is_bound else ''}") from None
+            hint = f" (for no {column}, write none)" if is_bound else ""
+            raise ValueError(f"{column}: {error}{hint}") from None
 
     def _csv_amount(self, cell: object, currency: Currency, is_signed: bool) -> int:
         # CSV may have an apostrophe before a negative number, so that spreadsheets do not take it for a formula.
@@ -275,7 +279,11 @@ class _RowReader:
 
 
 def _how_to_add(code: str, exponent: str, default: Currency) -> str:
-    """Advise naming the default currency first, because a code that another currency has can never become its code."""
+    """Say how to add a currency that the bank lacks.
+
+    The user may mean the default currency, if that has no code yet. That advice comes first: once EUR is added as a
+    second currency, the default one can never be named EUR.
+    """
     add = f"add it: bankctl currency add {shell_word(code)} --exponent {shell_word(exponent or 'DECIMALS')}"
     if default.code or exponent not in ("", str(default.exponent)):
         return add
@@ -286,7 +294,8 @@ def _parse_spend_until(cell: object) -> int:
     """Read a `spend_until`. A time without an offset is in UTC, and a day means its start."""
     text = tidy(str(cell))
     try:
-        if is_pointed_date(text):  # `Table.records` has converted the valid ones, so `read_date` raises the reason.
+        # `Table.records` has converted each valid date like 31.12.2026. If one is left, `read_date` raises its error.
+        if is_pointed_date(text):
             text = read_date(text)
         return end_ns(parse_end(text.lower() if text.isalpha() else text)) if text else NO_END
     except ValueError as error:
@@ -328,7 +337,8 @@ def _heading_faults(
 ) -> Iterator[Fault]:
     """Yield a fault for each heading, such as `Balance (USD)`, that contradicts the currency or unit of its amounts."""
     for column in ACCOUNTS.amounts:
-        if column in table.source.naming.renamed.values():  # Otherwise the ledger need not be asked.
+        # Only a heading other than the column's own name can state a currency. Skip the rest, to spare a ledger call.
+        if column in table.source.naming.renamed.values():
             filled = (row for row in rows if _has_amount(row, column))
             amounts = ((row.line, row.settings.currency if row.settings.code else currencies()[0]) for row in filled)
             if fault := find_heading_mismatch(table.source, layout, column, amounts, currencies()):
@@ -352,5 +362,6 @@ def _total_row_faults(rows: Sequence[NewAccount]) -> Iterator[Fault]:
 def _duplicate_account_faults(rows: Sequence[NewAccount]) -> Iterator[Fault]:
     lines: dict[str, int] = {}
     for row in rows:
-        if (first := lines.setdefault(row.account, row.line)) != row.line:
+        first = lines.setdefault(row.account, row.line)
+        if first != row.line:
             yield Fault(row.line, f"account: {row.account!r} is already in line {first}")

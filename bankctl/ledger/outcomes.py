@@ -63,7 +63,8 @@ def action(row: Transfer) -> str:
     if row.kind is LegKind.TRANSACTION:
         return f"transaction of {row.legs} legs"
     if row.kind is LegKind.CURRENCY:
-        return f"currency {row.currency}  exponent {row.exponent}{'  default' * bool(row.settings.get('is_default'))}"
+        default = "  default" if row.settings.get("is_default") else ""
+        return f"currency {row.currency}  exponent {row.exponent}{default}"
     if row.kind is LegKind.CLOSE_PERIOD:
         return f"close all days up to {row.settings['last_day']}"
     currency = f"  currency {row.currency}" if row.kind is LegKind.OPEN and row.currency else ""
@@ -78,9 +79,13 @@ def describe_variable_amount(row: Transfer) -> str:
     if row.sweep and row.asked == BALANCE_MAX and not row.continues:
         asked = "all above 0"
     else:
-        asked = f"{'up to ' * (row.up_to or row.to_ceiling)}{'the rest of ' * row.continues}{asked}"
+        if row.continues:  # The leg pays only what the legs before it have left unpaid.
+            asked = f"the rest of {asked}"
+        if row.up_to or row.to_ceiling:
+            asked = f"up to {asked}"
+    ceiling = ", to the ceiling" if row.to_ceiling else ""
     cap = "" if row.at_most is None else f", at most {money_of(row, row.at_most)}"
-    return f"{asked}{', to the ceiling' * row.to_ceiling}{cap}"
+    return f"{asked}{ceiling}{cap}"
 
 
 def effect_on_hold(row: Transfer) -> str:
@@ -91,10 +96,13 @@ def effect_on_hold(row: Transfer) -> str:
         if asked := describe_variable_amount(row):
             amount = f"{money_of(row, row.held or 0)} ({asked})" if row.ok else asked
         expiry = "never expires" if row.expires_ns is None else f"expires {to_the_millisecond(row.expires_ns)}"
-        return "  ".join([amount, *forced, *([expiry if row.held else "no hold opened"] if row.ok else [])])
+        parts = [amount, *forced]
+        if row.ok:
+            parts += [expiry if row.held else "no hold opened"]
+        return "  ".join(parts)
     if row.kind is LegKind.EXTEND:
         return _extension(row)
-    # The amount is 0 if the row asked for all that is left of the hold, and that amount is not known.
+    # What was captured or released. It is 0 if the row asked for the rest of the hold, and that rest is not known.
     figure = row.amount if row.kind is LegKind.CAPTURE else row.released or row.asked
     parts = [money_of(row, figure) if figure else "the rest", *forced]
     parts += [f"{money_of(row, row.beyond)} beyond the hold"] if row.beyond else []
@@ -128,8 +136,8 @@ def optional_columns(text: Kind, *, later: bool = False, aside: bool = False) ->
     """
     selected: list[Column] = []
     for field in columns.OPTIONAL:
-        # `since` is the cluster version that introduced the field.
-        if (field.since > REVERSALS_SINCE) == later:
+        is_newer = field.since > REVERSALS_SINCE  # Both are the cluster versions that introduced a field.
+        if is_newer == later:
             column = Column(field.name, INT if field.kind.is_number else text, aside=aside, rare=later)
             selected.extend(CURRENCY if field.kind is columns.Kind.CODE else [column])
     return selected

@@ -120,7 +120,8 @@ def _identity_in(folder: Path) -> Identity:
 
 def require_owner(folder: Path) -> None:
     """Raise NotOwner if this process would create files that the folder's owner cannot open."""
-    if (owner := _owner_of(folder)) not in (None, user_id()) and owner != _owner_of_new_files(folder):
+    owner = _owner_of(folder)
+    if owner not in (None, user_id()) and owner != _owner_of_new_files(folder):
         raise NotOwner(
             f"the bank in {folder} belongs to the user {user_name(owner)}, and only that user may run it "
             "(run this program as that user; root can also connect while the owner has it open with shared=True)"

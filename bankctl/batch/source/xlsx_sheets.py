@@ -8,6 +8,9 @@ date, and "e" for an error. A text consists of "runs", which are its pieces with
 Only the rules for dates and for the names of cells come from openpyxl. Its readers do not fit: they build whole parts
 or rows in memory, leave the escapes in texts, and find no sheets in the strict variant of the format.
 
+A `Cell` also keeps the value that older releases read from it. Payment ids are computed from the values, so the old
+value is needed to recognize a file that such a release has already paid.
+
 Limits: besides one row, the memory holds the shared texts, and one entry for each style, table and merged range.
 """
 
@@ -33,8 +36,8 @@ STYLES: Final = "xl/styles.xml"
 # Their codes differ by language. Only the kind of value matters here, so each has a Western code of the same kind.
 LOCAL_FORMATS: Final = {
     **dict.fromkeys((*range(27, 37), *range(50, 59), *range(71, 79), 80, 81), "yyyy-mm-dd h:mm"),
-    **dict(enumerate(("0", "0.00", "#,##0", "#,##0.00"), 59)),
-    **dict(enumerate(("0%", "0.00%", "# ?/?", "# ??/??"), 67)),
+    **dict(enumerate(("0", "0.00", "#,##0", "#,##0.00"), start=59)),
+    **dict(enumerate(("0%", "0.00%", "# ?/?", "# ??/??"), start=67)),
     79: "[h]:mm:ss",
 }
 
@@ -61,7 +64,7 @@ class Cell:
     formula: str = ""
     is_error: bool = False
     is_uncalculated: bool = False  # the cell has a formula, but no stored result
-    escaped: str | None = None  # the text as bankctl 0.3.0 read it, if that differs
+    escaped: str | None = None  # the text with its _xHHHH_ escapes left in, as bankctl 0.3.0 read it, if that differs
     plain: "Cell | None" = None  # the cell without its local format, as bankctl 0.3.0 and 0.4.0 read it
 
 
@@ -263,7 +266,7 @@ class Sheet:
                     cells[column] = cell
                 content = _Content()
             elif parent == "sheetData" and name == "row":
-                number = _number_of(attributes, number)
+                number = _row_number_of(attributes, number)
                 if not all(is_blank(cell.value) for cell in cells.values()):
                     is_hidden = attributes.get("hidden") in _TRUE or float(attributes.get("ht", 1)) == 0
                     yield Row(number, cells, is_hidden)
@@ -322,7 +325,7 @@ def _column_of(attributes: Attributes, last: int) -> int:
     return column
 
 
-def _number_of(attributes: Attributes, last: int) -> int:
+def _row_number_of(attributes: Attributes, last: int) -> int:
     number = int(float(attributes["r"])) if "r" in attributes else last + 1
     if number > ROWS_MAX:
         raise ValueError(f"a sheet has more than {ROWS_MAX} rows")

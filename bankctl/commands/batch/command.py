@@ -95,9 +95,10 @@ def batch(
     if label and (fault := labels_fault(label)):
         raise usage(fault.replace("labels:", "--label:", 1), "nothing was sent")
     readings = read_versions(context, file, PAYMENTS, flags, {"from": from_} if from_ else None)
-    stated = attrs.evolve(
+    current_reading = attrs.evolve(
         readings.present, date_order=date_order, skips_zero_rows=skip_zero_rows, expected_totals=expect_total
     )
+    readings = attrs.evolve(readings, present=current_reading)
     export_flags = ExportFlags(force_expired, keep_forced, keep_dates, timezone)
 
     def plan_with(ledger: Lookups) -> Plan:
@@ -108,6 +109,7 @@ def batch(
 
     @cache
     def as_of() -> dry.AsOf:
+        """Return the point in the log from which a dry run starts."""
         return dry.choose_index(context, read)
 
     def lookups() -> Lookups:
@@ -115,7 +117,7 @@ def batch(
         return Lookups(context, at_least=as_of().index if dry_run else None)
 
     try:
-        source, payments = read_payments(context, attrs.evolve(readings, present=stated), label, run, lookups)
+        source, payments = read_payments(context, readings, label, run, lookups)
         warn_of_reading(context.printer, source, payments, flags["ignore"])
         apply_export_flags(context.printer, file, payments, export_flags)
         days = {payment.value_date for payment in payments if payment.value_date}
@@ -134,7 +136,8 @@ def batch(
     confirms = not dry_run and wants_confirmation(context, confirm=confirm, yes=yes)
     options = BatchOptions(expect_rows, expect_total, run, batch_id, refuse_lookalikes, allow_lookalikes, confirms)
     if dry_run:
-        return dry.print_dry_run(context, file, source, plan, start, check(context, plan, options, start.index))
+        verdict = check(context, plan, options, start.index)
+        return dry.print_dry_run(context, file, source, plan, start, verdict)
     return admit_and_send(context, file, source, prepared, options)
 
 
@@ -162,7 +165,8 @@ def admit_and_send(
     if prepared.failure is None:
         paid_before = admit(context, file, source, prepared.plan, options, prepared.last_index)
         if options.confirms:
-            prepared = attrs.evolve(prepared, last_index=context.last_index())  # A colleague may have sent it since.
+            # A colleague may have sent the same file while the prompt was waiting.
+            prepared = attrs.evolve(prepared, last_index=context.last_index())
     return send(context, file, prepared, options, paid_before)
 
 
@@ -238,7 +242,7 @@ def admit(context: CommandContext, file: str, source: Source, plan: Plan, option
     refunds = dry.find_refunds(context, plan, dry_result)
     if new_batch_id:
         dry.require_every_row(context, file, plan, dry_result, verdict, refunds)
-        if dry_result.denied:  # The caller might be allowed to record the list, and then not to pay it.
+        if dry_result.denied:  # The caller might be allowed to record the batch id, but not to pay the rows.
             raise NotAllowed(
                 Refusal(Code.PERMISSION_DENIED, "PERMISSION_DENIED", f"this caller may not pay all rows of {file}")
             )
@@ -331,7 +335,10 @@ def with_ignored(source: Source) -> dict[tuple[str, ...], list[Payment]]:
     ignore = source.naming.ignored
     hashed = tuple(name for name in HASHED if name in ignore)
     readings = {}
-    for columns in filter(None, dict.fromkeys([hashed, tuple({"transaction"}.intersection(hashed))])):
+    variants = [hashed] if hashed else []
+    if "transaction" in hashed and len(hashed) > 1:
+        variants.append(("transaction",))
+    for columns in variants:
         with suppress(BatchInvalid):  # an invalid file was never sent
             naming = attrs.evolve(source.naming, ignored=[name for name in ignore if name not in columns])
             readings[columns] = payments_in_0_2_0(read_batch(attrs.evolve(source, naming=naming)))
@@ -365,14 +372,21 @@ def prepare(
                 "the ledger could not be asked, so amounts are listed as if their currency had two decimals"
             )
         plan = unchecked_plan(payments, run, context.id_prefix)
-        return Prepared(plan, 0, error if isinstance(error, BankError) else Unavailable(NOT_SENT))
+        failure = error if isinstance(error, BankError) else Unavailable(NOT_SENT)
+        return Prepared(plan, last_index=0, failure=failure)
 
 
 def how_to_resume(run: str | None, id_prefix: str, batch_id: str | None = None) -> str:
     """Say how to continue. The name and the id prefix must be repeated, or the file would be paid again."""
-    name = f"--batch-id {shell_word(batch_id)}" if batch_id else run and f"--run {shell_word(run)}"
-    flags = " and ".join(filter(None, [name, id_prefix and "the same id prefix"]))
-    return f"send the same file again{f' with {flags}' if flags else ''}: no row takes effect twice"
+    to_repeat = []
+    if batch_id:
+        to_repeat.append(f"--batch-id {shell_word(batch_id)}")
+    elif run:
+        to_repeat.append(f"--run {shell_word(run)}")
+    if id_prefix:
+        to_repeat.append("the same id prefix")
+    with_flags = f" with {' and '.join(to_repeat)}" if to_repeat else ""
+    return f"send the same file again{with_flags}: no row takes effect twice"
 
 
 def advise(
@@ -386,19 +400,22 @@ def advise(
     some_have_ids = any(row.tx_id for row in payments)
     some_lack_ids = not all(row.tx_id for row in payments)
     with_new_ids = ", with new ids" if some_have_ids else ""
+    all_were_paid_before = sending.steps > 0 and sending.repeated == sending.steps
+    all_were_refused = sending.steps > 0 and sending.refused == sending.steps
     if sending.needs_upgrade:
         needs = "transactions, value dates and labels need cluster version 7"
         printer.note(f"note: {needs} (see bankctl cluster upgrade --help)")
-    elif sending.repeated == sending.steps > 0:
+    elif all_were_paid_before:
         day = rfc3339(sending.first_paid_ns)[:DAY_CHARS]
         warning = f"nothing was paid now: these payments were made on {day}"
-        if not (paid_before and sending.refunds.summary()):  # Otherwise the next warning has the refunds and advice.
+        # With `paid_before`, `send` ends with a warning that already names any refunds, and gives advice on them.
+        if not (paid_before and sending.refunds.summary()):
             warning = sending.refunds.explain(warning, NEW_OR_CORRECTED + with_new_ids, len(payments))
         printer.warn(warning)
     elif sending.refused and batch_id:
         how = f"unless they were paid since, {UNPAID_ALONE}{with_new_ids}, and never the whole file"
         printer.note(f"note: refused rows stay refused ({how})")
-    elif sending.refused == sending.steps > 0:
+    elif all_were_refused:
         new_name = "send the file under a new --batch-id" if some_lack_ids else ""
         all_again = " and ".join(filter(None, (new_name, "write new ids" if some_have_ids else "")))
         how = f"to try again, unless they were paid since, {all_again}"

@@ -45,7 +45,8 @@ def prepare_streams(*, needs_stdout: bool) -> None:
     what a library prints. Reading from a closed stdin fails. With `needs_stdout` writing to a closed stdout fails, too,
     as on a full disk; without it the text is dropped.
     """
-    # Open them in this order, because each gets the lowest free descriptor.
+    # Open them in this order, because each gets the lowest free descriptor. A stream that must fail gets a
+    # descriptor that is open in the wrong direction.
     if sys.stdin is None:
         sys.stdin = open(os.open(os.devnull, os.O_WRONLY))  # noqa: SIM115
     if sys.stdout is None:
@@ -221,10 +222,12 @@ def warn_ignored(flag: str, why: str) -> None:
 def suggestion(word: str, known: Collection[str]) -> str:
     """The words to add to an error, such as "; did you mean status?", or nothing."""
     if word.startswith("-") and all(one.startswith("-") for one in known):
-        meant = _flag_meant(word.partition("=")[0].lstrip("-").lower(), known)
+        flag_name = word.partition("=")[0].lstrip("-").lower()
+        meant = _flag_meant(flag_name, known)
         return f"; did you mean {meant}?" if meant else ""
     from difflib import get_close_matches  # few commands need it
 
+    # Suggest a flag only if the word is exactly that flag without its dashes.
     known = [one for one in known if not one.startswith("-") or one.lstrip("-") == word]
     similar = get_close_matches(word, known, n=1) or get_close_matches(word.lstrip("-"), known, n=1)
     return f"; did you mean {similar[0]}?" if similar else ""
@@ -248,8 +251,12 @@ def _is_one_typo(typed: str, meant: str) -> bool:
     """Whether one letter is missing, added or wrong, or two neighbours are swapped."""
     while typed and typed[:1] == meant[:1]:
         typed, meant = typed[1:], meant[1:]
-    # The common prefix is gone, so the typo is at the start. The cases are, in order: added, swapped, missing, wrong.
-    return meant in (typed[1:], typed[1::-1] + typed[2:]) or meant[1:] in (typed, typed[1:])
+    # The common prefix is gone, so the typo is at the start.
+    is_added = typed[1:] == meant
+    is_swapped = typed[1:2] + typed[:1] + typed[2:] == meant
+    is_missing = typed == meant[1:]
+    is_wrong = typed[1:] == meant[1:]
+    return is_added or is_swapped or is_missing or is_wrong
 
 
 def require_stdout() -> None:

@@ -113,37 +113,37 @@ def check_programs(statuses: Sequence[NodeStatus]) -> int:
 
     Raises BankError: the members run different programs, or a member that does not answer may run a newer one.
     """
-    members = {member.node_id for member in _most_current(statuses).members}
+    member_ids = {member.node_id for member in _best_informed(statuses).members}
     supported = {one.node_id: max(one.cluster_version_max, CLUSTER_VERSION_FIRST) for one in statuses}
-    current = _present_version(statuses)
-    newest = max([current, *(version for node, version in supported.items() if node in members)])
-    if current < newest:
-        if old := sorted(node for node in members if supported.get(node, newest) < newest):
-            raise _refused(
-                PROGRAM_TOO_OLD, f"the program of {', '.join(old)} does not read cluster version {newest}", old
-            )
-    elif current < CLUSTER_VERSION_NEWEST and (silent := members - supported.keys()):
+    current = _current_version(statuses)
+    target = max([current, *(version for node, version in supported.items() if node in member_ids)])
+    if current < target:
+        outdated = sorted(node for node in member_ids if node in supported and supported[node] < target)
+        if outdated:
+            message = f"the program of {', '.join(outdated)} does not read cluster version {target}"
+            raise _refused(PROGRAM_TOO_OLD, message, outdated)
+    elif current < CLUSTER_VERSION_NEWEST and (silent := member_ids - supported.keys()):
         raise _not_connected(silent, CLUSTER_VERSION_NEWEST)
-    return newest
+    return target
 
 
 def check_members(statuses: Sequence[NodeStatus], version: int) -> None:
     """Raise the BankError with which the leader would refuse to raise the cluster to this version now."""
-    if version <= _present_version(statuses):
+    if version <= _current_version(statuses):
         return
-    leader = _most_current(statuses)
+    leader = _best_informed(statuses)
     if silent := [one.node_id for one in leader.members if not one.connected and one.node_id != leader.node_id]:
         raise _not_connected(silent, version)
     if changing := [one.node_id for one in leader.members if one.change]:
         raise _refused("CHANGE_IN_PROGRESS", "a membership change is in progress", changing)
 
 
-def _most_current(statuses: Sequence[NodeStatus]) -> NodeStatus:
+def _best_informed(statuses: Sequence[NodeStatus]) -> NodeStatus:
     """Return the status with the highest term, and among those the leader's."""
     return max(statuses, key=lambda status: (status.term, status.role == "leader", status.applied_index))
 
 
-def _present_version(statuses: Sequence[NodeStatus]) -> int:
+def _current_version(statuses: Sequence[NodeStatus]) -> int:
     return max(CLUSTER_VERSION_FIRST, *(status.cluster_version for status in statuses))
 
 

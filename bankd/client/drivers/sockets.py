@@ -54,7 +54,8 @@ class _RunningCall(Generic[T]):
     call: ClientCall[T]
     deadline: float
     pending: Pending[T] | None = None  # once the core has the call
-    is_answered: bool = False  # Until then, a BankError can only come from a call in a signal handler.
+    # A BankError that is raised before this is set is not the answer. It comes from another call, in a signal handler.
+    is_answered: bool = False
     body: Any = None  # of the answer: bytes, or from an inbox the ledger's outcome
     connection: Connection = attrs.field(init=False)
     call_id: int = attrs.field(init=False)
@@ -75,9 +76,11 @@ class Sockets:
         self._sockets: dict[Connection, socket] = {}
         self._unsent: dict[Connection, memoryview] = {}  # has an entry for each connected socket
         self._resolving: Connection | None = None  # the core waits for one look-up at a time
-        self._lookups: dict[str, NameLookup] = {}  # by address; a retry continues with the untried IP addresses
+        # The name lookups, by address. A retry continues with the untried IP addresses. A lookup's `signal` is not a
+        # Unix signal, but a socket that becomes readable when the lookup ends.
+        self._lookups: dict[str, NameLookup] = {}
         self._poller = new_poller()
-        self._fast: _RunningCall[Any] | None = None  # the call on the fast path, until its response or `_hand_over`
+        self._fast_call: _RunningCall[Any] | None = None  # on the fast path, until its response or `_hand_over`
         self._inbox: LocalInbox | None = None  # of the local node, if the newest connection leads there
         self._socket_due_at = 0.0  # when a call must next use the socket instead of the inbox
         self._cached_idle: Connection | None = None  # the fast path's last connection, until the core acts again
@@ -132,7 +135,8 @@ class Sockets:
         except BaseException as error:
             if running.is_answered and isinstance(error, BankError) and not is_from_signal_handler(error):
                 raise  # The error is the answer.
-            self._options.token.clear_frames(error)
+            # The call was interrupted, for example by Ctrl-C, so a write may or may not have taken effect.
+            self._options.token.clear_frames(error)  # The traceback's local variables may hold the access token.
             self._hand_over()
             self.cancel(() if running.pending is None else (running.pending,))
             if call.write and isinstance(error, BankError):
@@ -142,7 +146,8 @@ class Sockets:
     def _find_idle_connection(self, call: ClientCall[T]) -> tuple[Connection | None, float]:
         """Return the connection for the fast path, if there is one, and the time.
 
-        The fast path leaves the core as it was. So the call after it only tests what can change between two calls.
+        If the previous call ended on the fast path, the core has not acted since it chose `_cached_idle`. Then the
+        cheap test `is_still_idle` is enough to use that connection again.
         """
         connection, self._cached_idle = self._cached_idle, None
         now = real_monotonic()
@@ -158,12 +163,14 @@ class Sockets:
         """
         if running.call.for_node is not None:
             running.call = running.call.for_node(connection.features)
-        running.connection, running.call_id, running.sent_at = connection, self.core.next_call_id(), now
-        self._fast = running
+        running.call_id = self.core.next_call_id()
+        running.connection = connection
+        running.sent_at = now
+        self._fast_call = running
         left_s = running.deadline - now
         if self._inbox is None or not self._ask_inbox(self._inbox, running):
             self._send(connection, connection.encrypt(encode_call(running.call, running.call_id, left_s)))
-        while self._fast is running:  # `_read` clears it at the response, and `_hand_over` in all other cases.
+        while self._fast_call is running:  # `_read` clears it at the response, and `_hand_over` in all other cases.
             if not self._poller.wait(min(left_s, PING_AFTER_S)):
                 self._hand_over()
         return None if running.body is None else self._decode(running)
@@ -176,7 +183,8 @@ class Sockets:
                 self._options.local_node.note_answer(fast.call.method, fast.body)
             result = fast.call.result_of(fast.body)
         except ProtocolError as malformed:
-            fast.is_answered, self._fast = False, fast
+            fast.is_answered = False
+            self._fast_call = fast  # The answer had cleared this, and `_hand_over` needs it.
             self._hand_over()
             self.core.reject(fast.connection, malformed, real_monotonic())
             return None
@@ -190,28 +198,33 @@ class Sockets:
         connection, so the core handles a refusal, a timeout or a stopped node as usual.
         """
         now = fast.sent_at
-        if now >= self._socket_due_at or (wait := inbox.post(fast.call, fast.deadline)) is None:
+        if now >= self._socket_due_at:
             return False
-        while (answer := wait(min(max(fast.deadline - now, 0.0), INBOX_POLL_S))) is None:
+        wait_for_answer = inbox.post(fast.call, fast.deadline)
+        if wait_for_answer is None:
+            return False
+        while (answer := wait_for_answer(min(max(fast.deadline - now, 0.0), INBOX_POLL_S))) is None:
+            # The answer is slow to come. Meanwhile, let the core watch the deadline and the connection.
             self._hand_over()
             self.poll(0.0)
             self.flush()
             if fast.call_id not in fast.connection.calls:  # The core has ended this try.
-                answer = wait(0.0)
+                answer = wait_for_answer(0.0)
                 break
             now = real_monotonic()
         if isinstance(answer, Refusal):
             self._hand_over()
             self.core.refused(fast.connection, fast.call_id, answer, real_monotonic())
         elif answer is not None:
-            fast.body, self._fast = answer, None
-            if fast.pending is not None:
+            fast.body = answer
+            self._fast_call = None
+            if fast.pending is not None:  # The loop above has handed the call over.
                 self.core.take_back(fast.connection, fast.call_id, fast.pending, now)
         return True
 
     def _hand_over(self) -> None:
         """Hand the call on the fast path over to the core, if there is one."""
-        fast, self._fast = self._fast, None
+        fast, self._fast_call = self._fast_call, None
         if fast is not None:
             fast.pending = self.core.sent(fast.connection, fast.call, fast.call_id, fast.deadline, fast.sent_at)
 
@@ -224,7 +237,7 @@ class Sockets:
     def _catch_up(self) -> None:
         """Read what has arrived since the last call, so that nothing is sent on a closed or silent connection."""
         self._cached_idle = None
-        if self._fast is not None:
+        if self._fast_call is not None:
             self._hand_over()
         while self._sockets and self._poller.wait(0.0):
             self.flush()
@@ -233,7 +246,10 @@ class Sockets:
             self.flush()
 
     async def wait(self, pending: Pending[T]) -> None:
-        """Block until the call is done. After an exception such as KeyboardInterrupt, the caller must `cancel` it."""
+        """Block until the call is done. After an exception such as KeyboardInterrupt, the caller must `cancel` it.
+
+        This never suspends. It is a coroutine so that the blocking and the async client can share their code.
+        """
         self._block(pending)
 
     def _block(self, pending: Pending[T]) -> None:
@@ -294,7 +310,7 @@ class Sockets:
             return
         self._inbox = None
         lookup = look_up(self._lookups, connection)
-        if lookup.signal is None:
+        if lookup.signal is None:  # The IP addresses are known already.
             self._try_next_address(connection, lookup)
             return
         self._resolving = connection
@@ -435,8 +451,9 @@ class Sockets:
             self._hand_over()
             self.core.reject(connection, failed, now)
             return
-        if (fast := self._fast) and (body := sole_response(data, fast.call_id)) is not None:
-            fast.body, self._fast = body, None
+        if (fast := self._fast_call) and (body := sole_response(data, fast.call_id)) is not None:
+            fast.body = body
+            self._fast_call = None
         else:
             self._hand_over()
             self.core.received(connection, data, now, is_decrypted=True)

@@ -78,9 +78,9 @@ class SubmitTransfers:
     @property
     def has_equal_columns(self) -> bool:
         rows = len(self.tx_ids)
-        return rows == len(self.sources) == len(self.targets) == len(self.amounts) and (
-            not self.optional or {rows}.issuperset(map(len, self.optional.values()))
-        )
+        if not rows == len(self.sources) == len(self.targets) == len(self.amounts):
+            return False
+        return not self.optional or {rows}.issuperset(map(len, self.optional.values()))
 
     def row(self, row: int) -> TransferFields:
         values = {name: column[row] for name, column in self.optional.items() if column[row]}
@@ -94,22 +94,23 @@ class SubmitTransfers:
         return self._map(lambda column: list(compress(column, mask)))
 
     def _map(self, change: Callable[[Sequence[Any]], Sequence[Any]]) -> "SubmitTransfers":
-        tx_ids, sources, targets, amounts = map(change, _REQUIRED(self))
+        tx_ids, sources, targets, amounts = map(change, _required_columns(self))
         optional = {name: change(column) for name, column in self.optional.items()}
         return SubmitTransfers(tx_ids, sources, targets, amounts, optional)
 
 
-_REQUIRED: Final = attrgetter("tx_ids", "sources", "targets", "amounts")
+_required_columns: Final = attrgetter("tx_ids", "sources", "targets", "amounts")
 
 
 def concatenate(batches: Sequence[SubmitTransfers]) -> SubmitTransfers:
-    """Return one batch with the rows of all."""
+    """Return one batch with the rows of all. A batch that lacks an optional column contributes empty values."""
     if len(batches) == 1:
         return batches[0]
-    tx_ids, sources, targets, amounts = map(_join, zip(*map(_REQUIRED, batches), strict=True))
+    tx_ids, sources, targets, amounts = map(_join, zip(*map(_required_columns, batches), strict=True))
+    optional_names = {name: None for batch in batches if batch.optional for name in batch.optional}  # an ordered set
     optional = {
         name: _join([batch.optional.get(name) or [STORED[name].empty] * len(batch) for batch in batches])
-        for name in {name: None for batch in batches if batch.optional for name in batch.optional}
+        for name in optional_names
     }
     return SubmitTransfers(tx_ids, sources, targets, amounts, optional)
 
@@ -127,8 +128,8 @@ class Leg:
     """One step of a transaction, in the shape of the row that will record it. Programs make it with `legs`."""
 
     # A leg with one account has it in `source`. Only the kinds in WITH_TWO_ACCOUNTS have a target and an amount. The
-    # amount is 0 with `rest`, and in an extension of the expiry alone. All else is in `values`, by the names in
-    # `core.columns`.
+    # amount is 0 if the leg takes all that is left of a hold (the flag `rest`), or only postpones a hold's expiry. All
+    # other fields are in `values`, by the names in `core.columns`.
     kind: LegKind
     source: AccountId = AccountId("")
     target: AccountId = AccountId("")
@@ -184,7 +185,7 @@ class TransactionColumns(Sequence[Transaction]):
     def join(parts: Sequence["TransactionColumns"]) -> "TransactionColumns":
         if len(parts) == 1:
             return parts[0]
-        return TransactionColumns(*map(_join, zip(*map(_COLUMNS, parts), strict=True)))  # type: ignore[arg-type]
+        return TransactionColumns(*map(_join, zip(*map(_all_columns, parts), strict=True)))  # type: ignore[arg-type]
 
     @cached_property
     def row_counts(self) -> list[int]:
@@ -231,17 +232,19 @@ class TransactionColumns(Sequence[Transaction]):
         return repr(list(self))
 
 
-_OF_LEG: Final = attrgetter("kind", "source", "target", "amount", "values")
-_COLUMNS: Final = attrgetter("tx_ids", "leg_counts", "notes", "kinds", "sources", "targets", "amounts", "values")
+_leg_fields: Final = attrgetter("kind", "source", "target", "amount", "values")
+_all_columns: Final = attrgetter("tx_ids", "leg_counts", "notes", "kinds", "sources", "targets", "amounts", "values")
 
 
 def in_columns(transactions: Sequence[Transaction]) -> TransactionColumns:
     if type(transactions) is TransactionColumns:
         return transactions
     headers = [(transaction.tx_id, len(transaction.legs), transaction.values) for transaction in transactions]
-    legs = [_OF_LEG(leg) for transaction in transactions for leg in transaction.legs]
+    legs = [_leg_fields(leg) for transaction in transactions for leg in transaction.legs]
     # Transpose into 3 columns per transaction and 5 per leg. `zip` would return no columns for an empty list.
-    columns = [*(zip(*headers, strict=True) if headers else [()] * 3), *(zip(*legs, strict=True) if legs else [()] * 5)]
+    header_columns: Iterable[tuple[Any, ...]] = zip(*headers, strict=True) if headers else [()] * 3
+    leg_columns: Iterable[tuple[Any, ...]] = zip(*legs, strict=True) if legs else [()] * 5
+    columns = [*header_columns, *leg_columns]
     return TransactionColumns(*columns, objects=dict(enumerate(transactions)))  # type: ignore[arg-type, misc]
 
 
@@ -296,7 +299,8 @@ class RowDetail:
 
     index: LogIndex
     time_ns: TimeNs
-    available: int | None = None  # the figure behind a refusal (`state.transfers.WITH_AVAILABLE`)
+    # The amount that explains a refusal, such as what the source could have paid (`state.transfers.WITH_AVAILABLE`).
+    available: int | None = None
     differs: tuple[str, ...] = ()  # id conflict: the fields that differ, such as "amount"
     missing: tuple[AccountId, ...] = ()  # invalid account: those that did not exist
     repeated: bool = False  # the outcome was recorded before, and nothing moved now
@@ -306,9 +310,10 @@ class RowDetail:
 
 @value_class
 class TransfersDone:
-    """The answer to `SubmitTransfers`: one byte for each row, a TransferStatus, ROW_ID_CONFLICT or ROW_MALFORMED.
+    """The answer to `SubmitTransfers`: `outcomes` has one byte for each row.
 
-    `details` has the rows that were retries, conflicts, or refused.
+    That byte is a TransferStatus, ROW_ID_CONFLICT or ROW_MALFORMED. `details` has the rows that were retries,
+    conflicts, or refused.
     """
 
     index: LogIndex
@@ -333,7 +338,9 @@ class TransactionDone:
     missing: tuple[AccountId, ...] = ()
     differs: tuple[str, ...] = ()
     repeated: bool = False
-    amounts: tuple[int, ...] = ()  # if it took effect and a leg has `up_to` or `rest`: each `effective_amount`
+    # The `effective_amount` of each leg, if the transaction took effect and the ledger chose an amount. It does so for
+    # a leg with `up_to` or `rest`.
+    amounts: tuple[int, ...] = ()
     exceeded: LimitUse | None = None  # as in RowDetail
     beyond: tuple[int, ...] = ()  # what each leg captured in excess of its hold (K62); empty if all are 0
 
@@ -444,8 +451,8 @@ def effective_amount(amount: int, values: Values) -> int:
     if amount:
         return amount
     # `held` is the hold's total after the row, so for an extension only `asked` says what was added.
-    reserved = "asked" if values.get("kind") == LegKind.EXTEND else "held"
-    figure: int = values.get("released") or values.get(reserved, 0)
+    reserved_column = "asked" if values.get("kind") == LegKind.EXTEND else "held"
+    figure: int = values.get("released") or values.get(reserved_column, 0)
     return figure
 
 

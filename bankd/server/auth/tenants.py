@@ -1,6 +1,7 @@
 """Tenant isolation: check a tenant's requests, and filter the responses that it gets (K49, K50).
 
-A tenant is a caller with read, id or target prefixes. The rules here come on top of those of its role.
+A tenant is a caller that shares the bank with others, such as a shop that may see only the accounts that begin with
+"shop1:". Its rights have read, id or target prefixes. The rules here come on top of those of its role.
 
 With id prefixes, each id of its writes must begin with one of them. With target prefixes, so must each account that it
 pays or holds for.
@@ -104,7 +105,8 @@ def check_ids(id_prefixes: tuple[str, ...], command: Command | None) -> Refusal 
             ids = filter(None, [command.request_id])
         case _:
             raise AssertionError(f"{command!r} is no write that a client can ask for")
-    if (other := next((id_ for id_ in ids if not id_.startswith(id_prefixes)), None)) is None:
+    other = next((id_ for id_ in ids if not id_.startswith(id_prefixes)), None)
+    if other is None:
         return None
     message = f"the ids of this caller must begin with {_either(id_prefixes)}, and {other!r} does not"
     return _denied(message, id_prefix=id_prefixes[0])
@@ -112,7 +114,8 @@ def check_ids(id_prefixes: tuple[str, ...], command: Command | None) -> Refusal 
 
 def check_targets(target_prefixes: tuple[str, ...], payees: Iterable[str]) -> Refusal | None:
     """Return why a caller with these target prefixes may not pay or hold for these accounts, or None."""
-    if (other := next((account for account in payees if not account.startswith(target_prefixes)), None)) is None:
+    other = next((account for account in payees if not account.startswith(target_prefixes)), None)
+    if other is None:
         return None
     allowed = f"this caller may pay and hold only for accounts that begin with {_either(target_prefixes)}"
     return _denied(f"{allowed}, and {other!r} does not", target_prefix=target_prefixes[0])
@@ -148,8 +151,10 @@ def narrow(within: Within, query: Query) -> Query | Refusal:
             return _not_within(within, f"must name one of them{or_prefix} for this list", needs="account")
         if account is not None and not account.startswith(within):
             return _not_within(within, f"{account!r} is none of them", account=account)
-    if "prefix" in allowed_fields and not selected_prefixes(prefix := getattr(query, "prefix"), within):  # noqa: B009
-        return _not_within(within, f"none of them begins with {prefix!r}")
+    if "prefix" in allowed_fields:
+        prefix: str = getattr(query, "prefix")  # noqa: B009
+        if not selected_prefixes(prefix, within):
+            return _not_within(within, f"none of them begins with {prefix!r}")
     limited: dict[str, Any] = {"within": within} if "within" in allowed_fields else {}
     return attrs.evolve(query, **limited)
 
@@ -212,9 +217,10 @@ def answer_as_seen(within: Within, query: Query, answer: Answer) -> Answer | Ref
             rows = rows_as_seen(within, answer.rows)
             if not any(row.tx_id == query.tx_id for row in rows):
                 return queries.NotFound()
-            # The legs were read only to decide who may see the header.
-            is_status = isinstance(query, queries.GetTransfer)
-            return queries.TransferFound(rows[0]) if is_status else queries.TransactionFound(rows)
+            if isinstance(query, queries.GetTransfer):
+                # It asks only for the transaction's header row. The legs were read to decide who may see that row.
+                return queries.TransferFound(rows[0])
+            return queries.TransactionFound(rows)
         case queries.TransfersPage():
             return _page_as_seen(within, answer)
         case queries.ChangesPage():
@@ -280,8 +286,8 @@ def _transaction_as_seen(within: Within, sent: Transaction, done: TransactionDon
     leg = sent.legs[max(done.leg, 1) - 1]  # the refused leg, counted from 1; 0 (no single leg) selects the first
     if done.reason is not None:
         return _without_figures(within, done, done.reason, leg.source, leg.target)
-    # With several legs, a difference in a leg would confirm that the texts of the transaction itself were guessed
-    # correctly.
+    # A conflict with several legs is always redacted. If it named a field of a leg, the caller would learn that it has
+    # correctly guessed the transaction's own fields, such as the memo.
     is_own = len(sent.legs) == 1 and _is_own_conflict(within, done.differs, leg.source, leg.kind)
     if "to_ceiling" in leg.values and "to" in done.differs:  # The recorded row may have filled another's account.
         is_own = False
@@ -291,9 +297,11 @@ def _transaction_as_seen(within: Within, sent: Transaction, done: TransactionDon
 def _is_own_conflict(within: Within, differs: tuple[str, ...], source: str, kind: LegKind) -> bool:
     """Whether the caller certainly sees all fields of the recorded row. Otherwise `differs` would confirm guesses.
 
-    A transfer or a hold from another's account may have `up_to`, which the caller does not see. One from its own
-    account may have `to_ceiling`. Or, if it is one of several legs, it may pay the remainder that a leg from another's
-    account left unpaid.
+    `source` and `kind` are those of the new write. The recorded row has the same ones, unless `differs` names them.
+    Even a row that the caller sees may have hidden fields:
+    - A transfer or a hold from another tenant's account may have `up_to`.
+    - One from the caller's own account may have `to_ceiling`.
+    - One of several legs may pay the remainder that a leg from another tenant's account left unpaid.
     """
     if "legs" in differs or "to_ceiling" in differs:
         return False

@@ -60,14 +60,18 @@ class Bank:
         """Return the answer, and the bank after the command. That is this bank if the command changed nothing."""
         match operation:
             case Balance(account, _):
-                return None if (balance := self.balance(account)) is None else BalanceFound(balance), self
+                balance = self.balance(account)
+                found = None if balance is None else BalanceFound(balance)
+                return found, self
             case OutcomeOf(tx_id, _):
                 return self._fact(("transfer", tx_id)), self
         assert not isinstance(operation, Transact), "a part with a transaction has the bank of `legs`"
         after = Bank(self._base, dict(self._facts), dict(self._moved))
         facts = after._write(operation)
         # Every change adds a fact, so an equal count means that nothing changed.
-        return facts, self if len(after._facts) == len(self._facts) else after._compact()
+        if len(after._facts) == len(self._facts):
+            return facts, self
+        return facts, after._compact()
 
     def balance(self, account: AccountId) -> int | None:
         """Return the balance of an account, or None if it does not exist."""
@@ -131,4 +135,5 @@ class Bank:
         moved = dict(base._moved)
         for account, amount in self._moved.items():
             moved[account] = moved.get(account, 0) + amount
-        return Bank(Bank(None, base._facts | self._facts, moved))
+        new_base = Bank(facts=base._facts | self._facts, moved=moved)
+        return Bank(base=new_base)

@@ -38,7 +38,7 @@ def fits(decision: Decision, balance_of: BalanceOf) -> bool:
     source_id, target_id, amount, status, available, _, _ = decision
     source, target = balance_of(source_id), balance_of(target_id)
     if status >= OPENED:
-        return _fits_other(amount, status, source, target)
+        return _fits_opening_or_read(amount, status, source, target)
     if source is None or target is None:
         return status == INVALID_ACCOUNT
     if amount > source:
@@ -56,7 +56,7 @@ def fits_somehow(decision: Decision, balance_of: BalanceOf, unknown: Collection[
     return any(map(fits_with, (None, BALANCE_MIN, 0, BALANCE_MAX, available)))
 
 
-def _fits_other(amount: int, status: int, source: int | None, target: int | None) -> bool:
+def _fits_opening_or_read(amount: int, status: int, source: int | None, target: int | None) -> bool:
     """Do the work of `fits` for an opening or a read. `source` and `target` are balances."""
     if status == BALANCE_READ:
         return target == amount
@@ -64,13 +64,14 @@ def _fits_other(amount: int, status: int, source: int | None, target: int | None
         return target is None
     if target is not None:
         return status == ACCOUNT_EXISTED
-    within = (source or 0) - amount >= BALANCE_MIN
-    return status == (OPENED if within else OPENING_LIMIT_EXCEEDED)
+    can_pay = (source or 0) - amount >= BALANCE_MIN
+    return status == (OPENED if can_pay else OPENING_LIMIT_EXCEEDED)
 
 
 def moves(decision: Decision) -> bool:
     """Whether money went from the source to the target."""
-    return decision[3] in (OK, OPENED)
+    status = decision[3]
+    return status in (OK, OPENED)
 
 
 def opening_status(opened: Opened) -> int:

@@ -10,7 +10,7 @@ A run has three phases:
   clients make a write and a read. The write must be acknowledged within ten election timeouts, and the read by the end
   (V1). If the cluster version was raised, or the plan asks for that, all nodes get the new release.
 - Then the cluster is idle until every running member has applied all committed entries, and for a few heartbeats more.
-  If the plan has an idle time, another node is then asked to lead, and only its own entries can expire holds.
+  If the plan has an idle time, another node is then asked to lead. It must expire holds although no client writes.
 
 A failed assertion or an unexpected exception of the product is a violation too, with the name CRASH. The same plan
 gives the same run in every process, because nothing here iterates over a set, or uses an address or a hash.
@@ -56,7 +56,7 @@ NO_DIGEST: Final = f"{0:016x}"
 
 @attrs.frozen
 class Outcome:
-    """The result of a run, of either kind of cluster. Equal plans give equal digests, in every process."""
+    """The result of a run of a Raft or gossip cluster. Equal plans give equal digests, in every process."""
 
     violation: Violation | None
     simulated_ns: int
@@ -168,7 +168,7 @@ class Cluster:
         for name, node in self.nodes.items():
             if completes_upgrade and node.version_max < CLUSTER_VERSION_NEWEST:
                 # A node that stays down gets the new release too, because its process may restart by itself.
-                node.install(CLUSTER_VERSION_NEWEST, 0)
+                node.install(CLUSTER_VERSION_NEWEST, for_ns=0)
             if name not in plan.stays_down:
                 node.repair()
         for watcher in context.watchers:
@@ -176,13 +176,14 @@ class Cluster:
         for client in self.clients:
             client.skip_other_calls()
         probes: tuple[Request, ...] = (Open(PROBE, 1, TxId(PROBE)), Balance(PROBE, LINEARIZABLE))
-        for number, probe in enumerate(probes, plan.clients):
+        for number, probe in enumerate(probes, start=plan.clients):
             timeout_ns = max(PROBE_TIMEOUT_NS_MIN, plan.product.election_timeout_ns)
             client = self._make_client(number, [Operation(context.queue.now_ns, number, probe)], timeout_ns)
             self.clients.append(client)
             client.make_next_call()
         if completes_upgrade and not plan.stays_down:
-            self._operator = VersionOperator(context.queue.now_ns + DAY_NS, self.nodes, context.queue)
+            gives_up_ns = context.queue.now_ns + DAY_NS  # in effect, never
+            self._operator = VersionOperator(gives_up_ns, self.nodes, context.queue)
             self._operator.ask()
 
     def _finish(self) -> None:
@@ -194,7 +195,7 @@ class Cluster:
         latest_ns += self._chunks_max() * HEARTBEATS_PER_CHUNK * product.heartbeat_ns
         self._run_until_at_rest(latest_ns)
         queue.run_until(queue.now_ns + REST_HEARTBEATS * product.heartbeat_ns)
-        # An attempt that was given up may have arrived meanwhile, and a client whose time was up may try again.
+        # The cluster may be busy again: a delayed request may have arrived, or a client may retry after a timeout.
         self._run_until_at_rest(latest_ns + REST_NS_MIN)
         for client in self.clients:
             client.give_up_soon()
@@ -234,10 +235,14 @@ class Cluster:
         members = furthest.raft.configuration.members if furthest is not None else ()
         if self._operator is not None and not self._operator.is_done:
             return False
-        return all(client.idle for client in self.clients) and all(
+        if not all(client.idle for client in self.clients):
+            return False
+        if furthest is None:  # No node is running.
+            return True
+        return all(
             replica.ledger.applied_index == furthest.raft.commit_index and not replica.raft.is_refilling
             for replica in replicas
-            if furthest is not None and replica.raft.node_id in members
+            if replica.raft.node_id in members
         )
 
     def _make_client(self, number: int, operations: Sequence[Operation], probe_timeout_ns: int | None = None) -> Client:

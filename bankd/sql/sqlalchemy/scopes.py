@@ -24,7 +24,7 @@ from bankd.sql.core.background import log
 
 
 class Scopes:
-    """The known scoped sessions: the one passed to the outbox, if any, and those passed to `add`."""
+    """The known scoped sessions: the one passed to the outbox, if any, and those passed to `outbox.add`."""
 
     def __init__(self, given: Any) -> None:
         self._given = [] if given is None else [given]
@@ -119,7 +119,10 @@ class _Guard:
         )
 
     def check(self) -> None:
-        """Refuse a commit. A block that catches this error cannot commit later either, so the message stays true."""
+        """Raise if the request's session has changes.
+
+        The error says that the block is rolled back. So if the block catches it, every later check raises, too.
+        """
         if self._has_refused or self.has_changes():
             self._has_refused = True
             raise RuntimeError(
@@ -143,12 +146,14 @@ class _SessionOfScope:
         self._lent: dict[object, list[object]] = {}  # by thread or task; the innermost handler comes last
 
     def __call__(self) -> object:
-        return lent[-1] if (lent := self._lent.get(current_caller())) else self._create()
+        lent = self._lent.get(current_caller())
+        return lent[-1] if lent else self._create()
 
     @contextmanager
     def lending(self, session: object) -> Iterator[None]:
         """Give `session` to each scope that this thread or task opens meanwhile."""
-        lent = self._lent.setdefault(caller := current_caller(), [])
+        caller = current_caller()
+        lent = self._lent.setdefault(caller, [])
         lent.append(session)
         try:
             yield
@@ -203,7 +208,7 @@ def _registry_can_be_patched() -> bool:
     results = []
     for scoped in scoped_session(sessionmaker()), scoped_session(sessionmaker(), scopefunc=lambda: "scope"):
         lent, stand_in = Session(), Session()
-        Scopes(scoped)
+        Scopes(scoped)  # This patches the registry's `createfunc`.
         with _standing_for(stand_in, [scoped]):
             results.append(scoped() is stand_in)
         with scoped.registry.createfunc.lending(lent):  # type: ignore[attr-defined]

@@ -64,7 +64,7 @@ def decode_row(row: int, data: bytes, first_row: int, layouts: dict[int, Layout]
 
 def _layout(data: bytes) -> Layout:
     """Skip through a block's columns in the order of `encode_block` (format.py), and record their offsets."""
-    at = _number(data, 0, None)[1]
+    _, at = _number(data, 0, None)  # the first row of each run of rows that share a log index and time
     required = []
     fixed = []
     numbered = []
@@ -73,18 +73,24 @@ def _layout(data: bytes) -> Layout:
         _, at = skip(data, at, None)
     _, at = _number(data, at, None)  # what was available to refused rows
     _, at = _text(data, at, None)  # their unknown accounts
-    for name, read in _FIXED.items():
+    for name, read in _FIXED_READERS.items():
+        # Each has the positions of the rows with a value, and then those values.
         count, width, _ = NUMBERS.unpack_from(data, at)
         if count:
             fixed.append((name, at))
         _, at = read(data, at + _HEAD_BYTES + count * width, None)
     if at < len(data):
-        numbers_at, at = at, _number(data, at, None)[1]
-        for column in range(NUMBERS.unpack_from(data, numbers_at)[0]):
-            name = NUMBERED[_number(data, numbers_at, column)[0]].name
-            values_at = at + _SIZE_BYTES + BYTES.unpack_from(data, at)[0]
-            numbered.append((name, values_at, int.from_bytes(data[at + _SIZE_BYTES : values_at], "little")))
-            _, at = _NUMBERED[name](data, values_at, None)
+        # The numbers of the remaining columns are listed first. Then each column has a bitmap and its values.
+        list_at = at
+        _, at = _number(data, list_at, None)
+        column_count, _, _ = NUMBERS.unpack_from(data, list_at)
+        for position in range(column_count):
+            column_number, _ = _number(data, list_at, position)
+            name = NUMBERED[column_number].name
+            bitmap_at = at + _SIZE_BYTES
+            values_at = bitmap_at + BYTES.unpack_from(data, at)[0]
+            numbered.append((name, values_at, int.from_bytes(data[bitmap_at:values_at], "little")))
+            _, at = _NUMBERED_READERS[name](data, values_at, None)
     if at != len(data):
         raise ValueError("bytes after the last column")
     return Layout._make([*required, tuple(fixed), tuple(numbered)])
@@ -103,24 +109,25 @@ def _row(data: bytes, layout: Layout, row: int, position: int) -> SpilledTransfe
     for name, at in fixed:
         value_position, has_value, values_at = _find(data, at, position)
         if has_value:
-            values[name] = _FIXED[name](data, values_at, value_position)[0]
+            values[name] = _FIXED_READERS[name](data, values_at, value_position)[0]
     for name, at, rows in numbered:
         if rows & bit:
             # Only rows with a set bit have a value, so the number of lower set bits is the position of this one.
-            values[name] = _NUMBERED[name](data, at, (rows & (bit - 1)).bit_count())[0]
+            values[name] = _NUMBERED_READERS[name](data, at, (rows & (bit - 1)).bit_count())[0]
     # Log index and time are stored once for each run of rows. The column at offset 0 has the first row of each run.
     run = _find(data, 0, row + 1)[0] - 1
     index, time_ns = _number(data, indexes, run)[0], _number(data, times, run)[0]
     tx_id = _id(data, ids, position)[0]
     amount = _number(data, amounts, position)[0]
-    # Files store accounts by number, so the account ids stay empty. The ledger fills them in.
+    # Files store accounts by number, so the account ids stay empty. The ledger fills them in. The literals are the
+    # defaults of `available`, `reversed`, `reversals` and `missing`, because keywords would be slower.
     record = TransferRecord(tx_id, _NO_ID, _NO_ID, amount, _COMMITTED, index, time_ns, None, values, 0, (), (), _OK)
     return SpilledTransfer(_number(data, sources, position)[0], _number(data, targets, position)[0], record)
 
 
 def _number(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
     count, width, value = NUMBERS.unpack_from(data, at)
-    if width >= NEGATIVE:
+    if width >= NEGATIVE:  # The width's top bit is the sign of the least value.
         width, value = width - NEGATIVE, -value
     if width and position is not None:
         value += _STEPS[width].unpack_from(data, at + _HEAD_BYTES + position * width)[0]
@@ -131,8 +138,9 @@ def _find(data: bytes, at: int, value: int) -> tuple[int, bool, int]:
     """Search a sorted column. Return how many numbers are below `value`, whether it occurs, and the column's end."""
     count, width, least = NUMBERS.unpack_from(data, at)
     end = at + _HEAD_BYTES + count * width
-    if not width:
-        return count if least < value else 0, count > 0 and least == value, end
+    if not width:  # All numbers equal `least`.
+        below = count if least < value else 0
+        return below, count > 0 and least == value, end
     steps = memoryview(data)[at + _HEAD_BYTES : end].cast(CODES[width])
     position = bisect_left(steps, value - least)
     return position, position < count and steps[position] == value - least, end
@@ -148,7 +156,8 @@ def _text(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
     begin = sizes_end + _SIZE_BYTES + position * size
     if width:
         steps = memoryview(data)[at + _HEAD_BYTES : sizes_end].cast(CODES[width])
-        begin, size = begin + sum_of(steps[:position]), size + steps[position]
+        begin += sum_of(steps[:position])
+        size += steps[position]
     return data[begin : begin + size].decode(), end
 
 
@@ -169,8 +178,8 @@ def _repeated(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
 
 
 _BY_KIND: Final[dict[Kind, Read]] = {Kind.FLAG: lambda data, at, position: (True, at), Kind.ID: _id}
-_FIXED: Final = {column.name: _BY_KIND.get(column.kind, _text) for column in FIXED}
-_NUMBERED: Final = {
+_FIXED_READERS: Final = {column.name: _BY_KIND.get(column.kind, _text) for column in FIXED}
+_NUMBERED_READERS: Final = {
     column.name: _BY_KIND.get(column.kind, _number if column.kind.is_number else _repeated)
     for column in NUMBERED.values()
 }

@@ -1,9 +1,9 @@
 """Serve the change feed (`ListChanges`): the accounts that were opened and the recorded transfers, in log order.
 
-A position is a log index and a *place*, which is an offset among that entry's changes (`ChangePosition`). It depends
-only on the log, so it means the same on every node, and after a restart, a snapshot or an upgrade. The list of changes
-is append-only. Places count rows of every kind, so a position does not depend on the `kinds` that a query selects
-(K35).
+A reader continues after a `ChangePosition`, which is a log index and a *place*: (40, 2) is just after the second change
+of entry 40. A position depends only on the log, so it means the same on every node, and after a restart, a snapshot or
+an upgrade. The list of changes is append-only. Places count rows of every kind, so a position does not depend on the
+`kinds` that a query selects (K35).
 
 A *row* is one recorded transfer or leg, and a `number` identifies an account. Both count up in log order, so a page
 merges two ranges. Old rows are *spilled* to history files, which the *driver* (the I/O code around the ledger) reads on
@@ -76,12 +76,17 @@ class Changes:
         limit = page_limit(query.limit)
         step_end = _step_end(query.after)
         if self._is_spilled(query.after):
-            position = Position(applied_index, len(self._transfers), 0)
-            transfers_wanted = ListTransfers(query.account, limit=limit, position=position, kinds=query.kinds)
-            openings_before = self._openings_at(query.after.index)
-            end = self._transfers.first_row
+            cursor = Position(applied_index, rows=len(self._transfers), row=0)
+            end = self._transfers.first_row  # the first row in memory
             wanted = PageWanted(
-                transfers_wanted, number, 0, end, 0, wants_balance=False, after=query.after, openings=openings_before
+                ListTransfers(query.account, limit=limit, position=cursor, kinds=query.kinds),
+                number,
+                begin=0,
+                end=end,
+                opening=0,
+                wants_balance=False,
+                after=query.after,
+                openings=self._openings_at(query.after.index),
             )
             last_spilled_index, _ = self._transfers.runs.moment(end - 1)
             # If the files end within this step, a row after the position has survived, so there is no rollback to find.
@@ -90,8 +95,8 @@ class Changes:
         first_number, first_row = self._next_after(query.after)
         # One opening more than the limit shows whether another page follows.
         openings = range(first_number, len(self._accounts.ids))[: limit + 1] if number is None else (number,)
-        position = Position(applied_index, len(self._transfers), first_row)
-        rows_wanted = ListTransfers(query.account, limit=limit, position=position, kinds=query.kinds)
+        cursor = Position(applied_index, rows=len(self._transfers), row=first_row)
+        rows_wanted = ListTransfers(query.account, limit=limit, position=cursor, kinds=query.kinds)
         transfers = self._history.page(rows_wanted, applied_index)
         assert isinstance(transfers, TransfersPage), f"{query.account} exists"
         changes = [self._opening(opened, number) for opened in openings if opened >= first_number]
@@ -109,8 +114,8 @@ class Changes:
         """Build a page of changes from the transfers that the driver has read from history files."""
         rollback = None if wanted.step_end is None else self._rollback(after, read.last_of_step)
         page = self._spilled_changes(wanted, after, read, applied_index)
-        # A scan that stopped inside the files ends the page. Another part would restart the count of scanned rows, and
-        # so defeat the scan's limit.
+        # An unfinished page is filled up by another read. That must not follow a scan that stopped inside the files:
+        # the next read would count its scanned rows from 0 again, and so defeat the limit on them.
         may_continue = read.end.next_row is None or not wanted.plan.is_scan
         return attrs.evolve(page, rollback=rollback, is_unfinished=page.more and may_continue)
 
@@ -122,16 +127,17 @@ class Changes:
         index, rows_of_entry = read.behind
         limit = wanted.query.limit
         number = wanted.number
-        first_number = self._next_after(after)[0]
+        first_number, _ = self._next_after(after)
         end_number = self._accounts.first_opened_at(LogIndex(index + 1))
         openings = range(first_number, end_number)[: limit + 1] if number is None else (number,)
         changes = [self._opening(opened, number) for opened in openings if first_number <= opened < end_number]
         balances = read.balances or repeat(None)
-        opened = {entry: self._openings_at(entry) for entry in {transfer.record.index for transfer in read.transfers}}
+        entries = {transfer.record.index for transfer in read.transfers}
+        opening_counts = {entry: self._openings_at(entry) for entry in entries}
         for transfer, place, balance in zip(read.transfers, read.places, balances, strict=False):
             record = self._transfers.complete(transfer)
             # The files count only an entry's rows. Add its openings, and 1 for the position after this row.
-            place += opened[record.index] + 1
+            place += opening_counts[record.index] + 1
             changes.append(ChangeRecord(ChangePosition(record.index, place), record, balance))
         changes.sort(key=_order)
         if len(changes) > limit:
@@ -178,7 +184,8 @@ class Changes:
         `row` is the last row up to the end of that step.
         """
         # The last surviving change is `row`, or the last account opening up to the end of the step.
-        opened_index, opened_ns = self._accounts.created(self._accounts.first_opened_at(_step_end(after) + 1) - 1)
+        last_opened = self._accounts.first_opened_at(_step_end(after) + 1) - 1
+        opened_index, opened_ns = self._accounts.created(last_opened)
         if row is not None and row.index >= opened_index:
             last, time_ns = ChangePosition(row.index, self._openings_at(row.index) + row.rows), row.time_ns
         else:
@@ -204,7 +211,8 @@ class Changes:
         last_index, _ = transfers.runs.moment(transfers.first_row - 1)
         if position.index != last_index:
             return position.index < last_index
-        return self._next_after(position)[1] < transfers.first_row
+        _, next_row = self._next_after(position)
+        return next_row < transfers.first_row
 
     def _openings_at(self, index: LogIndex) -> int:
         """Return how many accounts this entry opened."""
@@ -224,10 +232,11 @@ class Changes:
         first_number, end_number = self._accounts.first_opened_at(index), self._accounts.first_opened_at(index + 1)
         openings = end_number - first_number
         row = self._first_row_after(index - 1) + max(place - openings, 0)
-        # A client sent the position. It may come from another bank, where this entry had more changes.
+        # Do not go past the entry's end. A client may send a position from another bank, where it had more changes.
+        next_row = min(row, self._first_row_after(index))
         # `@opening` exists from the start, so it is never listed as a change.
         next_number = max(first_number + min(place, openings), OPENING_NUMBER + 1)
-        return next_number, min(row, self._first_row_after(index))
+        return next_number, next_row
 
     def _opening(self, number: int, queried_number: int | None) -> ChangeRecord:
         """Return the change that opened an account. It has a balance only if the query names an account."""

@@ -52,7 +52,8 @@ def authorize_read(rights: Rights, request: Request | Refusal) -> Request | Refu
     """Restrict a read to the tenant's accounts, or return a refusal. The method must already be authorized."""
     if not isinstance(request, Read):
         return request
-    for command in request.query.commands if isinstance(request.query, DryRun) else ():
+    dry_run_commands = request.query.commands if isinstance(request.query, DryRun) else ()
+    for command in dry_run_commands:
         if (refusal := check_call(rights, METHODS[type(command)], command)) is not None:
             return attrs.evolve(refusal, message=f"{refusal.message}; its dry runs need the rights of the real calls")
     query = narrow(rights.read_prefixes, request.query)
@@ -92,7 +93,8 @@ def _decode_outcome(write: Write, answer: Frame) -> Outcome | Refusal:
     """Decode the response to a write. Raises ProtocolError."""
     command = write.command
     if answer.kind is not RESPONSE:
-        if (refusal := decode_refusal(answer.body)).reason != ID_CONFLICT:
+        refusal = decode_refusal(answer.body)
+        if refusal.reason != ID_CONFLICT:
             return refusal
         # An id conflict names the fields in which the recorded write differs, and that write may be another tenant's.
         # Turn the error back into an outcome, so that `outcome_as_seen` can redact it.

@@ -35,8 +35,8 @@ from bankd.wire.responses import encode_balance
 
 BUNDLE_CALLS_MAX: Final = 256  # this many calls take a few milliseconds
 GATHERED_BYTES_MAX: Final = 64 * 1024  # of all bundles; it limits the decoding that is left for the end of a pass
-# The limit for all bundles together. One iteration of the main loop may have to answer all of them, while other reads
-# are answered in slices.
+# This many balance reads may wait in all bundles together. The main loop may have to answer all of them in one
+# iteration, whereas it spreads other reads over several.
 BALANCES_WAITING_MAX: Final = 512
 
 GO_ALONE: Final = None  # in place of an answer: the call has had no effect, and must be made again without the bundle
@@ -86,7 +86,7 @@ class _Bundle:
             return
         for session, call in zip(self.sessions, self.calls, strict=True):
             session.take(call, self.arrived_s)
-            session.node.receiver.unsent[session.replies] = None
+            session.node.receiver.unsent[session.replies] = None  # `unsent` is an ordered set of replies to flush.
 
     def _admit_together(self) -> bool:
         """Submit the calls as one request. Return False, with no call answered, if a check refuses it."""
@@ -100,10 +100,14 @@ class _Bundle:
             return False
         replies = _SharedReplies(node, self)
         # A write is checked with the rights that all its calls arrived with. A read is checked again for its answer.
-        rights = first.rights if first.rights is None or method not in WRITES else lambda: self.rights
+        get_rights = first.rights if first.rights is None or method not in WRITES else lambda: self.rights
         joined_method, body = join_parts(method, self.parts)
-        joined = IncomingCall(joined_method, 0, body, max([call.deadline_ms for call in self.calls]))
-        if Session(node, replies, rights=rights).admit(joined, self.arrived_s, is_counted=True) is not None:
+        call_id = 0  # unused, because each call is answered under its own id
+        latest_deadline_ms = max([call.deadline_ms for call in self.calls])
+        joined = IncomingCall(joined_method, call_id, body, latest_deadline_ms)
+        # `is_counted` keeps the session from charging the rate limit for one call. All calls are charged below.
+        refusal = Session(node, replies, rights=get_rights).admit(joined, self.arrived_s, is_counted=True)
+        if refusal is not None:
             return False
         node.rates.count(caller, self.arrived_s, count)
         node.receiver.unsent[replies] = None
@@ -224,7 +228,7 @@ class _SharedReplies(Replies):
     def _send_alone(self, session: Session, call: IncomingCall) -> None:
         """Resubmit a call without its bundle: through its protocol layer if possible, and otherwise from here."""
         if not session.replies.hand_back(call.call_id):
-            # The node may be in the middle of a turn, so the call waits in the fair queue.
+            # The node may be in the middle of a turn of its main loop, so queue the call instead of taking it now.
             self._node.receiver.fair_queue.post(self.caller, partial(self._take_alone, session, call))
 
     def _take_alone(self, session: Session, call: IncomingCall) -> None:

@@ -10,7 +10,8 @@ by which the search recognizes states that it has visited.
 A hold expires for each of its two accounts when the clock of that account passes its time. One clock for the bank would
 connect all calls, and the search could no longer leave those of other accounts for later.
 
-Limits: holds expire exactly at their time, however many are due, and no call has a caller (`Times.overload_ns`).
+Limits: holds expire exactly at their time here, while the real ledger falls behind if very many are due (see
+`Times.overload_ns`). The names of authenticated callers are not modelled.
 """
 
 from collections.abc import Callable, Iterator, Mapping, MutableMapping
@@ -69,7 +70,8 @@ class Layers(MutableMapping[K, V]):
         old = self.get(key)
         self._new[key] = value
         self._size += (value is not None) - (old is not None)
-        before, after = old and self._essence(old), value and self._essence(value)
+        before = old and self._essence(old)
+        after = value and self._essence(value)
         if before != after:
             # The fingerprint is the XOR of one hash for each key, so this removes the old hash and adds the new one.
             self.fingerprint ^= _hashed(key, before) ^ _hashed(key, after)
@@ -78,7 +80,8 @@ class Layers(MutableMapping[K, V]):
         self[key] = None
 
     def __iter__(self) -> Iterator[K]:
-        return filter(self.get, {key: None for layer in (self._new, *self._older) for key in layer})
+        keys = {key: None for layer in (self._new, *self._older) for key in layer}
+        return filter(self.get, keys)  # Skip the deleted keys.
 
     def __len__(self) -> int:
         return self._size
@@ -89,7 +92,7 @@ def _hashed(key: object, essence: object) -> int:
 
 
 class _Due(NamedTuple):
-    """A leftist heap of holds by their expiry times, which never changes (Okasaki, 1998, section 3.1)."""
+    """An immutable leftist heap of holds, ordered by their expiry times (Okasaki, 1998, section 3.1)."""
 
     due_ns: int
     hold: str
@@ -104,7 +107,8 @@ def _merged(due: _Due | None, other: _Due | None) -> _Due | None:
         return due or other
     first, second = (due, other) if due.due_ns <= other.due_ns else (other, due)
     low, high = sorted([first.left, _merged(first.right, second)], key=lambda heap: heap.rank if heap else 0)
-    return _Due(first.due_ns, first.hold, low.rank + 1 if low else 1, high, low)
+    rank = low.rank + 1 if low else 1
+    return _Due(first.due_ns, first.hold, rank, high, low)  # The child with the lower rank goes to the right.
 
 
 class Clock(NamedTuple):
@@ -159,7 +163,7 @@ class TimedBooks:
                 self.clocks[name] = Clock(now_ns, _merged(due, _Due(hold.expires_ns, hold_id)))
 
     def advance(self, name: AccountId, time_ns: int) -> None:
-        """Set the clock of an account: its holds that are due expire, and new periods begin.
+        """Set the clock of an account: its holds that are due expire, and its velocity limits enter new periods.
 
         An expired hold stays in the books for its other account. No leg can use it, because it is due.
         """

@@ -120,7 +120,7 @@ class ClusterRecord:
 
     def __init__(self, plan: Plan) -> None:
         self.now_ns = 0
-        self.chain = Chain()  # only `commits` appends to it
+        self.chain = Chain()  # only the checker in commits.py appends to it
         self.nodes = {name: NodeRecord(name, Log(self.chain), Log(self.chain)) for name in plan.nodes}
         self._plan = plan
 
@@ -170,7 +170,8 @@ class ClusterRecord:
         if log.base_index > covered:
             return covered
         indexes = range(covered, min(log.last_index, len(self.chain)) + 1)
-        # A log that differs from the chain differs from there on (see `logs`), so a binary search finds the place.
+        # Once a log differs from the chain, all its later entries differ, too (logs.py checks that). So a binary search
+        # finds the first mismatch.
         matching_count = bisect_left(
             indexes, True, key=lambda index: not log.has(LogIndex(index), self.chain[index - 1].term)
         )

@@ -10,8 +10,9 @@ from before the restore stays paid. Hiding the refund from the handler would shi
 be meant to stay. So a person must decide.
 
 The candidates are the payments with the mark LOST (marks.py): the database had lost them, and no handler has added them
-again. Marks last until the repair is ok, so the last run also reports what earlier runs or calls of `adopt` have
-recorded. If its output is lost, `from_start` finds the candidates again among the adopted entries.
+again. Marks last until a run of the repair ends ok, so that run also reports what earlier runs or calls of `adopt` have
+recorded. If the operator loses that report, a repair with `from_start` finds the candidates again among the *adopted*
+entries, which the outbox has recreated from the ledger.
 """
 
 from typing import Any
@@ -67,9 +68,10 @@ async def _affected_follow_ups(run: Run, sender: Sender[Any]) -> dict[str, tuple
         for order in [orders[order_id] for order_id in _order_ids(tx_id) if order_id in orders]:
             cause = await _why_skipped(sender, order)
             payment = await _recorded_payment(sender, tx_id) if cause else None
-            # Warn only if the order was recorded after the restore. A mark shows that, but a worker or `adopt` leaves
-            # none. The times show it, too, because normally an order is recorded before its follow-up is paid. They
-            # come from two clocks, which is acceptable only because the result is a warning, and moves no money.
+            # Warn only if the database recorded the order's outcome after the restore. If a repair did that, the order
+            # has a mark. A worker or `adopt` leaves no mark, but then the order has ended after its follow-up was paid,
+            # which is the reverse of the normal sequence. These two times come from different clocks. That is
+            # acceptable only because the result is a warning, and moves no money.
             if payment is not None and (order.tx_id in marked or order.ended_ns > payment.time_ns):
                 affected[tx_id] = payment, cause
                 break
@@ -97,7 +99,7 @@ async def _why_skipped(sender: Sender[Any], entry: Entry) -> str:
         return ""
     if any(leg.reversed for leg in order.legs):
         return f"the order {entry.tx_id} was refunded, so"
-    if not entry.handler or entry.is_handler_dismissed:  # The operator may refund it only after the last run.
+    if not entry.handler or entry.is_handler_dismissed:  # Warn now: a refund may come after the repair has ended.
         return f"the order {entry.tx_id} was recorded without its handler, so if you give that order up,"
     return ""
 
