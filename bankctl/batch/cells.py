@@ -63,31 +63,35 @@ class FileDates:
     def _read(self, cell: str) -> str:
         match = _WITH_POINTS.fullmatch(bare_date(cell))
         days = possible_days(*match.groups()) if match else set()
-        if match and len(days) > 1 and MONTH_FIRST not in self._examples:
+        if match and len(days) > 1 and MONTH_FIRST not in self._proven_orders:
             if self._order == MONTH_FIRST:
                 advice = f"leave --date-order out; if the month is first, {AS_ISO}"
                 raise ValueError(f"{tidy(cell)} has points, and so the day first ({advice})")
-            return date(int(match[3]), int(match[2]), int(match[1])).isoformat()
+            day, month, year = match.groups()
+            return date(int(year), int(month), int(day)).isoformat()
         if self._order and has_unclear_order(cell):
             return self._in_stated_order(cell)
         return days.pop() if len(days) == 1 else cell
 
     def _in_stated_order(self, cell: str) -> str:
         """Return an ambiguous date in ISO form, read as --date-order says. Raises ValueError if that does not fit."""
-        if against := [example for order, example in self._examples.items() if order != self._order]:
+        against = [example for order, example in self._proven_orders.items() if order != self._order]
+        if against:
             raise ValueError(f"{tidy(cell)} stays ambiguous, because {against[0]} is not --date-order {self._order}")
         match = parts_of(bare_date(cell))
         assert match is not None, "only a date with three parts has an order"
-        is_day_first = match[2].isalpha() or (self._order == DAY_FIRST and not match[1].isalpha())  # as in 3-Nov-26
+        # A month in letters, as in 3-Nov-26 or Nov-3-26, overrides the stated order.
+        is_day_first = match[2].isalpha() or (self._order == DAY_FIRST and not match[1].isalpha())
         day, month, year = match.group(1, 2, 3) if is_day_first else match.group(2, 1, 3)
         if len(year) == 2:
             year = str(FIRST_SHORT_YEAR + (int(year) - FIRST_SHORT_YEAR) % 100)
-        if len(year) != YEAR_DIGITS or not (days := possible_days(year, month, day)):
+        days = possible_days(year, month, day) if len(year) == YEAR_DIGITS else set()
+        if not days:
             raise ValueError(f"{tidy(cell)} is not a day of the calendar with --date-order {self._order}")
         return days.pop()
 
     @cached_property
-    def _examples(self) -> dict[str, str]:
+    def _proven_orders(self) -> dict[str, str]:
         """Map each date order found in the file to a date that proves it, such as 11/25/2026 for month-first."""
         texts = dict.fromkeys(cell for cell in self._cells() if isinstance(cell, str))
         examples: dict[str, str] = {}

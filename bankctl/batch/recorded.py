@@ -57,7 +57,8 @@ def has_records(table: Table) -> bool:
 def record_of(cells: Cells, ignored: Collection[str] = ()) -> Record:
     """Return the filled cells of an exported row, by column.
 
-    Raises ValueError for a row of the API in which only one of the two names of an account was edited.
+    A row from the API names each account twice: as `source` and `from`, or as `target` and `to`. Raises ValueError if
+    the two differ, because the user has then edited only one.
     """
     record = {name: cell for name, cell in zip(RECORDED.columns, cells, strict=True) if cell not in (None, "")}
     for api_name, column in (("source", "from"), ("target", "to")):
@@ -120,14 +121,16 @@ def to_count(record: Record, column: str, limit: int) -> int:
 
 def incomplete(payments: Sequence[Payment], unpaid_ids: set[str]) -> Iterator[Fault]:
     """Yield a fault for each transaction that lacks a leg. `unpaid_ids` are those of the rows of other kinds."""
-    legs = [payment for payment in payments if payment.legs]
+    legs = [payment for payment in payments if payment.legs]  # `legs` counts the legs of the row's transaction.
     present = unpaid_ids | {leg.row_id for leg in legs}
     first_legs: dict[str, Payment] = {}
     for leg in legs:
-        if (first := first_legs.setdefault(leg.tx_id, leg)).legs != leg.legs:
+        first = first_legs.setdefault(leg.tx_id, leg)
+        if first.legs != leg.legs:
             yield Fault(leg.line, f"legs: transaction {leg.tx_id!r} has {first.legs} in line {first.line}")
     for tx_id, first in first_legs.items():
-        if absent := next((leg for leg in range(1, first.legs + 1) if f"{tx_id}#{leg}" not in present), None):
+        absent = next((number for number in range(1, first.legs + 1) if f"{tx_id}#{number}" not in present), None)
+        if absent is not None:
             yield Fault(
                 first.line,
                 f"transaction: the file lacks leg {absent} of the {first.legs} legs of {tx_id!r} "
@@ -141,10 +144,12 @@ def unpaid_rows(table: Table) -> Iterator[Fault]:
     `to_pandas` and a Parquet export mark such rows in the columns `ok` and `kind`. A payment file has no such columns,
     so the user must pass them to --ignore. Without this check, refused transfers and holds would then be paid.
     """
-    if not {"ok", "exponent"}.issubset(table.source.naming.ignored):
+    if not {"ok", "exponent"}.issubset(table.source.naming.ignored):  # These two columns identify such a file.
         return
     for line, cells in table.records(attrs.evolve(PAYMENTS, columns=(*PAYMENTS.columns, "ok", "kind"))):
-        ok, kind = ("", "") if isinstance(cells, ValueError) else (str(cell).strip().lower() for cell in cells[-2:])
+        if isinstance(cells, ValueError):
+            continue
+        ok, kind = (str(cell).strip().lower() for cell in cells[-2:])
         if ok in ("false", "0"):
             yield Fault(line, "ok: this transfer was refused, and would be paid now (delete this row)")
         elif kind in NOT_PAYING:
@@ -172,12 +177,16 @@ def check_expired(payments: Sequence[Payment], ledger: Lookups, *, may_force: bo
     # Rows are sent in order. If an account's last payment is recorded, none of its payments is new.
     last_debits = {row.source: row for row in debits if expiring[row.source].expired}
     recorded = ledger.transfers([row.row_id for row in last_debits.values()])
-    if new := sorted([row for row in last_debits.values() if row.row_id not in recorded], key=lambda row: row.line):
+    new = [row for row in last_debits.values() if row.row_id not in recorded]
+    if new:
+        new.sort(key=lambda row: row.line)
         raise BatchInvalid([Fault(row.line, f"from: {row.source!r} has expired ({FORCE_EXPIRED})") for row in new])
 
 
 def capture_warning(payments: Sequence[Payment]) -> str | None:
-    first = next((row for row in payments if row.is_capture), None) if payments and payments[0].is_recorded else None
+    if not payments or not payments[0].is_recorded:
+        return None
+    first = next((row for row in payments if row.is_capture), None)
     if first is None:
         return None
     return (

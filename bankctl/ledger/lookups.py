@@ -30,7 +30,8 @@ def skipping_unknown_account() -> Iterator[None]:
     try:
         yield
     except BankError as error:
-        if not isinstance(error, AccountNotFound) and not {"read_prefix", "account"} <= error.metadata.keys():
+        is_unreadable = "read_prefix" in error.metadata and "account" in error.metadata
+        if not isinstance(error, AccountNotFound) and not is_unreadable:
             raise
 
 
@@ -88,11 +89,10 @@ class Lookups:
     def existing(self, names: Collection[str], at_least: int | None) -> Iterable[Account]:
         """Return the named accounts that exist. Look up each one, or list all accounts if that is faster."""
         bank = self._context.bank
-        is_many = len(names) > ONE_BY_ONE_MAX
-        if (
-            not is_many
-            or bank.cluster.node_status(timeout_s=self._left_s()).accounts >= len(names) * LISTED_IN_TIME_OF_ONE
-        ):
+        if len(names) <= ONE_BY_ONE_MAX:
+            return self.settings(names, at_least=at_least)
+        accounts_in_bank = bank.cluster.node_status(timeout_s=self._left_s()).accounts
+        if accounts_in_bank >= len(names) * LISTED_IN_TIME_OF_ONE:
             return self.settings(names, at_least=at_least)
         wanted = set(names)
         index = self._context.last_index() if at_least is None else at_least
@@ -103,9 +103,11 @@ class Lookups:
         found = {account.account: account for account in self.existing(names, index)}
         balances = {name: answer.balance for name, answer in found.items()}
         last_index = max([answer.index for answer in found.values()], default=index)
-        # The accounts may have been read at a later index, so undo the changes after `index`.
-        for change in self.changes(index, last_index) if last_index > index else ():
-            if change.account is not None:
+        if last_index <= index:
+            return balances
+        # Some accounts were read at a later index, so undo the changes after `index`.
+        for change in self.changes(index, last_index):
+            if change.account is not None:  # This change opened the account.
                 balances.pop(change.account.account, None)
             elif (moved := change.transfer) is not None and moved.status is TransferStatus.COMMITTED_OK:
                 for name, amount in ((moved.source, -moved.amount), (moved.target, moved.amount)):
@@ -121,7 +123,8 @@ class Lookups:
                 after=after, limit=PAGE_ROWS, read=AtLeast(LogIndex(index)), timeout_s=self._left_s()
             )
             yield from page.accounts
-            after, more = page.accounts[-1].account if page.accounts else "", page.more
+            after = page.accounts[-1].account if page.accounts else ""
+            more = page.more
 
     def changes(self, after: int, last_index: int, kinds: Collection[LegKind] = ()) -> Iterator[Change]:
         """Yield the changes after one log index, up to another. `kinds` selects the rows; the default is payments."""

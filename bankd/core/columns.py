@@ -70,7 +70,7 @@ class Column:
     name: str  # in messages about one transfer, in JSON and CSV, and in an id conflict
     plural: str  # in SubmitTransfersRequest and in snapshots
     kind: Kind
-    limit: int
+    limit: int  # the greatest value of a number, or the most bytes of a text
     since: int  # the cluster version that introduced the column
     compared: bool = True  # a retry with another value is an id conflict (K3)
     searched: bool = False  # ListTransfers searches this column for its `text`
@@ -142,13 +142,13 @@ OF_LEGS: Final = (
     _of_legs(36, "expires_in_ms", Kind.NUMBER, EXPIRES_IN_MS_MAX, since=8),
     _of_legs(37, "never_expires", Kind.FLAG, 1, since=8),
     _of_legs(38, "velocity", Kind.LIMITS, TEXT_BYTES_MAX, since=8),
-    # Rows of a batch of transfers can have it, too.
+    # The velocity limit that refused the row. Rows of a batch of transfers can have it, too.
     _of_legs(39, "exceeded", Kind.LIMIT_USE, TEXT_BYTES_MAX, compared=False, since=8),
     _of_legs(40, "last_day", Kind.DATE, 10, since=9),
     _of_legs(41, "continues", Kind.FLAG, 1, since=10),
     _of_legs(42, "spend_until", Kind.TIME, since=10),
     _of_legs(43, "to_ceiling", Kind.FLAG, 1, since=11),
-    # It is never negative, but an audit seal (books/seal) keeps the value 0 only in a SIGNED column.
+    # `at_most` is never negative. It is SIGNED because an audit seal (books/seal) would drop a 0 in a NUMBER column.
     _of_legs(44, "at_most", Kind.SIGNED, since=11),
     # What a refused waterfall (one source, several targets) could not pay to any target. Without it, its last row would
     # look like that of a refused payment from several sources.

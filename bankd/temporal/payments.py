@@ -85,7 +85,7 @@ class Payments:
     All programs and workers that share a `task_queue` must mean the same clusters by the same names.
 
     With `grouped`, concurrent payments share a workflow, which is many times faster. Keep one such object for all calls
-    of an event loop. Its workers take groups with or without `grouped`.
+    of an event loop. `run_worker` handles such groups even if `grouped` is false.
     """
 
     def __init__(
@@ -122,7 +122,8 @@ class Payments:
           InvalidArgument: an argument is invalid, or the clusters are not set up for it. The id stays unused.
           OutcomeUnknown: it has not ended within `timeout_s`, and may go on. Call again with the same arguments.
           Overloaded: 20,000 grouped payments of this direction and currency wait already. Call again later.
-          BankError: another caller has captured or released its hold against the credit (reason "HOLD_CHANGED").
+          BankError: another caller has captured or released its hold, so that what the source paid differs from what
+            the target got (reason "HOLD_CHANGED").
         """
         source = text("source", source)
         target = text("target", target)
@@ -212,17 +213,15 @@ class Payments:
             # `incoming` is the money that open holds have reserved for an account.
             for account in [one async for one in self._clusters.iter_settlements(name) if one.incoming]:
                 hold_ids = [listed.id async for listed in bank.iter_holds(account.account, read=LINEARIZABLE)]
-                if groups.has_backlog((name, *parse_settlement_account(account.account))):
+                target_cluster, currency = parse_settlement_account(account.account)
+                if groups.has_backlog((name, target_cluster, currency)):
                     hold_ids = random.sample(hold_ids, min(len(hold_ids), RESUMED_IN_BACKLOG_MAX))
                 for hold_id in hold_ids:
                     # Resume a hold only if it is still open, pays into this account, and was placed by a payment.
                     hold = await bank.get_hold(hold_id)
-                    if (
-                        hold
-                        and hold.held
-                        and hold.target == account.account
-                        and (payment := Payment.of_hold(hold, name))
-                    ):
+                    if not hold or not hold.held or hold.target != account.account:
+                        continue
+                    if payment := Payment.of_hold(hold, name):
                         await self._start(payment)
         except (BankError, RPCError) as error:
             log.warning("cannot resume the payments of cluster %s, and will try again: %s", name, error)
@@ -248,13 +247,15 @@ class Payments:
                 if route is not None:
                     if await route.is_set_up():
                         return await route.pay(payment)
-                    # The route lacks matching settlement accounts. Fall back to the payment's own workflow: all calls
-                    # join it, so only it can promise that the id stays unused.
+                    # The route lacks matching settlement accounts. The error for that promises that the id stays
+                    # unused. Only the payment's own workflow can promise this, because all calls with the same
+                    # arguments join it. So fall back to that workflow.
                     self._routes.pop(route_of(payment), None)
                     route = None
                 while True:
                     try:
-                        outcome = await (await self._start(payment)).result()
+                        handle = await self._start(payment)
+                        outcome = await handle.result()
                         # After a retry, this call's own earlier run may have paid, which is not a duplicate.
                         return outcome if is_first_attempt else outcome | {"repeated": False}
                     except WorkflowFailureError as error:
@@ -264,7 +265,10 @@ class Payments:
                         advice = f"Temporal's last error was: {error}"
                     is_first_attempt = False
                     await asyncio.sleep(PAUSE_S)
-        workflow_id, advice = (self._workflow_id(payment), advice) if route is None else route.explain(payment)
+        if route is None:
+            workflow_id = self._workflow_id(payment)
+        else:
+            workflow_id, advice = route.explain(payment)
         advice = advice or advise_describing(workflow_id)
         message = (
             f"payment {payment.tx_id} has not ended within {timeout_s:g} s; send it again with the same id ({advice})"
@@ -273,7 +277,8 @@ class Payments:
         raise OutcomeUnknown(Refusal(Code.UNKNOWN, "OUTCOME_UNKNOWN", message, retryable=True, metadata=metadata))
 
     def _route(self, payment: Payment) -> Route:
-        if (names := route_of(payment)) not in self._routes:
+        names = route_of(payment)
+        if names not in self._routes:
             self._routes[names] = Route(self._temporal, self._group_queue, self._clusters, names)
         return self._routes[names]
 

@@ -68,7 +68,8 @@ def audit(context: CommandContext, *, ended_holds: bool) -> Exit:
     unbalanced = [one for one in sums if one.balance]
     passed = all(row["result"] == "ok" for row in rows) and not unbalanced
     # Report a permission error only if it would hide no discrepancy.
-    if not unbalanced and not any("digest" in row and row["result"] != "ok" for row in rows):
+    has_wrong_state = any("digest" in row and row["result"] != "ok" for row in rows)  # on a node that has answered
+    if not unbalanced and not has_wrong_state:
         for answer in answers:
             if isinstance(answer.cause, NotAllowed):
                 raise answer.cause
@@ -104,11 +105,8 @@ def with_holds(head: Record, findings: Findings) -> Record:
     ended = "" if findings.ended_holds is None else f" and {findings.ended_holds} ended"
     checked = f"{findings.open_holds} open{ended} holds, and held and incoming of {findings.accounts} accounts"
     shown = f", of which {len(findings.faults)} are shown" if len(findings.faults) < findings.fault_count else ""
-    result = (
-        f"{findings.fault_count} {'fault' if findings.fault_count == 1 else 'faults'}{shown}"
-        if findings.faults
-        else "all add up"
-    )
+    noun = "fault" if findings.fault_count == 1 else "faults"
+    result = f"{findings.fault_count} {noun}{shown}" if findings.faults else "all add up"
     lines = [head.text, f"{checked}: {result}"]
     if findings.ended_holds is None:
         lines.append("holds that have ended were not checked (--ended-holds reads the whole history for that)")

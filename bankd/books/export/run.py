@@ -76,14 +76,17 @@ def _new_tables(source: BankSource, folder: ExportFolder, accounts: Accounts, hi
     """
     end = accounts.head.transfers  # the number of ledger rows in the source
     if not folder.rows:
-        return history.tables(_blocks(source, accounts, 0), 0, 0)
+        return history.tables(_blocks(source, accounts, row=0), row=0, opening=0)
     if folder.rows > len(history):
         raise _folder_ahead_error(folder, "rows")
     last = folder.last_row().select(_COMPARED)
-    openings = history.openings_until(last["log_index"][0].as_py())
-    row = folder.rows - openings
+    opening = history.openings_until(last["log_index"][0].as_py())
+    row = folder.rows - opening
     # Step back by one opening or one ledger row, so that the first row read is the folder's last row.
-    row, opening = (row, openings - 1) if last["kind"][0].as_py() == OPENING else (row - 1, openings)
+    if last["kind"][0].as_py() == OPENING:
+        opening -= 1
+    else:
+        row -= 1
     if not (0 <= row <= end and opening >= 0):
         raise _diverged_error(folder, "rows")
     tables = history.tables(_blocks(source, accounts, row), row, opening)
@@ -100,7 +103,9 @@ def _blocks(source: BankSource, accounts: Accounts, row: int) -> Iterator[Histor
     """
     begin = min(row, accounts.first_new_row)
     end = accounts.head.transfers
-    for block in source.blocks(begin, end) if begin < end else ():
+    if begin >= end:
+        return
+    for block in source.blocks(begin, end):
         accounts.catch_up(block)
         if row < min(block.first_row + len(block), end):
             yield block

@@ -80,11 +80,13 @@ class SelectPoller(Poller):
     def wait(self, seconds: float) -> bool:
         until = real_monotonic() + seconds
         while not (ready := self._select(min(seconds, SELECT_S_MAX))):
-            if (seconds := until - real_monotonic()) <= 0.0:
+            seconds = until - real_monotonic()
+            if seconds <= 0.0:
                 return False
         for fd in ready:
             if fd in self._watched:  # Otherwise an earlier callback has closed it.
-                self._watched[fd][2]()
+                _, _, react = self._watched[fd]
+                react()
         return True
 
     def _select(self, seconds: float) -> set[int]:

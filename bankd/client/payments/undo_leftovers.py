@@ -63,23 +63,26 @@ async def unselected_captures(node: NodeReads, matches: Sequence[Payment], selec
     await reader.read_with_followers([payment.transaction.legs[0] for payment in with_holds])
     reported: dict[str, Payment] = {}
     for payment in with_holds:
-        # Without `with_originals`, the followers of a transaction are only the captures of its holds.
+        # A transaction's "followers" are the later captures of its holds. Only `with_originals` would add its refunds.
         for capture in reader.followers(payment.transaction.legs[0]):
-            line = reader.lines(capture)[0]
-            if capture.tx_id not in selected and has_unrefunded_charge(line):
-                to_report = line if capture.named_hold else payment
+            capture_payment = reader.lines(capture)[0]
+            if capture.tx_id not in selected and has_unrefunded_charge(capture_payment):
+                to_report = capture_payment if capture.named_hold else payment
                 reported[to_report.tx_id] = to_report
     return [*reported.values()]
 
 
 async def unselected_charges(node: NodeReads, matches: Sequence[Payment], prefix: str) -> list[Payment]:
-    """Return the settlements that came after the expiry of a matching hold, paid with transfers, and do not match."""
+    """Return the settlements that do not match, although their expired hold does.
+
+    A `settle` that finds its hold expired may charge with plain transfers, which `unselected_captures` does not find.
+    """
     expired = [hold.rows[0] for payment in matches for hold in payment.holds.values() if has_expired(hold)]
     selected = {payment.transaction.tx_id for payment in matches}
-    links = [row for row in await find_late_charges(node, expired, prefix) if transaction_id(row) not in selected]
+    late_legs = [row for row in await find_late_charges(node, expired, prefix) if transaction_id(row) not in selected]
     reader = PaymentReader(node, with_originals=False)
-    await reader.read(links)
-    return [*filter(has_unrefunded_charge, [reader.lines(row)[0] for row in links])]
+    await reader.read(late_legs)
+    return [*filter(has_unrefunded_charge, [reader.lines(row)[0] for row in late_legs])]
 
 
 def has_unrefunded_charge(payment: Payment) -> bool:

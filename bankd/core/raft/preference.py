@@ -58,9 +58,11 @@ class LeaderPreference:
         raft = self._raft
         if self._on_probation is not None:
             self._review(self._on_probation, now_s)
-        if self._is_due_index_new:
+        if self._is_due_index_new:  # Without a new entry, a peer that was late stays late.
             responding = {
-                peer: view for peer, view in raft.progress.items() if view.recent_active and peer not in unfit
+                peer: progress
+                for peer, progress in raft.progress.items()
+                if progress.recent_active and peer not in unfit
             }
             self._late = {peer for peer, progress in responding.items() if progress.match_index < self._due_index}
         self._prompt_since_s = {peer: self._prompt_since_s.get(peer, now_s) for peer in self._prompt_voters(unfit)}

@@ -56,8 +56,9 @@ def run(config: Config, reload_log: Callable[[], None] = lambda: None) -> int:
     options, certificate = load_files(config)
     if config.gateway.http:
         check_address(config.gateway.http, "gateway.http")
-    if why := start_as_environment_says("bankd-gateway"):
-        _log.warning("tracing_off why=%r", why)
+    why_no_tracing = start_as_environment_says("bankd-gateway")
+    if why_no_tracing:
+        _log.warning("tracing_off why=%r", why_no_tracing)
     gc.freeze()  # otherwise each full collection stops all calls while it visits every object of the libraries
     return trio.run(_serve, config, options, certificate, reload_log)
 
@@ -140,6 +141,7 @@ def _listen(server: GrpcServer, config: Config, certificate: ServerCertificate |
 
 
 def _pages_certificate(config: Config) -> ServerCertificate | None:
+    """Return the certificate for the monitoring pages at `gateway.http`, if they are served and there is one."""
     if not (config.gateway.http and config.tls.certificate):
         return None
     return ServerCertificate(config.tls.certificate, config.tls.key, config.tls.ca, warns=not config.gateway.listen_tls)
@@ -184,7 +186,9 @@ async def _reload_certificates(certificates: Iterable[ServerCertificate], signal
 
     The files are read in a thread, because the disk may be slow.
     """
-    while certificates:
+    if not certificates:
+        return
+    while True:
         with trio.move_on_after(CERTIFICATE_INTERVAL_S):
             await signals.reload.wait()
         signals.reload = trio.Event()
@@ -204,7 +208,7 @@ def _client_options(config: Config) -> ClientOptions:
     return ClientOptions(
         parse_endpoints(config.gateway.endpoints),
         cluster=config.cluster.name,
-        # This leaves room for the handlers' writes, their reads, the watches, and the health probe.
+        # Writes, reads and watches may each reach the limit. The one further call is the health probe.
         max_in_flight=3 * config.limits.max_in_flight + 1,
         credentials=Credentials(CertificateFiles(tls.ca)) if tls.dials else None,
     )
@@ -259,8 +263,10 @@ async def _watching_signals(reload_log: Callable[[], None]) -> AsyncIterator[_Si
             if number == signal.SIGHUP:
                 signals.reload.set()
                 tasks.start_soon(partial(trio.to_thread.run_sync, reload_log, abandon_on_cancel=True))
+            elif signals.first.is_set():
+                signals.second.set()
             else:
-                (signals.second if signals.first.is_set() else signals.first).set()
+                signals.first.set()
 
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGHUP) as numbers:
         async with trio.open_nursery() as tasks:

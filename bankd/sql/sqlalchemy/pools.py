@@ -36,7 +36,7 @@ _lock = threading.Lock()
 class _SecondEngine(OptionEngine):
     """Shares the options and the event listeners of an engine, but not its pool."""
 
-    pool: Any = None
+    pool: Any = None  # In `OptionEngine` this is a property, and setting it would replace the first engine's pool.
 
 
 def use_second_pool(session: Session) -> None:
@@ -91,7 +91,8 @@ def _dispose(pools: dict[int, sa.Pool]) -> None:
 
 def _engine_can_have_another_pool() -> bool:
     never_connects: Any = object
-    engine = sa.Engine(first_pool := sa.QueuePool(never_connects), DefaultDialect(), sa.make_url("probe://"))
+    first_pool = sa.QueuePool(never_connects)
+    engine = sa.Engine(first_pool, DefaultDialect(), sa.make_url("probe://"))
     second = _second_engine(engine.execution_options()).engine
     return second.pool is _second_pool(engine) and second.pool is not first_pool and engine.pool is first_pool
 

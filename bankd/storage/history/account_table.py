@@ -40,7 +40,7 @@ class EncodedPage:
 
 @attrs.frozen(eq=False)
 class AccountTable:
-    """The table of one file. `format` is that of the file, which is known only now: a negative balance needs 2."""
+    """The table of one file. `format` is the file's format version: 2 if a row needs it, or a balance is negative."""
 
     pages: Iterator[EncodedPage]
     format: int
@@ -77,20 +77,19 @@ class AccountColumns:
         is_first = np.concatenate(([True], accounts[1:] != accounts[:-1]))[: len(accounts)]
         group_starts = np.flatnonzero(is_first)
         sums_before_group = np.where(group_starts > 0, running_sums[group_starts - 1], 0)
-        balances_after = np.repeat(
-            balances[accounts[group_starts]] - sums_before_group, np.diff(np.append(group_starts, len(accounts)))
-        )
+        group_sizes = np.diff(np.append(group_starts, len(accounts)))
+        balances_after = np.repeat(balances[accounts[group_starts]] - sums_before_group, group_sizes)
+        del group_sizes  # to keep the peak of memory low
         balances_after += running_sums
         group_lasts = np.append(group_starts[1:], len(accounts)) - 1
         balances[accounts[group_starts]] = balances_after[group_lasts]
-        return AccountTable(
-            _encode_pages(accounts, entry_rows, balances_after), 2 if balances_after.min() < 0 else self._format
-        )
+        file_format = 2 if balances_after.min() < 0 else self._format
+        return AccountTable(_encode_pages(accounts, entry_rows, balances_after), file_format)
 
     def _entries(self, first_row: int) -> tuple[npt.NDArray[np.uint32], npt.NDArray[np.uint32], npt.NDArray[np.int64]]:
         """Return the account and the row of each entry, in the table's order, and the running sum of their amounts.
 
-        At this moment a node has the most transfers in memory. So the arrays are few and narrow:
+        A node's memory use peaks just before it writes a history file. So the arrays are few and have narrow types:
         together they take about 20 MB.
         """
         sides = [np.frombuffer(b"".join(column), np.uint32) for column in (self._sources, self._targets)]
@@ -101,7 +100,7 @@ class AccountColumns:
         order = _stable_order(accounts)[np.count_nonzero(accounts == NO_ACCOUNT) :]
         has_moved = np.frombuffer(b"".join(self._statuses), np.uint8) == _OK
         changes = (np.frombuffer(b"".join(self._amounts), np.int64) * has_moved)[order >> 1]
-        np.negative(changes, out=changes, where=order & 1 == 0)
+        np.negative(changes, out=changes, where=(order & 1) == 0)
         # The running sum may overflow 64 bits. It wraps around, so the differences between its values are
         # still correct.
         return accounts[order], (order >> 1) + np.uint32(first_row), changes.cumsum(out=changes)

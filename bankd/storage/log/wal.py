@@ -129,14 +129,14 @@ class Wal:
         self._first_batch = read.header.first_batch  # of the segment being written
         self._next_index = LogIndex(read.recovered.last_index + 1)
         self._hard_state = read.recovered.hard_state
-        self._is_hard_state_new = True  # whether it may differ from the copy in `_state`
-        self._state = state
+        self._is_hard_state_new = True  # whether it may differ from the copy in `_state_file`
+        self._state_file = state
         self._sizes = dict(read.sizes)  # the size of each segment, by file name
         self._name = read.end.path.name
-        self._next = _Next.WRITE
+        self._next_call = _Next.WRITE
         self._preallocated = PreallocatedSegment(disk, directory / _SPARE_NAME, options.segment_bytes)
         self._bytes_written = 0
-        self._bytes_filled_for = 0  # `_bytes_written` at the last step of preallocation
+        self._bytes_written_at_last_fill = 0
         self.sequence = read.header.sequence  # the current segment's number; each change calls for a new spare
 
     @classmethod
@@ -204,8 +204,9 @@ class Wal:
         """
         if self.write_here(writes, BATCH_BYTES_MAX):
             return
-        self._next = _Next.NONE
-        if self._position.sector > 1:  # an empty segment is kept, and grows to hold an oversized batch
+        self._next_call = _Next.NONE
+        # Sector 0 is the header. A segment without batches is kept, and grows to hold an oversized batch.
+        if self._position.sector > 1:
             self._roll()
             writes = [(self._hard_state, ()), *writes]
         self._write(writes, data_size(writes))
@@ -217,7 +218,7 @@ class Wal:
 
         Return whether the batch was written. Raises the same errors as `write`.
         """
-        assert self._next is _Next.WRITE, f"write while {self._next} was due"
+        assert self._next_call is _Next.WRITE, f"write while {self._next_call} was due"
         data_bytes = data_size(writes)
         if data_bytes > data_bytes_max or not self.has_room(data_bytes):
             return False
@@ -225,11 +226,11 @@ class Wal:
         return True
 
     def _write(self, writes: Sequence[Write], data_bytes: int) -> None:
-        self._next = _Next.NONE
+        self._next_call = _Next.NONE
         batch, running_crc = encode_batch(self._position, writes, data_bytes)
-        self._note(writes)
+        self._track_writes(writes)
         self._append(batch, running_crc)
-        self._next = _Next.SYNC
+        self._next_call = _Next.SYNC
 
     def sync(self) -> None:
         """Make the last write durable.
@@ -239,17 +240,17 @@ class Wal:
         Raises:
           DiskFailed: the write may or may not be durable. Do not retry, because the kernel may have dropped it.
         """
-        if self._next is _Next.WRITE:
+        if self._next_call is _Next.WRITE:
             return
-        assert self._next is _Next.SYNC, "sync after a failure"
-        self._next = _Next.NONE
+        assert self._next_call is _Next.SYNC, "sync after a failure"
+        self._next_call = _Next.NONE
         self._file.sync()
         # Write the copy second: recovery takes a copy that is ahead of the log as proof that the log lost data.
         if self._is_hard_state_new:
             self._is_hard_state_new = False
-            if self._hard_state != self._state.hard_state:
-                self._state.write(self._hard_state)
-        self._next = _Next.WRITE
+            if self._hard_state != self._state_file.hard_state:
+                self._state_file.write(self._hard_state)
+        self._next_call = _Next.WRITE
 
     def preallocate_next(self) -> Iterator[None]:
         """Return an iterator that prepares the next segment, writing some zeros at each step. It may be abandoned.
@@ -262,7 +263,7 @@ class Wal:
         Raises:
           DiskFailed, DiskFull.
         """
-        return self._preallocated.fill(self._fill_step_bytes, 2 * self._options.segment_bytes)
+        return self._preallocated.fill(self._fill_step_bytes, least_free_bytes=2 * self._options.segment_bytes)
 
     def prune(self, covered_index: LogIndex) -> int:
         """Delete the segments that hold nothing after `covered_index`, which a durable snapshot covers.
@@ -276,7 +277,8 @@ class Wal:
         names = segment_names(self._disk, self._directory)[:-1]
         deleted = 0
         for name, following in pairwise(names):
-            if first_index_of(following) - 1 > covered_index:
+            last_index = first_index_of(following) - 1
+            if last_index > covered_index:
                 break
             self._disk.unlink(self._directory / name)
             # Sync after each deletion. Otherwise a crash could keep a later deletion without an earlier one, and
@@ -299,9 +301,9 @@ class Wal:
 
     def close(self) -> None:
         """Close the files. Does not sync."""
-        self._next = _Next.NONE
+        self._next_call = _Next.NONE
         self._file.close()
-        self._state.close()
+        self._state_file.close()
 
     def has_room(self, data_bytes: int) -> bool:
         """Whether a batch with `data_bytes` of header and records needs no new segment."""
@@ -324,7 +326,7 @@ class Wal:
         segments = tuple(self._sizes.values())  # copied in one step, because another thread may be pruning
         return sum(segments) + self._preallocated.size_bytes + STATE_BYTES
 
-    def _note(self, writes: Sequence[Write]) -> None:
+    def _track_writes(self, writes: Sequence[Write]) -> None:
         """Update the hard state and the next index for `writes`, and assert that their entries leave no gap."""
         for hard_state, entries in writes:
             if hard_state is not None:
@@ -339,8 +341,8 @@ class Wal:
 
     def _fill_step_bytes(self) -> int:
         """Return how many zeros to preallocate next, in proportion to what the log has written since the last step."""
-        written = self._bytes_written - self._bytes_filled_for
-        self._bytes_filled_for += written
+        written = self._bytes_written - self._bytes_written_at_last_fill
+        self._bytes_written_at_last_fill += written
         return min(max(FILL_PER_BYTE_WRITTEN * written, FILL_STEP_BYTES_MIN), FILL_STEP_BYTES_MAX)
 
     def _append(self, batch: bytearray, running_crc: int) -> None:
@@ -372,7 +374,7 @@ class Wal:
         self.sequence = header.sequence
         self._name = header.name
         self._sizes[header.name] = spare.capacity
-        self._position = BatchPosition(nonce, 1, number, first_crc)
+        self._position = BatchPosition(nonce, sector=1, number=number, running_crc=first_crc)
         self._first_batch = number
 
 
@@ -393,7 +395,9 @@ def create_log(
       DiskFailed, DiskFull.
     """
     spare = _preallocate_short(disk, directory, options)
-    header = SegmentHeader(sequence, LogIndex(1), 1, options.new_nonce(), spare.capacity, 0)
+    header = SegmentHeader(
+        sequence, LogIndex(1), first_batch=1, nonce=options.new_nonce(), capacity=spare.capacity, running_crc=0
+    )
     file, _ = begin(disk, spare.path, header, identity, hard_state)
     file.close()
 
@@ -412,7 +416,7 @@ def _repair(disk: Disk, read: LogRead) -> None:
     """
     if read.recovered.torn is not None:
         _cut_off(disk, read.end.path, read.recovered.torn.offset)
-    if read.unused is not None:
+    if read.unused is not None:  # the empty segment of an interrupted roll
         disk.unlink(read.unused)
         # A crash during a rename can leave both names pointing to one file. If this name reappeared after the file was
         # filled with zeros again as the spare, the log would have a segment without a header.
@@ -432,14 +436,15 @@ def _cut_off(disk: Disk, path: Path, start: int) -> None:
     step and that sync failed, the next process would read zeros that never reach the disk. It would take them for a
     clean end, and write its batches in front of sectors that a power loss brings back.
 
-    Within the first sector, the back edge is cleared first. Otherwise a partly written sector of zeros could keep both
-    edges around a destroyed header, which would look like corruption.
+    A sector's *edges* are its first and last byte, and both are EDGE if it was written completely. Within the first
+    sector, the back edge is cleared first. Otherwise a partly written sector of zeros could keep both edges around a
+    destroyed header, which would look like corruption.
     """
     with closing(disk.open(path)) as file:
-        after = start + SECTOR_BYTES
-        if not any(file.pread(SECTOR_BYTES, start)):
+        sector_end = start + SECTOR_BYTES
+        if not any(file.pread(SECTOR_BYTES, start)):  # Only later sectors were written, so mark the first as torn.
             file.pwrite(EDGE, start)
             file.sync()
-        write_zeros(file, after, max(after, file.size()))
-        write_zeros(file, after - len(EDGE), after)
-        write_zeros(file, start, after)
+        write_zeros(file, sector_end, max(sector_end, file.size()))
+        write_zeros(file, sector_end - len(EDGE), sector_end)
+        write_zeros(file, start, sector_end)

@@ -144,4 +144,7 @@ class JobQueue:
 
     def next_work(self) -> Work[None] | None:
         """Start the next job, or return None if the queue is empty. The previous job must have ended."""
-        return self._jobs.popleft()() if self._jobs else None
+        if not self._jobs:
+            return None
+        start_job = self._jobs.popleft()
+        return start_job()

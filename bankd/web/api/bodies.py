@@ -37,19 +37,22 @@ def _parse_spend_until(value: object) -> date | int | Never:
     if not (isinstance(value, str) and TIME.fullmatch(value)):
         raise ValueError('must be a day such as "2027-02-01", a time such as "2027-02-01T09:00:00Z", or "none"')
     end = parse_time(value)
-    if moment("the time", end) < SPEND_UNTIL_MIN:  # The client's message would ask for nanoseconds.
+    # The client checks this, too, but its error message asks for nanoseconds, which this field does not take.
+    end_ns = moment("the time", end)
+    if end_ns < SPEND_UNTIL_MIN:
         raise ValueError('must be from 1971 on (to end it at once, give today; for no end, give "none")')
     return end
 
 
 def _parse_lifetime(value: object) -> timedelta:
-    if not 0 < (lifetime_ms := parse_whole(value)) <= EXPIRES_IN_MS_MAX:
+    lifetime_ms = parse_whole(value)
+    if not 0 < lifetime_ms <= EXPIRES_IN_MS_MAX:
         raise ValueError(f"must be 1 to {EXPIRES_IN_MS_MAX}")
     return timedelta(milliseconds=lifetime_ms)
 
 
-def _money(description: str, none: int | None = None) -> Any:
-    """Return the annotations of an amount. If `none` is given, the text "none" stands for that number."""
+def _integer(description: str, none: int | None = None) -> Any:
+    """Return the annotations of an integer field. If `none` is given, the text "none" stands for that number."""
     if none is None:
         return number(parse_amount, description)
     return number(lambda value: none if value == "none" else parse_amount(value), description, f"{DIGITS}|^none$")
@@ -75,13 +78,14 @@ def _check_total_legs(transactions: object) -> object:
     """Limit the legs of a whole dry run. This runs before pydantic's validation, so the input may have any shape."""
     if isinstance(transactions, list):
         lists = [one.get("legs") for one in transactions if isinstance(one, dict)]
-        if (count := sum(len(legs) for legs in lists if isinstance(legs, list))) > LEGS_MAX:
+        count = sum(len(legs) for legs in lists if isinstance(legs, list))
+        if count > LEGS_MAX:
             raise ValueError(f"must have at most {LEGS_MAX} legs in all, not {count}")
     return transactions
 
 
-Amount = Annotated[int, *_money("Minor units, as an integer or as a text of digits.")]
-Rest = Annotated[int, *_money("Minor units. Without it, all that is left.")]
+Amount = Annotated[int, *_integer("Minor units, as an integer or as a text of digits.")]
+Rest = Annotated[int, *_integer("Minor units. Without it, all that is left.")]
 Currency = Annotated[str, about("The code of the accounts' currency. Without it, the default currency.")]
 Day = Annotated[str, about("A day, such as 2026-11-30.", format="date")]
 Labels = Annotated[dict[str, str], about("At most 16 pairs, with 512 bytes in all.")]
@@ -94,7 +98,7 @@ Continues = Annotated[
     ),
 ]
 ToCeiling = Annotated[bool, about("Move at most what the target can take below its ceiling.")]
-Cap = Annotated[int, *_money("The most minor units that this part may move. The rest goes on to the next part.")]
+Cap = Annotated[int, *_integer("The most minor units that this part may move. The rest goes on to the next part.")]
 SpendUntil = Annotated[
     date | int | Never,
     *parsed_by(
@@ -185,7 +189,7 @@ class NewReservation(NewSpend, _Lifetime):
 
 class NewSettlement(_Notes, total=False):
     reservation: Required[Annotated[str, Field(min_length=1, description="The key of the reservation.")]]
-    amount: Required[Annotated[int, *_money("Minor units to charge. 0 releases all.")]]
+    amount: Required[Annotated[int, *_integer("Minor units to charge. 0 releases all.")]]
     beyond_hold: Annotated[
         bool,
         about(
@@ -198,7 +202,7 @@ class NewSettlement(_Notes, total=False):
 
 class _Extension(_Notes, total=False):
     hold: Required[Id]
-    amount: Annotated[int, *_money("Minor units to add.")]
+    amount: Annotated[int, *_integer("Minor units to add.")]
     expires_in_ms: Annotated[timedelta, *number(_parse_lifetime, "How long the hold lasts at least, from now on.")]
     never_expires: bool
 
@@ -269,13 +273,13 @@ class NewLimit(_Body, total=False):
     direction: Required[Literal["out", "in"]]
     period: Required[Literal["day", "week", "month"]]
     amount: Amount
-    count: Annotated[int, *_money("The number of payments.")]
-    utc_offset_minutes: Annotated[int, *_money("How far ahead of UTC the period begins.")]
+    count: Annotated[int, *_integer("The number of payments.")]
+    utc_offset_minutes: Annotated[int, *_integer("How far ahead of UTC the period begins.")]
 
 
 class _Settings(_Body, total=False):
-    floor: Annotated[int, *_money('The lowest balance, by default 0. An external account has "none".', NO_FLOOR)]
-    ceiling: Annotated[int, *_money('The highest balance, by default "none".', NO_CEILING)]
+    floor: Annotated[int, *_integer('The lowest balance, by default 0. An external account has "none".', NO_FLOOR)]
+    ceiling: Annotated[int, *_integer('The highest balance, by default "none".', NO_CEILING)]
     state: Annotated[AccountState, Field(strict=False)]
     velocity: Annotated[
         list[NewLimit], *_items(0, VELOCITY_LIMITS_MAX, "At most 4 limits. They replace all earlier ones.")
@@ -290,7 +294,7 @@ class _Opening(_Settings, total=False):
 
 
 class NewAccount(_Opening, total=False):
-    initial_balance: Annotated[int, *_money("Minor units. Only without a currency and settings.")]
+    initial_balance: Annotated[int, *_integer("Minor units. Only without a currency and settings.")]
 
 
 class AccountUpdate(_Settings, total=False):

@@ -1,7 +1,8 @@
 """Check the arguments of a refund, and select the legs that they name. This module does no I/O.
 
 `Refund` has the arguments of `reverse_transaction`. `select` applies them to the *original*, the transaction that is
-refunded, and returns a `Part`. reversals.py then works out the amount of each leg.
+refunded, and returns a `Part`. reversals.py then works out the amount of each leg. For example, if a cart has paid two
+sellers, `account="seller1"` selects only the legs from or to the first.
 
 - A `Party` is one account, all accounts with a prefix, or the whole bank. It *stands for* the whole payment if every
   leg that moved money touches it, or if it owns all accounts that paid more than they got.
@@ -107,7 +108,8 @@ def _payer(payer: object) -> tuple[str, ...] | Prefix:
 
 
 def _account(name: str, value: object) -> str:
-    if not (checked := text(name, value)):  # An unset variable must not refund the whole payment.
+    checked = text(name, value)
+    if not checked:  # An unset variable must not refund the whole payment.
         raise ValueError(f"{name} is empty: give a value, or leave it out")
     if refusal := validate_account_id(checked, system_allowed=True):
         raise InvalidArgument(refusal)
@@ -199,7 +201,10 @@ def select(original: Transaction, refund: Refund) -> Part:
 def needs_pro_rata(part: Part, refund: Refund) -> bool:
     """Whether it is ambiguous which legs pay back an amount, either with or without the `staying` legs."""
     stands_for_all = refund.party.stands_for(part.original.legs)
-    return not part.has_order or not Part(part.original, WHOLE_BANK if stands_for_all else refund.party).has_order
+    if not part.has_order:
+        return True
+    with_staying_legs = Part(part.original, WHOLE_BANK if stands_for_all else refund.party)
+    return not with_staying_legs.has_order
 
 
 def _part_of(whole: Part, party: Party) -> Part:
@@ -230,8 +235,8 @@ def _why_inseparable(own: Sequence[Transfer], paid: Sequence[Transfer]) -> str:
     own_payers = payers_of(own)
     if gainers := own_payers - payers_of(paid):
         return f"the money would go to {min(gainers)}, which is not a payer"
-    # Net payers of this part do not count as its payees. So a cashback does not make the buyer a payee of the seller's
-    # part, whereas she is the payee of a part that only tops her up, such as a voucher.
+    # An account that pays more than it gets in this part is not its payee. If Ann pays a seller 100 and gets 5 as a
+    # cashback, only the seller is a payee. But if the part is just a voucher that tops Ann up, she is its payee.
     payees = {leg.target for leg in own} - own_payers
     own_ids = {leg.tx_id for leg in own}
     for leg in paid:

@@ -1,7 +1,8 @@
 """Resend the payments that a restored bank has lost, up to the first that would end differently.
 
-This builds on the search for an order in resending.py. It adds expired holds (expiries.py), tenants, and the *plan*,
-which is what `repair(dry_run=True)` returns.
+Suppose that the bank is restored to 09:00, and the outbox has payments that were made at 09:05. Their rows, called
+*entries*, are then *lost*, and must be paid again with the same amounts. resending.py searches for an order in which
+that works. This module adds expired holds (expiries.py), tenants, and the *plan* that `repair(dry_run=True)` returns.
 
 A payment *differs* if the bank would now refuse it, or move other amounts, and otherwise it *fits*. An entry is
 *adapted* if its legs were rewritten because their hold has expired. A `Question` stops the repair, and tells the
@@ -58,8 +59,9 @@ async def replay(run: Run, senders: Sequence[Sender[Any]]) -> Expiries | None:
             if tx_id != question.tx_id:
                 run.note("wait", tx_id)
         return None
-    for sender in () if run.is_dry else senders:
-        await resending.refuse_again(sender)
+    if not run.is_dry:
+        for sender in senders:
+            await resending.refuse_again(sender)  # The bank may have lost refusals, too.
     return expiries
 
 
@@ -83,7 +85,8 @@ class _Plan:
         self._repeats_left -= len(self.planned) + len(requests)
         if self._repeats_left < 0:
             raise _SearchTooLong
-        return (await self._bank.dry_run([*self.planned, *requests]))[len(self.planned) :]
+        results = await self._bank.dry_run([*self.planned, *requests])
+        return results[len(self.planned) :]
 
 
 class _Replayer:
@@ -93,7 +96,7 @@ class _Replayer:
         self.left = {entry.tx_id: entry for entry in lost}  # not resent yet; with their stored legs, not adapted
         self._run = run
         self._senders = senders
-        self._lost = lost
+        self._lost = lost  # maps each lost entry to the sender of its outbox
         self._bank = senders[0].bank
         self._plan = _Plan(self._bank, REPEATS_MIN + REPEATS_EACH_MAX * len(lost))
         self._dry_run = self._plan.dry_run if run.is_dry else self._bank.dry_run
@@ -125,11 +128,12 @@ class _Replayer:
         groups = [releases.get("", [])]  # These releases come before all payments.
         for _, entries in groupby(self._lost, lambda entry: entry.resend_rank):
             group = [await self._expiries.adapted(entry) for entry in entries]
-            groups += [group, [release for entry in group for release in releases.get(entry.tx_id, [])]]
+            releases_after = [release for entry in group for release in releases.get(entry.tx_id, [])]
+            groups += [group, releases_after]
         self._groups.extend(filter(None, groups))
 
     def _window(self) -> list[list[Entry]]:
-        """Return the groups that one round may take."""
+        """Return the groups that one round may take. They end before an entry whose request is not stored."""
         window = []
         size = 0
         for group in takewhile(lambda group: all(entry.has_request for entry in group), self._groups):
@@ -147,8 +151,12 @@ class _Replayer:
         self._next_id = self._groups[0][0].tx_id
         differences = await resending.differences_in(self._dry_run, [*chain(*window)])
         # Take the leading groups in which no lost payment differs. If the first group has one, search for an order.
-        if fitting := list(takewhile(resending.only_lost(differences).keys().isdisjoint, window)):
-            taken = [entry for _ in fitting for entry in self._groups.popleft()]
+        differing = resending.only_lost(differences).keys()
+        fitting_groups = list(takewhile(differing.isdisjoint, window))
+        if fitting_groups:
+            taken: list[Entry] = []
+            for _ in fitting_groups:
+                taken += self._groups.popleft()
             return [entry for entry in taken if entry not in differences]  # A hold that has ended needs no release.
         return await self._rehearse([self.left[entry.tx_id] for entry in self._groups.popleft()])
 
@@ -167,14 +175,17 @@ class _Replayer:
             entry for entry in islice(chain.from_iterable(self._groups), resending.BATCH_LEGS) if entry.has_request
         ]
         order, differences = await resending.rehearse(self._senders, self._dry_run, group, later, self._adapted_pending)
-        needs_more = differences or any(entry.state == State.PENDING for entry in order)
-        released = await self._with_releases(group) if needs_more else []
-        # Prefer the releases to a pending entry, which may never have been paid, unless a later payment then differs.
-        if released and (differences or await self._all_fit_after(released)):
-            if others := [one for one in self._groups.popleft() if one not in released]:
-                self._groups.appendleft(others)
-            return released
-        for entry, result in differences.items():  # Ask about the first difference, if there is one.
+        fails_alone = differences or any(entry.state == State.PENDING for entry in order)
+        order_with_releases = await self._with_releases(group) if fails_alone else []
+        # A pending entry may never have been paid. So prefer the order with releases, unless it makes a later payment
+        # differ.
+        if order_with_releases and (differences or await self._all_fit_after(order_with_releases)):
+            unused_releases = [one for one in self._groups.popleft() if one not in order_with_releases]
+            if unused_releases:
+                self._groups.appendleft(unused_releases)
+            return order_with_releases
+        if differences:
+            entry, result = next(iter(differences.items()))
             await self._check_refunded_captures(entry)
             question = await self._question(entry, result)
             is_about_money = result.ok or isinstance(result.error, errors.InsufficientFunds | errors.InvalidReversal)
@@ -211,8 +222,8 @@ class _Replayer:
     async def _adapted_pending(self, entry: Entry) -> Entry:
         """Remember a pending entry that the search tries, and adapt it to expired holds if a lost payment refunds it.
 
-        Only such a refund proves that the old bank paid the entry. Without that proof, `beyond_hold` could charge for a
-        capture that really came too late.
+        Only such a refund proves that the old bank paid the entry. An adapted capture is paid even without its hold
+        (`beyond_hold`). So without that proof, it could charge for a capture that really came too late.
         """
         self._pending[entry.tx_id] = entry
         return await self._expiries.adapted(entry) if self._refunded_ids & _leg_ids(entry) else entry
@@ -227,9 +238,10 @@ class _Replayer:
         for entry in self._pending.values():
             if not refunded & _leg_ids(entry) or await self._bank.get_transaction(entry.tx_id) is not None:
                 continue
-            if await self._expiries.adapted(entry) == entry and (
-                holds := await expired_holds_captured_by(self._bank, entry)
-            ):
+            can_be_adapted = await self._expiries.adapted(entry) != entry
+            if can_be_adapted:
+                continue
+            if holds := await expired_holds_captured_by(self._bank, entry):
                 expired = await describe_expired(self._expiries, holds)
                 cause = f"it refunds the pending {entry.tx_id}, which cannot capture again: {expired}"
                 answer = (
@@ -264,10 +276,12 @@ class _Replayer:
             for batch in resending.batches(list(entries)):
                 paid: dict[Entry, Transaction] = {}
                 try:
-                    for part in [[entry] for entry in batch] if needs_trial else [batch]:
-                        if needs_trial:
-                            await self._send_trial(part[0])
-                        await self._submit(part, paid)
+                    if needs_trial:
+                        for entry in batch:
+                            await self._send_trial(entry)
+                            await self._submit([entry], paid)
+                    else:
+                        await self._submit(batch, paid)
                 except (Question, errors.NotAllowed):
                     await self._record(paid)
                     raise
@@ -302,7 +316,8 @@ class _Replayer:
         """Whether a tenant's payment has both own and foreign accounts. Its dry run ignores foreign limits (K49)."""
         if not self._run.prefixes or isinstance(entry, Release):
             return False
-        return {name.startswith(self._run.prefixes) for name in _accounts_of(entry)} == {True, False}
+        is_own = {name.startswith(self._run.prefixes) for name in _accounts_of(entry)}
+        return True in is_own and False in is_own
 
     async def _send_trial(self, entry: Entry) -> None:
         """Test a payment against the limits that a tenant's dry run ignores. Raises Question if it would be refused.
@@ -339,7 +354,8 @@ class _Replayer:
             elif entry.state == State.PENDING:
                 self._run.note("send", entry.tx_id, "it is pending, and a lost payment needs its money")
             else:
-                is_adapted = entry != self.left.pop(entry.tx_id)
+                stored = self.left.pop(entry.tx_id)
+                is_adapted = entry != stored
                 self._run.note("resend", entry.tx_id, "its hold has expired" if is_adapted else "")
 
 

@@ -11,7 +11,7 @@ log is damaged, the node begins an empty log and reports that it needs a *refill
 again. The node must still have its durable term and vote. `refills` checks what a node may do during a refill.
 
 D2: a process that has ended does nothing more, and never reports a write that its disk had not confirmed. The simulator
-itself ends a process whose disk fails, so tests of real processes check that.
+itself ends a process whose disk fails. So only tests of real processes can check that a node exits in that case.
 """
 
 from collections.abc import Iterator
@@ -123,7 +123,7 @@ def _candidates(node: NodeRecord, restored: SnapshotRef | None) -> Iterator[tupl
         if restored is None or log.has(restored.index, restored.term):
             yield log, state
         else:
-            yield log.replaced(restored.index, ()), max(state, HardState(restored.term), key=_term)
+            yield log.replaced(restored.index, ()), _raised_to_term(state, restored.term)
 
 
 def _is_new_log(node: NodeRecord, found: StartupState) -> bool:
@@ -131,7 +131,7 @@ def _is_new_log(node: NodeRecord, found: StartupState) -> bool:
     recovered = found.recovered
     base = SnapshotRef(LogIndex(0), Term(0), 0, b"") if found.restored is None else found.restored
     written = [node.durable_state, *(write.hard_state for write in node.writes if write.hard_state is not None)]
-    states = [max(state, HardState(base.term), key=_term) for state in written]
+    states = [_raised_to_term(state, base.term) for state in written]
     return (recovered.base_index, recovered.entries) == (base.index, ()) and recovered.hard_state in states
 
 
@@ -152,8 +152,9 @@ def _what_is_wrong(node: NodeRecord, recovered: Recovered) -> str:
     return f"has {end}: no prefix of what was written amounts to that"
 
 
-def _term(state: HardState) -> int:
-    return state.term
+def _raised_to_term(state: HardState, term: Term) -> HardState:
+    """Return the hard state of a new log that begins after a snapshot of this term."""
+    return state if state.term >= term else HardState(term)
 
 
 def _rank(state: HardState) -> tuple[int, bool]:
