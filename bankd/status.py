@@ -33,10 +33,10 @@ class MemberStatus:
     last_heard_ms: int = 0  # since its last message; 0 without `connected` means that it never sent one
     connected: bool = False
     refilling: bool = False  # it counts in no quorum until a leader has refilled it
-    outside: str = ""  # why one of the two refused the other at their last handshake; empty: neither did
+    outside: str = ""  # why the last handshake between it and the reporting node was refused; empty if it was not
     mesh_state: str = ""  # alive, suspect, dead, left; empty: the mesh has not heard of it
     identity: Incarnation = Incarnation(0)  # of the data directory with which it is a member; 0: not known
-    change: str = ""  # arriving, leaving: its vote begins or ends with a change that is not finished
+    change: str = ""  # "arriving" or "leaving" if an unfinished membership change adds or removes it as a voter
     stalled: bool = False  # it responds, but does not store the log; only that member and the leader know
 
 
@@ -48,11 +48,11 @@ class MeshMember:
     node_id: NodeId
     address: str
     state: str  # alive, suspect, dead, left; unseen: a member of which nothing was heard since this node started
-    role: str  # voter, learner, observer: not in the configuration; removed
+    role: str  # voter, learner, removed, or observer (a node that is not in the configuration)
     identity: Incarnation  # of its data directory; 0: not known
-    incarnation: int  # the node increments it to refute a rumour that it is dead
+    incarnation: int  # SWIM's counter, unrelated to `identity`; the node raises it to refute a rumour of its death
     since_ms: int  # how long it has been in that state
-    last_heard_ms: int  # since a gossip message came from it, milliseconds; unseen: since this node started
+    last_heard_ms: int  # the time since its last gossip message, or since this node started if it is unseen
     rtt_us: int = 0  # of the last probe that it answered itself, microseconds; 0: none yet
     applied_index: LogIndex = LogIndex(0)
     digest: bytes = b""  # 16 bytes, of the state at applied_index; or nothing
@@ -90,7 +90,7 @@ class SecurityStatus:
     plaintext_peers: tuple[NodeId, ...]
     plaintext_clients: int
     callers: str = ""  # a fingerprint of the callers in use; empty without `auth.tokens`, and up to version 0.8
-    callers_outdated: bool = False  # their file has changed, and could not be loaded
+    callers_outdated: bool = False  # the file of the callers has changed, and could not be loaded
 
 
 @json_result
@@ -100,7 +100,7 @@ class Shortage:
 
     resource: str  # disk, memory, connections, history, log, folder, copy
     text: str  # in words that follow the node's name: has 1.0 GiB left on its disk ...
-    refuses_writes: bool  # while the node leads
+    refuses_writes: bool  # whether the shortage makes the node refuse writes while it leads
 
 
 @unique
@@ -159,7 +159,7 @@ class NodeStatus:
     cluster_id: ClusterId
     node_id: NodeId
     incarnation: Incarnation
-    # leader, candidate, pre_candidate, follower; learner; observer: it waits to be added to the configuration
+    # leader, candidate, pre_candidate, follower, learner, or observer (a node that waits to be added)
     role: str
     term: Term
     leader_id: NodeId | None
@@ -175,7 +175,7 @@ class NodeStatus:
     fsync_p99_us: int  # over the last 1,024 writes; 0: none yet
     waiting_calls: int
     members: tuple[MemberStatus, ...] = ()
-    refilling: str = ""  # why this node does not vote until a leader has refilled it; empty: it does
+    refilling: str = ""  # why this node must be refilled by a leader before it votes again; empty if it need not be
     snapshot_index: LogIndex = LogIndex(0)  # of the newest intact snapshot; 0: there is none
     snapshot_size_bytes: int = 0  # of the newest intact snapshot
     snapshot_under_way: bool = False
@@ -185,7 +185,7 @@ class NodeStatus:
     disk_free_bytes: int = 0  # of the file system with the log and the snapshots
     disk_nearly_full: bool = False  # less is free than storage.min_free: while this node leads, writes are refused
     data_dir: str = ""  # full path; empty: unknown
-    data_dir_is_new: bool = False  # this process made it
+    data_dir_is_new: bool = False  # the node created its data directory at this start
     cluster_version: int = 0  # as this node knows it; 0: unknown
     cluster_version_max: int = 1  # the newest that its release supports
     security: SecurityStatus | None = None  # None: unknown
@@ -226,7 +226,7 @@ class Newcomer:
     """A node that is to be a member. `address` and `identity` are ignored for one that is a member already."""
 
     node_id: NodeId
-    address: str = ""  # host:port; empty: where the mesh has it
+    address: str = ""  # host:port; if it is empty, the address that is known by gossip is used
     is_learner: bool = False  # it gets the log, and is not to vote
     identity: Incarnation = Incarnation(0)  # of its data directory; 0: the mesh has not seen it
     cluster_version_max: int = 0  # the newest cluster version that its program reads; 0: not known
@@ -244,7 +244,7 @@ class MembershipReport:
     voters: tuple[NodeId, ...]
     learners: tuple[NodeId, ...]
     is_done: bool
-    awaited: NodeId | None = None  # has to catch up before it may vote
+    awaited: NodeId | None = None  # the node that has to catch up before it may vote
     match_index: LogIndex = LogIndex(0)  # the last log index that the awaited node has
     last_index: LogIndex = LogIndex(0)  # the last log index of the leader
     # The size of the snapshot that the awaited node is receiving, or 0.
@@ -279,7 +279,7 @@ class SnapshotTaken:
 @json_result
 @attrs.frozen
 class SnapshotPart:
-    """Raw bytes of a snapshot's file from `offset` on, not verified; none only at its end."""
+    """Raw bytes of a snapshot's file from `offset` on, not verified. `data` is empty only at the end of the file."""
 
     index: LogIndex
     term: Term

@@ -6,8 +6,9 @@
 | another currency or settings, and no opening balance | a transaction that opens the account; one request per chunk |
 | settings and an opening balance | `CreateAccount`, because no leg has an opening balance, and then an update |
 
-If the command ends between these two writes, the next run makes the update. It updates only an account that this same
-row has opened, and that has had no update since. So no import changes the settings of an account that others manage.
+If the command ends between the two writes of the third case, the next run makes the update. It updates only an account
+that this same row has opened, and that has had no update since. So no import changes the settings of an account that
+others manage.
 
 The second case in the table is `NewAccount.is_leg`, and the third is `NewAccount.has_two_writes`. Early builds of 0.2.0
 parsed some account names differently. `NewAccount.in_0_2_0` then has the old name, which is checked first.
@@ -53,19 +54,21 @@ class Opening:
 
 
 def transaction_of(row: NewAccount) -> TransactionRequest:
-    """Return the transaction that opens the account of a row that is not plain, or that gives it its settings."""
+    """Return the transaction that opens a row's account (`is_leg`), or updates its settings (`has_two_writes`)."""
     if row.has_two_writes:
         return TransactionRequest([legs.update(row.account, **row.settings.changes)], row.request_id)
-    opening = row.settings.opening
-    return TransactionRequest([Leg(opening.kind, AccountId(row.account), values=opening.values)], row.request_id)
+    template = row.settings.opening
+    return TransactionRequest([Leg(template.kind, AccountId(row.account), values=template.values)], row.request_id)
 
 
 def send(context: CommandContext, openings: Sequence[Opening]) -> None:
     """Send the writes of a chunk, and note each outcome. Raises OutOfTime."""
-    if not _find_opened_by_0_2_0(context, openings):
+    is_answered = _find_opened_by_0_2_0(context, openings)
+    if not is_answered:
         return
     to_create = [opening for opening in openings if not opening.row.is_leg and opening.outcome is _NOT_SENT]
-    if not _create(context, to_create, [opening.row for opening in to_create]):
+    is_answered = _create(context, to_create, [opening.row for opening in to_create])
+    if not is_answered:
         return
     if to_submit := [opening for opening in openings if opening.row.is_leg or opening.update is not None]:
         requests = [transaction_of(opening.row) for opening in to_submit]
@@ -79,7 +82,7 @@ def _store_outcomes(openings: Sequence[Opening], results: Sequence[object]) -> N
     """Note the outcome of each row's transaction."""
     for opening, result in zip(openings, results, strict=True):
         assert isinstance(result, Transaction | BankError), f"{result} is no answer to a transaction"
-        outcome = result.error or result if isinstance(result, Transaction) else result
+        outcome = (result.error or result) if isinstance(result, Transaction) else result
         if opening.row.is_leg:
             opening.outcome = outcome
         elif opening.update is not None:
@@ -156,11 +159,12 @@ class DrySender:
         for opening, result in zip(to_create, results, strict=False):
             assert isinstance(result, Account | BankError), f"{result} is no answer to an opening"
             opening.opened(result)
-            self._paid += result.initial_balance if isinstance(result, Account) and not result.repeated else 0
+            if isinstance(result, Account) and not result.repeated:
+                self._paid += result.initial_balance
         _store_outcomes(to_submit, results[len(to_create) :])
 
     def _was_opened_by_0_2_0(self, opening: Opening) -> bool:
-        """Note if the row has opened an account under its name of 0.2.0, and return whether it has."""
+        """Return whether 0.2.0 has imported the row under its old name. If so, that account becomes its outcome."""
         row = opening.row
         if row.in_0_2_0 and Lookups(self._context).accounts([row.in_0_2_0], at_least=self.index):
             [result] = self._dry_run([_request_of(attrs.evolve(row, account=row.in_0_2_0))]).results

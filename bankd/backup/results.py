@@ -1,4 +1,4 @@
-"""What the methods of an `Archive` return. Times are nanoseconds since 1970 UTC, which `until` accepts exactly.
+"""What the methods of an `Archive` return. Times are nanoseconds since 1970 UTC, and can be passed as `until`.
 
 A *timeline* is one gapless history of the bank in the archive. It consists of *bases*, which are snapshots, and *log
 objects*, which hold the log entries after them. The *shipper* is the process that uploads both. A *moment* is a point
@@ -25,9 +25,9 @@ class TimelineInfo:
     until_ns: int | None
     first_index: int | None
     last_index: int
-    bases: int
+    bases: int  # how many snapshots it has
     digest: str  # after the last index, in hex
-    shipped_at_ns: int | None  # It has every write that was acknowledged before.
+    shipped_at_ns: int | None  # The timeline has every write that was acknowledged before this time.
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON."""

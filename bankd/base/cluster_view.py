@@ -25,8 +25,8 @@ WAITS_TO_BEGIN: Final = "WAITS_TO_BEGIN"
 WAITS_TO_JOIN: Final = "WAITS_TO_JOIN"
 WAITING_REASONS: Final = frozenset({WAITS_TO_BEGIN, WAITS_TO_JOIN})
 WRONG_SUMS_SHOWN: Final = 5  # as many currencies as fit on a line
-# Warn above this part of the limit on open holds, as the alert BankHoldsNearlyTooMany does. Refusals begin at 0.9
-# (K42).
+# Warn when the open holds exceed this share of their limit, as the alert BankHoldsNearlyTooMany does. The ledger begins
+# to refuse new holds at a share of 0.9 (K42).
 HOLDS_SHARE_MAX: Final = 0.75
 OVERDUE_MS_MAX: Final = 60_000  # as in the alert BankHoldsOverdue
 
@@ -156,27 +156,30 @@ class ClusterView:
 def view_of(answers: Sequence[Answer], not_asked: Refusal = NOT_ASKED) -> ClusterView:
     """Combine the nodes' answers into one view. Members without an answer get `not_asked` as their error.
 
-    If no node returned a status, raise the first NotAllowed, or that of a waiting node, or else the first BankError.
+    If no node returned a status, raise the most informative error: the first NotAllowed, or else the error of a node
+    that waits for data, or else the first error.
     """
     statuses = [status for _, status in answers if isinstance(status, NodeStatus)]
     if not statuses:
         errors = [error for _, error in answers if isinstance(error, BankError)]
-        raise min(errors, key=lambda error: (not isinstance(error, NotAllowed), error.reason not in WAITING_REASONS))
+        raise max(errors, key=lambda error: (isinstance(error, NotAllowed), error.reason in WAITING_REASONS))
     latest_status = max(statuses, key=lambda status: (status.role == "leader", status.term, status.applied_index))
     members = {member.node_id: member for member in latest_status.members}
-    ids = {member.address: member.node_id for member in latest_status.members}
+    ids_by_address = {member.address: member.node_id for member in latest_status.members}
     nodes: dict[str, NodeView] = {}
-    for address, answer in answers:
+    for endpoint, answer in answers:
         status, error = (answer, None) if isinstance(answer, NodeStatus) else (None, answer)
-        node_id = status.node_id if status else ids.get(address)
+        node_id = status.node_id if status else ids_by_address.get(endpoint)
         member = members.get(node_id) if node_id else None
-        nodes[node_id or address] = NodeView(
-            node_id or address, member.address if member else address, member, status, error, address
-        )
+        name = node_id or endpoint
+        address = member.address if member else endpoint
+        nodes[name] = NodeView(name, address, member, status, error, endpoint)
     for member in latest_status.members:
         if member.node_id not in nodes:  # no endpoint leads to it, so its state is unknown
             error = Unavailable(not_asked if member.address else NO_ADDRESS)
-            nodes[member.node_id] = NodeView(member.node_id, member.address, member, None, error, member.address)
+            nodes[member.node_id] = NodeView(
+                member.node_id, member.address, member, status=None, error=error, endpoint=member.address
+            )
     return ClusterView(tuple(node for _, node in sorted(nodes.items())), latest_status)
 
 
@@ -201,7 +204,9 @@ def checks_of(view: ClusterView) -> list[Check]:
         checks.append(Check("time", True, ahead, warns=True))
     if view.latest_status.holds is not None:
         checks.append(check_holds(view.latest_status.holds))
-    return checks if view.cluster_version is None else [*checks, check_version(view, view.cluster_version)]
+    if view.cluster_version is not None:
+        checks.append(check_version(view, view.cluster_version))
+    return checks
 
 
 def check_reached(node: NodeView) -> Check:
@@ -311,9 +316,8 @@ def unfinished_change(latest_status: NodeStatus) -> str:
     changing = [f"{member.node_id} is {member.change}" for member in latest_status.members if member.change]
     if not changing:
         return ""
-    arriving, leaving = (
-        [one for one in latest_status.members if one.change == change] for change in ("arriving", "leaving")
-    )
+    arriving = [member for member in latest_status.members if member.change == "arriving"]
+    leaving = [member for member in latest_status.members if member.change == "leaving"]
     lagging = [one for one in arriving if latest_status.role == "leader" and one.match_index < latest_status.last_index]
     waits = [f"; {one.node_id} has written {one.match_index} of {latest_status.last_index} entries" for one in lagging]
     match [one.node_id for one in arriving], [one.node_id for one in leaving]:
@@ -362,7 +366,9 @@ def check_leader(view: ClusterView) -> Check:
 def check_sum(view: ClusterView) -> Check:
     """Check that the balances add up to 0: for each currency if the nodes report that, and in total."""
     sums = [total for status in view.reached for total in status.sums or ()]
-    if wrong := list({total.currency: total for total in sums if total.imbalance}.values()):
+    wrong_by_currency = {total.currency: total for total in sums if total.imbalance}  # Several nodes may report each.
+    wrong = list(wrong_by_currency.values())
+    if wrong:
         shown = [format_money(total.imbalance, total.exponent, total.currency) for total in wrong[:WRONG_SUMS_SHOWN]]
         more = ", and more" if len(wrong) > WRONG_SUMS_SHOWN else ""
         return Check("sum", False, f"of the balances of a currency is not 0: {', '.join(shown)}{more}")

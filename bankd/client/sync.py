@@ -96,7 +96,7 @@ class SyncBankClient:
         id_prefix: str = "",
     ) -> None:
         """Check the arguments, without connecting. Raises ValueError for one that is invalid."""
-        token = hidden(token)
+        token = hidden(token)  # first of all, so that no traceback shows the plain token
         options = ClientOptions(
             endpoints, cluster, timeout_s, retry, read, max_in_flight, ca, certificate, key, token, local_node,
             id_prefix=id_prefix,
@@ -227,6 +227,7 @@ class SyncClusterAdmin:
         end: int | None = None,
         timeout_s: float | None = None,
     ) -> None:
+        # The operation is shared with the async client, so it awaits its callback.
         async def store(data: bytes) -> None:
             write(data)
 

@@ -4,8 +4,8 @@ Nothing is locked: while a node runs, the end of the log may be read during a wr
 A log is shown segment by segment, line by line, so that a pipe gets the first line immediately. A range of indexes
 filters the entries, but damage is always shown.
 
-A snapshot is read completely: checksums, content id, rows, sums, and that the header matches them. A backup is such a
-file, under any name. `bankd verify` shows a single snapshot in the same way.
+A snapshot is read completely, to check its checksums, content id, rows and sums, and that its header matches them. A
+backup is a snapshot file under any name. `bankd verify` shows a single snapshot in the same way.
 """
 
 import json
@@ -128,7 +128,9 @@ def _meta_fields(path: Path, data: bytes, meta: MetaFound) -> Json:
 
 def _segments(path: Path) -> list[Path]:
     """The segments that a path names: one, those of a wal directory, or those of a data directory."""
-    return _files_in(path, WAL, (SEGMENT_SUFFIX,), "log", "segment") if is_directory(path) else [path]
+    if not is_directory(path):
+        return [path]
+    return _files_in(path, WAL, (SEGMENT_SUFFIX,), content="log", singular="segment")
 
 
 def _files_in(path: Path, subdirectory: str, suffixes: tuple[str, ...], content: str, singular: str) -> list[Path]:
@@ -138,7 +140,8 @@ def _files_in(path: Path, subdirectory: str, suffixes: tuple[str, ...], content:
     """
     directory = path / subdirectory if is_directory(path / subdirectory) else path
     names = [name for name in list_names(directory) if name.endswith(suffixes) and not name.startswith(".")]
-    if directory.name == subdirectory:  # A node ignores other names there. In a folder of backups any name will do.
+    # In wal/ and snap/, skip the files that a node would ignore for their names. A backup elsewhere may have any name.
+    if directory.name == subdirectory:
         names = [name for name in names if sequence_in(name) is not None or log_position_in(name) is not None]
     paths = [directory / name for name in names]
     if not paths:
@@ -215,8 +218,11 @@ def run_snapshots(path: Path, *, as_table: bool, show: Callable[[str], object]) 
     damaged = False
     for position, snapshot in enumerate(_snapshots(path)):
         damaged = damaged or snapshot.damage is not None
-        gap = "\n" if position else ""
-        show(gap + "\n".join(_snapshot_lines(snapshot)) if as_table else json.dumps(_snapshot_json(snapshot)))
+        if as_table:
+            gap = "\n" if position else ""
+            show(gap + "\n".join(_snapshot_lines(snapshot)))
+        else:
+            show(json.dumps(_snapshot_json(snapshot)))
     return Exit.UNHEALTHY if damaged else Exit.OK
 
 
@@ -225,7 +231,7 @@ def _snapshots(path: Path) -> Iterator[SnapshotCheck]:
         _require_snapshot(path)
         yield with_ids_checked(check_snapshot(path, str(path)))
         return
-    for file in _files_in(path, SNAPSHOTS, SNAPSHOT_SUFFIXES, "snapshot", "snapshot"):
+    for file in _files_in(path, SNAPSHOTS, SNAPSHOT_SUFFIXES, content="snapshot", singular="snapshot"):
         yield check_own_snapshot(file, str(file), _cluster_id_in(file.parent.parent / META))
 
 
@@ -238,7 +244,7 @@ def _require_snapshot(path: Path) -> None:
     """Raise FileUnusable unless the file has the suffix or the magic bytes of a snapshot."""
     head = first_bytes(path, HEAD_BYTES)
     if not head.startswith(SNAPSHOT_MAGIC) and path.suffix not in SNAPSHOT_SUFFIXES:
-        refuse_packed(path, head)
+        refuse_packed(path, head)  # raises a more helpful error if the file only needs to be unpacked
         raise FileUnusable(f"{path} is not a snapshot: it does not begin with {SNAPSHOT_MAGIC.decode().strip()}")
 
 
@@ -265,6 +271,7 @@ def _snapshot_fields(snapshot: SnapshotCheck) -> Json:
         fields["damage"] = snapshot.damage.message
         fields["damage_offset"] = number_json(snapshot.damage.offset)
     if (header := snapshot.header) is not None:
+        _, configuration_fields = held_configuration(header.configuration)
         fields |= {
             "cluster_id": f"{header.cluster_id:016x}",
             "index": str(header.index),
@@ -272,7 +279,7 @@ def _snapshot_fields(snapshot: SnapshotCheck) -> Json:
             "time": rfc3339(header.time_ns),
             "commands_bytes": str(header.commands_bytes),
             "digest": header.digest.hex(),
-            **held_configuration(header.configuration)[1],
+            **configuration_fields,
         }
         if header.files:
             fields |= {"history_files": str(len(header.files)), "history_bytes": str(header.history_bytes)}

@@ -1,5 +1,8 @@
 """Compare a bank with its archive, and so find the facts that verdict.py needs.
 
+For example, an operator restores a bank on a new machine, where it takes payments. Later someone starts the old machine
+again. The archive now has writes that the old bank lacks, so that bank must not open.
+
 A *timeline* is one gapless history in the backup archive, and a *base* is a snapshot in it. Restores and copies of a
 bank can leave several timelines. A *folder* is the data directory of an embedded bank, whose shipper keeps notes there.
 
@@ -10,14 +13,14 @@ last client write (`Point.last_write`). There are three sources of evidence, the
 1. The bank's log. A digest is a hash of all writes before it. So a bank that had the digest at a timeline's end has all
    writes of that timeline.
 2. The bank's ledger. The nodes forget their old digests, but never a write. So a bank has all writes of a timeline if
-   it has the `Stamp` of the last one, and otherwise it lacks one.
+   it has the last one. The archive identifies that write by a hash, its `Stamp`.
 3. The shipper's notes (notes.py), which say where the bank last shipped or when it was restored.
 
 A *rewind* is a restore to a named earlier moment, which discards later writes on purpose. A *generation* is the range
 of log indexes between two restores. `keep` is the command `bankctl backup keep`, which resolves a fork.
 
-evidence.py does the reads. tests/shipper/test_tables.py has a scenario for each `Row`, and for each row of the table in
-`_fits`.
+A `Row` names the rule that has answered the main question. evidence.py does the reads. tests/shipper/test_tables.py has
+a scenario for each `Row`, and for each case in `_fits`.
 """
 
 from collections.abc import Iterable
@@ -29,9 +32,11 @@ import attrs
 
 from bankd.core.ledger.queries import LogPage
 from bankd.shipper.notes import Position, RestoreNote
-from bankd.shipper.verdict import Row, Verdict, may_open, verdict_of
+from bankd.shipper.verdict import Row, Verdict, verdict_of
+from bankd.shipper.verdict import may_open as verdict_allows_opening
 from bankd.storage.archive.objects import UNKNOWN_DIGEST, Fork, Point
-from bankd.storage.archive.timelines import Marks, Timeline, generation_of, heads
+from bankd.storage.archive.timelines import Marks, Timeline, generation_of
+from bankd.storage.archive.timelines import heads as heads_among
 
 
 class Relation(Enum):
@@ -67,7 +72,7 @@ class ArchiveComparison:
     # By timeline number: whether the stamp shows that the bank has the timeline's last write. None if the stamp was not
     # checked, or is inconclusive.
     recorded: dict[int, bool | None]
-    stamped: list[Point]  # the state right after each such write that the bank has
+    stamped: list[Point]  # the state right after each write that was found in the bank by its stamp
     marks: Marks  # the archive's objects FORKS (rival timelines) and CHOICE (the last `keep`)
     left_at: Position | None  # where the bank's last shipper stopped, from the notes; None: it has never shipped here
     # The state at `left_at`, or the restored state if the bank has not shipped yet. None if there is neither, or if the
@@ -93,11 +98,12 @@ class ArchiveComparison:
     @property
     def may_open(self) -> bool:
         is_new_rewind = self._is_unshipped_rewind and not self.is_overruled_rewind
-        return may_open(self.verdict, is_taken_over=self.successor is not None, is_new_rewind=is_new_rewind)
+        is_taken_over = self.successor is not None
+        return verdict_allows_opening(self.verdict, is_taken_over=is_taken_over, is_new_rewind=is_new_rewind)
 
     @cached_property
     def heads(self) -> list[Timeline]:
-        return heads([timeline for timeline in self.timelines if not self.passes_over(timeline)])
+        return heads_among([timeline for timeline in self.timelines if not self.passes_over(timeline)])
 
     def passes_over(self, timeline: Timeline) -> bool:
         """Return whether a newly restored bank ignores this timeline, because it has no base to restore from.
@@ -114,22 +120,25 @@ class ArchiveComparison:
 
     def row_of(self, head: Timeline) -> Row:
         """Return the rule that decides whether the bank has all writes of a head."""
-        recorded = self.recorded.get(head.number)
+        has_stamp = self.recorded.get(head.number)  # None means unknown
+        lacks_stamp = has_stamp is False
         is_damaged = head.end.last_write == UNKNOWN_DIGEST
-        if is_damaged and recorded:
+        if is_damaged and has_stamp:
             return Row.HAS_STAMP
-        if recorded is not False and (row := self._row_by_history(head)) is not None:
+        if not lacks_stamp and (row := self._row_by_history(head)) is not None:
             return row
         # The head is not in the bank's history. Only a bank that was just restored may still be excused: one that has
         # no timeline yet, and a generation above 0.
         if self.own_or_former is not None or not self.generation:
-            row = Row.LACKS_STAMP if recorded is False else Row.OTHER_HISTORY
+            row = Row.LACKS_STAMP if lacks_stamp else Row.OTHER_HISTORY
         elif self.restore is not None:
-            is_accounted_for = self.restore.accounts_for(head, self.next_number, lacks_write=recorded is False)
+            is_accounted_for = self.restore.accounts_for(head, self.next_number, lacks_write=lacks_stamp)
             row = Row.RESTORED if is_accounted_for and not self.has_keep_since_restore else Row.SINCE_RESTORE
         else:
             row = self._row_by_time(head)
-        return Row.NO_STAMP if is_damaged and recorded is None and row in LACKS_WRITE else row
+        if is_damaged and has_stamp is None and row in LACKS_WRITE:
+            return Row.NO_STAMP  # The damage hides the head's last write, so the bank may have it after all.
+        return row
 
     def _row_by_history(self, head: Timeline) -> Row | None:
         """Return the rule for a head that is part of the bank's own history, or None for any other head.
@@ -141,8 +150,11 @@ class ArchiveComparison:
         archived = self._newest_archived
         if head.end.last_write == self.now.last_write:
             return Row.SAME_WRITES
+        # A timeline's origin says which timelines it continues. If that of `own` is lost, assume that it continues an
+        # earlier head, unless the bank's log contradicts that.
         is_before_lost_origin = own is not None and own.origin is None and head.number < own.number
         is_continued = is_before_lost_origin and self.relations[head.number] is not Relation.DIFFERS
+        # A copy of this bank that took no writes ends with the same write as this bank's archived history.
         is_idle_copy = archived is not None and head.end.last_write == archived.last_write
         if not (head is own or is_continued or is_idle_copy):
             return None
@@ -151,15 +163,23 @@ class ArchiveComparison:
         return Row.OWN_HISTORY if is_certain else Row.NO_STAMP
 
     def _row_by_time(self, head: Timeline) -> Row:
-        """Return the row for a bank that has never seen this archive, as after a restore from a file."""
+        """Return the rule for a bank that has never seen this archive, as after a restore from a file.
+
+        Such a restore gives up the writes that were archived before it (`restored.seen_ns`), but no later ones.
+        """
         restored = self.restored
         end = head.end
-        if head.generation >= self.generation or (restored and self.marks.choice.time_ns > restored.seen_ns):
+        has_other_restore = head.generation >= self.generation
+        has_later_keep = restored is not None and self.marks.choice.time_ns > restored.seen_ns
+        if has_other_restore or has_later_keep:
             return Row.SINCE_RESTORE  # That restore or `keep` may have given up a write that this bank has.
         if self.is_proven(head):
             return Row.HAS_STAMP
-        if restored is None or (end.write_seen_ns or end.time_ns) <= restored.seen_ns:
+        last_write_ns = end.write_seen_ns or end.time_ns
+        if restored is None or last_write_ns <= restored.seen_ns:
             return Row.BACK_TO_FILE
+        # The head ends after the restore, but perhaps only with a restart or an expiry. To be sure of a client write,
+        # we need the time of that write, or the digest of the last restored write.
         has_exact_digest = bool(restored.write_digest)  # Only a restore from another archive knows it.
         return Row.SINCE_RESTORE if end.write_seen_ns or has_exact_digest else Row.NO_STAMP
 
@@ -173,7 +193,7 @@ class ArchiveComparison:
 
     @property
     def decision(self) -> str:
-        """The verdict, and the row that has decided for each head."""
+        """The verdict, and the rule that has decided for each head."""
         rows = [f"rule {self.row_of(head).name} for timeline {head.number}" for head in self.heads]
         return ", ".join([f"verdict {self.verdict.name}", *rows])
 
@@ -186,7 +206,8 @@ class ArchiveComparison:
         # After a restore from a file, `restored` has only a plain digest, which may differ from the archive's
         # `last_write` for the same writes. So the writes that were matched by their stamps count, too.
         archived = [self._newest_archived, *(self.stamped if self.restored else ())]
-        return self.now.last_write not in [point.last_write for point in archived if point] or self._is_unshipped_rewind
+        archived_writes = [point.last_write for point in archived if point]
+        return self.now.last_write not in archived_writes or self._is_unshipped_rewind
 
     @property
     def _is_unshipped_rewind(self) -> bool:
@@ -246,11 +267,11 @@ class ArchiveComparison:
         return self.own or self._noted_timeline
 
     def _fits(self, timeline: Timeline) -> bool:
-        """Return whether the bank may have had the state at a timeline's end. The first row that applies decides.
+        """Return whether the bank may have had the state at a timeline's end. The first case that applies decides.
 
-        From row 4 on, the log proves nothing: the bank has forgotten its digest, or damage hides that of the timeline.
+        From case 4 on, the log proves nothing: the bank has forgotten its digest, or damage hides that of the timeline.
 
-        | row | situation                                           | answer                                       |
+        | no. | situation                                           | answer                                       |
         |-----|-----------------------------------------------------|----------------------------------------------|
         | 1   | a restore lies between the bank and the timeline    | no                                           |
         | 2   | the bank's log differs at the end                   | no                                           |
@@ -288,7 +309,8 @@ class ArchiveComparison:
             return False
         start = end if timeline.origin is None else timeline.origin.start
         has_same_file = restored.last_write in (start.digest, start.last_write)
-        return generation_of(stamp.index) < self.generation and not has_same_file
+        is_idle_since_restore = generation_of(stamp.index) < self.generation
+        return is_idle_since_restore and not has_same_file
 
     def _best_of(self, fitting: list[Timeline]) -> Timeline | None:
         """Prefer proof to a guess, a kept timeline to a replaced one, and then the longest."""
@@ -303,7 +325,8 @@ class ArchiveComparison:
         """Return whether `later` is this bank's continuation of `own`, and not the timeline of an idle copy."""
         if later.number <= own.number or (later.is_replaced and not own.is_replaced):
             return False
-        if (own_end_at_origin := later.then(own)) is None:
+        own_end_at_origin = later.then(own)  # where `own` ended when `later` began, if that was recorded
+        if own_end_at_origin is None:
             return True
         return not own_end_at_origin.differs and Fork(own.number, later.number) not in self.marks.forks
 
@@ -327,7 +350,8 @@ class ArchiveComparison:
     def _newest_archived(self) -> Point | None:
         """The bank's newest state that has reached the archive, or else the one that it was restored to."""
         ends = [timeline.end for timeline in self.timelines if timeline is self.own or self._had_end_of(timeline)]
-        # A folder can be copied with unshipped writes. The copy ships them, and then its own starts and expiries.
+        # A folder can be copied with unshipped writes. The copy ships them, followed by its own restarts and expiries.
+        # This bank never had the end of that timeline, so only the stamp shows that its writes are archived.
         own_writes = [write for write in self.stamped if generation_of(write.index) == self.generation]
         return furthest([*ends, self.checkpoint, *own_writes, self.restored])
 
@@ -346,8 +370,12 @@ class ArchiveComparison:
         """Whether the archive ends before what this bank has stored in it, as an older copy of the archive does."""
         if self.left_at is None or not self.timelines:
             return False
-        own = self.own or next(filter(self.is_proven, self.timelines[-1:]), None)
-        return own is None or (own.number <= self.left_at.timeline and own.end.index < self.left_at.end.index)
+        own = self.own
+        if own is None and self.is_proven(self.timelines[-1]):
+            own = self.timelines[-1]
+        if own is None:
+            return True
+        return own.number <= self.left_at.timeline and own.end.index < self.left_at.end.index
 
     @cached_property
     def reports(self) -> frozenset[Fork]:
@@ -366,7 +394,7 @@ class ArchiveComparison:
             attrs.evolve(timeline, marks=marks, end=self.now if timeline is self.own else timeline.end)
             for timeline in self.timelines
         ]
-        return heads(grown)
+        return heads_among(grown)
 
     @property
     def is_forked(self) -> bool:
@@ -398,14 +426,15 @@ class ArchiveComparison:
 
     @property
     def may_give_way(self) -> bool:
-        """Whether this refused folder is eligible to be replaced by a new restore.
+        """Whether a new restore may take the place of this folder, which was not allowed to open.
 
         The caller must also check that the archive still has the folder's writes (`descent.can_restore`).
         """
-        is_kept_out = self.verdict is Verdict.REPLACED or (self.has_keep_since_restore and self.left_at is None)
+        is_overruled = self.verdict is Verdict.REPLACED or (self.has_keep_since_restore and self.left_at is None)
         is_new_from_file = self.restore is None and self.left_at is None  # An operator chose that file on purpose.
-        # If the verdict lets the folder open, only its note refuses it, so the archive is older than that note.
-        return not (self._has_unshipped_write or is_kept_out or is_new_from_file or self.may_open)
+        # With `may_open`, the folder was refused only by its own note that it has been replaced. The archive does not
+        # show that replacement, so it is older than the note.
+        return not (self._has_unshipped_write or is_overruled or is_new_from_file or self.may_open)
 
     @property
     def is_archived(self) -> bool:

@@ -55,7 +55,8 @@ def _fault_of_groups(names: Sequence[str], patterns: Sequence[str]) -> str:
             invalid = next(text for text in texts if not (text and texts_well_formed((text,), bytes_max)))
             return f"a {what} of a group has 1 to {bytes_max} bytes and no control characters, unlike {invalid[:40]!r}"
         if len(set(texts)) < len(texts):
-            return f"the {what} {Counter(texts).most_common(1)[0][0]!r} is in the groups more than once"
+            [(repeated, _)] = Counter(texts).most_common(1)
+            return f"the {what} {repeated!r} is in the groups more than once"
     return ""
 
 
@@ -121,5 +122,6 @@ def complete_get_turnover(query: GetTurnover, request: ledger_pb2.GetTurnoverReq
     """Finish decoding on the node: choose the read mode, and run the checks that span several fields."""
     if query.until is not None and is_day(query.until.date) and query.until.date > LAST_DAY:
         query = attrs.evolve(query, until=None)  # A far end such as 9999-12-31 means no end, whatever its time is.
+    # A turnover may take too long to promise a bound on its age, so `is_slow` makes a bounded read linearizable.
     mode = needed_mode(decode_read_mode(request.read), query.at_index, is_slow=True)
     return check_together(query) or Read(query, mode)

@@ -34,7 +34,7 @@ from bankctl.batch.source.table import FILE_BYTES_MAX, Unreadable, too_large
 from bankd.core.ledger.validation import SYSTEM_PREFIX
 from bankd.types import TransferStatus
 
-CONVERTED_ROWS: Final = 1024  # in one step
+CONVERTED_ROWS: Final = 1024  # how many rows are converted at a time
 EXACT_FLOAT_MAX: Final = 2**53  # From here on, a float64 stands for several integers.
 
 # These columns identify a file of `bankctl export`, even after another tool has joined or filtered it.
@@ -70,7 +70,7 @@ def to_lines(
 ) -> Lines:
     """Convert a file of payments, or of accounts if `of_accounts` is set. `amounts` names the columns with money.
 
-    `units` is "major" or "minor", if the user stated them.
+    `units` is "major" or "minor", if the user stated them. `naming` maps the file's headings to our column names.
 
     Raises:
       Unreadable: the file is damaged or too large, or the units of its amounts are not known.
@@ -86,10 +86,10 @@ def to_lines(
             raise Unreadable("has two columns with the same name", "delete one")
         if is_larger(content, file, FILE_BYTES_MAX):
             raise too_large(FILE_BYTES_MAX)
-        if names >= HISTORY or names >= ACCOUNTS:
+        if HISTORY.issubset(names) or ACCOUNTS.issubset(names):
             return _exported(file, units, of_accounts=of_accounts)
-        indexes = [field for field in file.schema_arrow if _PANDAS_INDEX.fullmatch(naming.key(field.name))]
-        lines = _to_json_lines(_rows(file, read, [field.name for field in indexes]))
+        pandas_indexes = [field for field in file.schema_arrow if _PANDAS_INDEX.fullmatch(naming.key(field.name))]
+        lines = _to_json_lines(_rows(file, read, skipped=[field.name for field in pandas_indexes]))
         if units is None and _has_only_whole_numbers(file, [name for name in names if naming.key(name) in amounts]):
             raise Unreadable("does not say what its amounts count, because all are whole numbers", UNITS_ADVICE)
     except OverflowError:
@@ -99,7 +99,7 @@ def to_lines(
         # Keep the first line of pyarrow's message, without the quoted name of the buffer that precedes the cause.
         why = str(error).partition("\n")[0].rpartition("': ")[2]
         raise Unreadable(f"cannot be read as Parquet: {why:.200}", "write or copy it again") from None
-    return Lines(lines, units or "major", _index_warning(indexes, naming.ignored))
+    return Lines(lines, units or "major", _index_warning(pandas_indexes, naming.ignored))
 
 
 def _index_warning(indexes: Iterable[pa.Field], ignored: Collection[str]) -> str:
@@ -143,7 +143,7 @@ def _exported(file: pq.ParquetFile, units: str | None, *, of_accounts: bool) -> 
         raise Unreadable(f"has the {what} of an export", f"name {other}")
     if units == "major":
         raise _not_as_exported()
-    rows = _rows(file, _exported_values, set(filter(_PANDAS_INDEX.fullmatch, names)))
+    rows = _rows(file, _exported_values, skipped=set(filter(_PANDAS_INDEX.fullmatch, names)))
     if not of_accounts:
         return Lines(_to_json_lines(map(_payment, rows)), "minor")
     customers = (row for row in rows if not str(row["account"]).startswith(SYSTEM_PREFIX))
@@ -157,6 +157,7 @@ def _exported_values(name: str, column: pa.Array) -> list[Any]:
         return [_map(pairs) if pairs else None for pairs in cells]
     if name not in _EXPORTED_AMOUNTS | _EXPORTED_COUNTS or pa.types.is_integer(column.type):
         return cells
+    # The export wrote integers here. Accept only floats that convert back to them exactly.
     is_float = pa.types.is_float64(column.type)
     if any(cell is not None and not (is_float and cell % 1 == 0 and abs(cell) < EXACT_FLOAT_MAX) for cell in cells):
         raise _not_as_exported()
@@ -214,7 +215,9 @@ def _values(column: pa.Array) -> list[Any]:
     """Return the cells of a column as JSON values. Numbers stay numbers, so 007 is never taken for the account 7."""
     if pa.types.is_date(column.type) or pa.types.is_timestamp(column.type):
         return column.cast(pa.string()).to_pylist()  # type: ignore[no-any-return]
-    if pa.types.is_temporal(column.type):  # Python has no type for nanoseconds, and no column of ours needs this type
+    if pa.types.is_temporal(column.type):
+        # A time of day or a duration may have nanoseconds, which Python's types lack. No column of ours needs such a
+        # value, so return only whether each cell is filled.
         return column.is_valid().to_pylist()  # type: ignore[no-any-return]
     if pa.types.is_map(column.type):
         return [_map(pairs) if pairs else None for pairs in column.to_pylist()]
@@ -253,7 +256,8 @@ def _amounts(name: str, column: pa.Array, units: str | None) -> list[Any]:
     kind = column.type
     cells = _values(column)
     is_float, is_decimal = pa.types.is_floating(kind), pa.types.is_decimal(kind)
-    if not (is_float or is_decimal or pa.types.is_integer(kind)) or cells.count(None) == len(cells):
+    is_numeric = is_float or is_decimal or pa.types.is_integer(kind)
+    if not is_numeric or cells.count(None) == len(cells):
         return cells
     if is_float and not pa.types.is_float64(kind):
         raise Unreadable(f"has floats of only {kind.bit_width} bits in {name}, which lose cents", "write decimals")

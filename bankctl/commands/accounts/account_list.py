@@ -72,7 +72,8 @@ TOTAL: Final = (
     Column("index", INT),
 )
 SUMS: Final = (*TOTAL, *HOLDS, AVAILABLE)
-PAST_SUMS: Final = (*TOTAL, Column("positive", MONEY), Column("negative", MONEY))
+_BY_SIGN: Final = (Column("positive", MONEY), Column("negative", MONEY))  # the sums of the balances above and below 0
+PAST_SUMS: Final = (*TOTAL, *_BY_SIGN)
 PAST_ACCOUNTS: Final = (*FIRST_COLUMNS, *CURRENCY)  # the settings and the holds of a past moment are not known
 PAST_HEAD: Final = (Column("index", INT), *MOMENT, Column("provisional", YES_NO))
 DATED_HEAD: Final = (*PAST_HEAD, *BY_VALUE_DATE)
@@ -114,7 +115,7 @@ def list_all(
     moment = DatedMoment.of_day(at, at_index, timezone) if is_dated else PastMoment.of_flags(at, at_index, timezone)
     end_ns = read_expires_before(context, expires_before, timezone, moment)
     # The sums of a past moment are 0 only with `@opening`.
-    selection = Selection(prefix or "", label, system or moment is not None, end_ns)
+    selection = Selection(prefix or "", labels=label, system=system or moment is not None, expires_before=end_ns)
     if moment is not None and label:
         context.printer.warn("--label selects by the labels that the accounts have now, not by those of that moment")
     if sum:
@@ -186,6 +187,7 @@ def pages(
         if index and not warned_of_settings and any((one.updated_index or 0) > index for one in page.accounts):
             warned_of_settings = True
             context.printer.warn(LATER_SETTINGS)
+        # The node sets `holds_index` if it no longer knows what was held at `index`, and reports newer holds instead.
         if page.holds_index and page.accounts and not warned_of_holds:
             warned_of_holds = True
             context.printer.warn(
@@ -225,7 +227,7 @@ def row_of_sum(total: BalanceSum, index: int) -> Row:
 
 def sum_in_words(row: Row) -> str:
     accounts = f"{row['accounts']} {'account' if row['accounts'] == 1 else 'accounts'}"
-    further = named_values((*HOLDS, AVAILABLE, *PAST_SUMS[len(TOTAL) :]), row)
+    further = named_values((*HOLDS, AVAILABLE, *_BY_SIGN), row)
     return "   ".join([money_in(int(str(row["balance"])), row), accounts, f"index {row['index']}", *further])
 
 
@@ -244,8 +246,10 @@ def trial_balance(
 ) -> Exit:
     """Print the accounts, and then their sums. The sums are computed locally, so they verify the printed rows.
 
-    `is_all` says that no flag filters by id. If settings or a tenant's rights filter the list, `@opening` is missing
-    from it.
+    The sums must be 0 only if every account is listed. `is_all` says that neither --prefix nor --after was given. Other
+    filters, such as --label or a tenant's rights, are detected here, because they leave `@opening` out of the list.
+
+    The printer first exhausts `accounts`, which adds up the pages as they pass, and then calls `totals`.
     """
     running = RunningSums()
     sums = list[BalanceSum]()
@@ -261,8 +265,8 @@ def trial_balance(
             yield from map(row_of, page.accounts)
 
     def totals() -> Listing:
-        listed = context.bank.list_currencies(read=read, timeout_s=context.left_s()) if running.has_codes else None
-        sums.extend(running.sums(listed or [DEFAULT_CURRENCY]))
+        currencies = context.bank.list_currencies(read=read, timeout_s=context.left_s()) if running.has_codes else None
+        sums.extend(running.sums(currencies or [DEFAULT_CURRENCY]))
         label = "sum" if covers_all_accounts else "sum of the listed accounts"
         rows = [row_of_sum(one, first.index) for one in sums]
         return Listing("sums", PAST_SUMS, rows, lambda row: f"{label}  {sum_in_words(row)}")
@@ -295,7 +299,8 @@ def dated_page(
     found = by_value_date(context, selection, moment, read)
     accounts = [one for one in found.accounts if one.account > after]
     listed = tuple(accounts[:limit])
-    return AccountsPage(listed, len(listed) < len(accounts), found.index, 0, provisional=found.provisional)
+    more = len(listed) < len(accounts)
+    return AccountsPage(listed, more, found.index, age_ms=0, provisional=found.provisional)
 
 
 def add_up_past(context: CommandContext, selection: Selection, moment: PastMoment, read: ReadMode) -> Exit:
@@ -309,18 +314,20 @@ def add_up_past(context: CommandContext, selection: Selection, moment: PastMomen
         )
 
     found: Sums | TrialBalance
-    has_all_accounts = not (selection.prefix or selection.labels or selection.expires_before)
+    covers_all_accounts = not (selection.prefix or selection.labels or selection.expires_before)
     if isinstance(moment, DatedMoment):
         found = by_value_date(context, selection, moment, read)
-        has_all_accounts = has_all_accounts and any(one.account == OPENING_ACCOUNT for one in found.accounts)
+        covers_all_accounts = covers_all_accounts and any(one.account == OPENING_ACCOUNT for one in found.accounts)
     else:
         found = ask(moment.after_index, system=True)
         # A tenant sees only its own accounts. So if leaving out `@opening` changes nothing, the sums are not complete.
-        has_all_accounts = has_all_accounts and found.sums != ask(found.index or None, system=False).sums
+        if covers_all_accounts:
+            without_opening = ask(found.index or None, system=False)
+            covers_all_accounts = found.sums != without_opening.sums
     rows = [row_of_sum(one, found.index) for one in found.sums]
     head = head_of(context, moment, found.index, provisional=found.provisional)
     context.printer.listing(Listing("sums", PAST_SUMS, rows, sum_in_words, head))
-    return check_sums(context, moment, found.sums, covers_all_accounts=has_all_accounts)
+    return check_sums(context, moment, found.sums, covers_all_accounts=covers_all_accounts)
 
 
 def head_of(context: CommandContext, moment: PastMoment, index: int, *, provisional: bool) -> Record | None:

@@ -4,12 +4,15 @@ A node remembers nothing between two requests. So each request asks the node to 
 later requests name, and the client sends these along with the later requests. Each request also names the log index of
 the previous answer, so that all requests begin with the same state, whichever node answers.
 
-A *key* identifies one of these accounts, holds or rows of the history. A *part* is the steps of one request.
+For example, request 1 pays into an account, and request 2 spends that money. Request 2 then carries the account as
+request 1 has left it.
+
+A *key* identifies one of these accounts, holds or rows of the history. A *step* is a call that the real run would make,
+and a *part* is the list of steps that go into one request.
 """
 
 from collections.abc import Iterator, Sequence
-from functools import partial, reduce
-from operator import or_
+from functools import partial
 from typing import Any, NamedTuple
 
 from bankd.client.core.pending import ClientCall
@@ -48,7 +51,9 @@ class DryRunRequests:
             carried = {key: self._carried.pop(key) for key in named}
             calls = [(step.call.method, step.call.body) for step in steps]
             body = encode_dry_request(calls, encode_read_mode(self._mode), self._at_index, keep, carried)
-            features = reduce(or_, [step.call.features for step in steps], RPCS[Method.DRY_RUN].feature)
+            features = RPCS[Method.DRY_RUN].feature
+            for step in steps:
+                features |= step.call.features
             yield ClientCall(Method.DRY_RUN, body, partial(self._record_response, steps), features=features)
 
     def _record_response(self, steps: Sequence[Step], body: bytes) -> LogIndex:
@@ -74,6 +79,7 @@ def _parts(steps: Sequence[Step]) -> Iterator[list[Step]]:
     part: list[Step] = []
     legs = 0
     for step in steps:
+        # `weight` counts each transfer of a batch as 1, and any other command as 1.
         step_legs = step.command.leg_count if isinstance(step.command, SubmitTransactions) else weight(step.command)
         if part and (legs + step_legs > LEGS_MAX or len(part) == DRY_RUN_CALLS_MAX):
             yield part

@@ -65,16 +65,17 @@ async def find_late_captures(node: NodeReads, holds: Sequence[Transfer], since_n
 async def find_late_charges(node: NodeReads, holds: Sequence[Transfer], prefix: str) -> list[Transfer]:
     """Return a leg of each `settle` that has charged for one of these expired holds with transfers.
 
-    `prefix` is the prefix of the search. It is taken for the caller's read prefix if the node is too old to report
-    that.
+    `prefix` is the account prefix of the search. If the node is too old to report which accounts the caller may read,
+    we assume that it may read those with this prefix.
     """
     if not holds:
         return []
     if (readable := await node.read_prefixes()) is None:
         readable = (prefix,) if prefix else ()
     sources = {hold.tx_id: hold.source for hold in holds}
-    links = await _list_later(node, holds, 0, readable, [LegKind.EMPTY, LegKind.CHECK], charged_hold)
-    return [row for row in links if row.ok and sources.get(charged_hold(row)) == row.source]
+    kinds = [LegKind.EMPTY, LegKind.CHECK]  # The leg whose memo names the hold moves no money.
+    late = await _list_later(node, holds, since_ns=0, readable=readable, kinds=kinds, hold_of=charged_hold)
+    return [row for row in late if row.ok and sources.get(charged_hold(row)) == row.source]
 
 
 async def _list_later(
@@ -93,6 +94,7 @@ async def _list_later(
     """
 
     def listing(accounts: Sequence[str | None]) -> _Listing:
+        """`accounts` has one account for each hold. Each history is read from the earliest of its holds on."""
         since_by_account: dict[str | None, int] = {}
         for hold, account in zip(holds, accounts, strict=True):
             begin_ns = max(hold.time_ns, since_ns)

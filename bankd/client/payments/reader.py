@@ -1,5 +1,8 @@
 """Fetch the related rows and holds that are needed to turn listed rows into `Payment` lines.
 
+For example, a listing returns one leg of a refund. To show it, we also need the other legs of the refund, and the
+refunded payment, whose reference it inherits.
+
 A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
 several legs. `Transfer` represents all of these. A *line* is a `Payment`: a transaction as `list_payments` shows it,
 with one amount and one state. Its *texts* are the memo, the reference and the labels. A *tenant* is a caller that may
@@ -22,7 +25,8 @@ A step makes no call if it has nothing new to ask for. Step 1 already asks for w
 a page of plain payments takes one call.
 
 Steps 1 to 6 lead to earlier rows, or to the rows of a hold. A search by text must also go forward, from a match to
-the captures and refunds that inherit its text. `read_with_followers` finds those, and reads each in the same steps.
+the captures and refunds that inherit its text. `read_with_followers` reads these *followers* in the same steps.
+They include *late captures*, which named a hold after it had ended, and are not among its rows (late_captures.py).
 
 The methods that make lines read nothing. Call `read` first, or a line silently lacks legs and texts.
 """
@@ -82,21 +86,24 @@ class PaymentReader(RowCache):
         legs = self._known(chain.from_iterable(transactions))
         await self._fetch(self._unread_links(legs), placed_ids(legs))  # 2
         await self._fetch([(capture.tx_id,) for capture in captures_of(self._holds)])  # 3
+        # Note the refunded transactions with several legs for step 7, before step 4 adds to `legs`.
         refunded = one_per_transaction([leg for leg in legs if leg.reversed and leg.legs])
         if self._with_originals and (originals := self._known(refunded_ids(legs))):
             legs += await self._read_other_legs(originals)  # 4
             await self.read_rows(named_hold_ids(legs))  # 5
         if self._with_hold_headers:
             await self._read_other_legs(self._known(named_hold_ids(legs)))  # 6
-        if in_doubt := [leg for row in refunded for leg in legs_in_doubt(self._rows_of_all([row]))]:  # 7
-            await self.read_refunds(await self._search_labelled(in_doubt))
+        in_doubt = [leg for row in refunded for leg in legs_in_doubt(self._rows_of_all([row]))]
+        if in_doubt:  # 7; `_refunds_to_payers` explains the doubt
+            uncovered = await self._search_labelled(in_doubt)
+            await self.read_refunds(uncovered)
             await self._read_other_legs([refund for leg in in_doubt for refund in self.refunds_of(leg)])
 
     async def read_with_followers(self, rows: Sequence[Transfer], since_ns: int = 0) -> None:
         """Read these rows as `read` does, and also their `followers`. Those before `since_ns` may be left out."""
         await self.read(rows)
         await self._read_late_captures(self._rows_of_all(rows), since_ns)
-        captures = [capture for row in one_per_transaction(rows) for capture in self._later_captures(row)]
+        captures = [capture for row in one_per_transaction(rows) for capture in self._all_captures(row)]
         await self.read(captures)
         if self._with_originals:
             refunded = [leg for leg in self._rows_of_all([*rows, *captures]) if leg.reversed]
@@ -108,11 +115,21 @@ class PaymentReader(RowCache):
 
         Return the legs that no complete search has covered, whose refunds must still be read one by one.
         """
-        if len(legs) < SEARCHED_LEGS_MIN or (readable := await self._node.read_prefixes()) is None:
+        if len(legs) < SEARCHED_LEGS_MIN:
             return legs
+        tenant_prefixes = await self._node.read_prefixes()
+        if tenant_prefixes is None:  # The node is too old to report them.
+            return legs
+        # A tenant must search the history of an account that it may read. Other callers have no prefixes, and search
+        # the whole bank, whose key is None.
         by_account = defaultdict[str | None, list[Transfer]](list)
-        for leg in legs:  # A tenant cannot list the whole bank.
-            by_account[next((name for name in (leg.source, leg.target) if name.startswith(readable)), None)].append(leg)
+        for leg in legs:
+            if leg.source.startswith(tenant_prefixes):
+                by_account[leg.source].append(leg)
+            elif leg.target.startswith(tenant_prefixes):
+                by_account[leg.target].append(leg)
+            else:
+                by_account[None].append(leg)
         uncovered = []
         for account, account_legs in by_account.items():
             if len(account_legs) < SEARCHED_LEGS_MIN:
@@ -143,7 +160,7 @@ class PaymentReader(RowCache):
 
     def lines(self, row: Transfer, party: Party = WHOLE_BANK, balance: int | None = None) -> list[Payment]:
         """Return the one or two lines of a row's transaction. `balance` is that of the account after this row."""
-        inherits_texts = row.legs or row.hold or row.named_hold
+        inherits_texts = row.legs or row.hold or row.named_hold  # from its transaction's header, or from a hold
         if not inherits_texts and is_unrefunded_charge(charge := self.rows[row.tx_id]):
             texts = ShownTexts(charge.memo, charge.reference, charge.labels)
             return [fast_line(transaction_of([charge]), charge, party, balance, texts)]
@@ -178,7 +195,7 @@ class PaymentReader(RowCache):
 
         These are the captures of its holds, and the refunds of itself and of these captures.
         """
-        later = self._later_captures(row)
+        later = self._all_captures(row)
         if self._with_originals:
             later += [
                 refund for leg in self._rows_of_all([row, *later]) if leg.reversed for refund in self.refunds_of(leg)
@@ -204,7 +221,8 @@ class PaymentReader(RowCache):
             amounts.update(paid_to_payers(self._rows_of_all([refund])))
         return {leg.source: amounts[leg.source] for leg in in_doubt}
 
-    def _later_captures(self, row: Transfer) -> list[Transfer]:
+    def _all_captures(self, row: Transfer) -> list[Transfer]:
+        """Return the captures of the holds that a row's transaction placed, including the late ones."""
         legs = self._rows_of_all([row])
         late = [capture for leg in legs for capture in self._late_captures.get(leg.tx_id, ())]
         return [*captures_of(self.holds_placed_by(legs)), *late]

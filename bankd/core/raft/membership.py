@@ -14,15 +14,14 @@ Rules:
 - A new voter must have been a learner that keeps up: its last catch-up round took less than an election timeout
   (thesis 4.2.1). So commits never wait until a whole log is copied (R12).
 - Removed nodes get the log until the configuration without them is committed, because they may be needed until then.
-- A leader that is removed keeps leading without counting itself until then. It then transfers leadership to the voter
-  with the longest log, and steps down if that fails (R11; thesis 4.2.2).
+- A leader that is removed keeps leading until C_new is committed, but does not count itself in C_new's quorum. It then
+  transfers leadership to the voter with the longest log, and steps down if that fails (R11; thesis 4.2.2).
 - If the new voters have no quorum, the joint configuration cannot be committed. Its entry stays, and `revert` appends
   the old configuration after it. That is safe while C_old,new is not committed, because every configuration that a
   node may use then needs a majority of the old voters. Once it is committed, some node may use C_new alone, and the
   change can only be completed (R13).
 - A leader reverts a change by itself when it would lose its quorum otherwise, because the new voters do not respond.
   No other node could be elected without them.
-
 - The cluster version is part of the configuration. It is raised by an entry with the same members, under the rules of
   any change, and every later change keeps it.
 
@@ -76,7 +75,7 @@ class Membership:
             raise ChangeRefused("no_voters")
         if behind := {node for node in wanted.voters - current.voters if not self._is_caught_up(node)}:
             raise ChangeRefused("not_caught_up", behind)
-        counted = self._replication.counted_members
+        counted = self._replication.counted_members  # those that respond, and have lost no data
         if not has_quorum(wanted, counted):
             raise ChangeRefused("no_quorum", wanted.voters - counted)
         # A node that the last change removed may return with an empty disk: drop its old progress.
@@ -95,10 +94,11 @@ class Membership:
 
     def revert(self) -> LogIndex:
         """Append the configuration from before an uncommitted change. Raises ChangeRefused."""
-        self._require_serving()  # before that, a change found in the log may be committed
+        # Until this leader has committed an entry of its term, it cannot tell whether a change in its log is committed.
+        self._require_serving()
         state = self._state
-        committed, *others = state.configurations.possible(state.log.commit_index)
-        if not (others and state.configuration.voters_outgoing):
+        committed, *uncommitted = state.configurations.possible(state.log.commit_index)
+        if not (uncommitted and state.configuration.voters_outgoing):
             raise ChangeRefused("nothing_to_give_up")
         return self._replication.append_configuration(committed.configuration, committed.addresses)
 
@@ -107,7 +107,8 @@ class Membership:
 
         Return whether this leader must step down.
         """
-        state, replication, newest = self._state, self._replication, self._state.configurations.newest
+        state, replication = self._state, self._replication
+        newest = state.configurations.newest
         if newest.configuration.learners:
             self._measure_learners()
         if newest is self._completed or not replication.can_serve:
@@ -117,17 +118,19 @@ class Membership:
                 self._transfer.abort()  # it waits for the change that is reverted here
                 self.revert()
             return False
-        if self._transfer.target is not None:  # append nothing, and keep the progress of every member
+        # During a leadership transfer, append nothing, and keep replicating to every member.
+        if self._transfer.target is not None:
             return False
-        if newest.configuration.voters_outgoing:
+        if newest.configuration.voters_outgoing:  # C_old,new is committed, so C_new follows.
             final = attrs.evolve(newest.configuration, voters_outgoing=frozenset())
             replication.append_configuration(final, newest.addresses)
             return False
-        replication.track_members()
+        replication.track_members()  # C_new is committed, so the removed nodes no longer get the log.
         self._reads.serve_confirmed()  # a read round may need fewer confirmations than when it began
         if state.node_id in newest.configuration.voters:
             self._completed = newest
             return False
+        # This leader is no longer a voter. It steps down unless it can transfer its leadership.
         return not self._start_transfer()
 
     def _measure_learners(self) -> None:
@@ -141,7 +144,7 @@ class Membership:
         return has_quorum(Configuration(joint.voters_outgoing), counted) and not has_quorum(joint, counted)
 
     def _start_transfer(self) -> bool:
-        """Start a leadership transfer, once in a term. Return whether there is a possible target."""
+        """Start a leadership transfer, at most once in a term. Return whether this call has started one."""
         if self._transfer_tried_in_term == self._state.term:
             return False
         self._transfer_tried_in_term = self._state.term

@@ -77,7 +77,7 @@ class RaftStatus:
 
     @property
     def applies_backlog(self) -> bool:
-        """Whether this node has too many committed entries to apply to serve as leader (`set_applies_backlog`)."""
+        """Whether so many committed entries wait to be applied that this node cannot lead (`set_applies_backlog`)."""
         return self._state.applies_backlog
 
     @property
@@ -92,9 +92,10 @@ class RaftStatus:
 
     @property
     def added_index(self) -> LogIndex:
-        """The index of a committed configuration that has this node's data directory, if the node joined and votes.
+        """For a voter, the index of a committed configuration that lists its present data directory. Otherwise 0.
 
-        It is 0 for a directory that bootstrapped a cluster, because that may be a second cluster with the same id.
+        It tells a peer that knows an older directory of this node that the node was added again. A directory that
+        bootstrapped a cluster always reports 0, because it may belong to a second cluster with the same id.
         """
         state = self._state
         if state.joined_with is None:
@@ -131,7 +132,7 @@ class RaftStatus:
         The driver keeps connections to all of them.
         """
         possible = self._state.configurations.possible(self._state.log.commit_index)
-        return {name: address for members in possible for name, address in members.addresses.items()}
+        return {name: address for entry in possible for name, address in entry.addresses.items()}
 
     @property
     def can_serve(self) -> bool:
@@ -158,7 +159,8 @@ class RaftStatus:
         """
         state = self._state
         is_recent = state.now_tick - state.read_round_tick <= state.options.heartbeat_ticks
-        return is_recent and state.read_rounds_in_row > len(state.addresses) + 1
+        occasional_rounds_max = len(state.addresses) + 1  # The rounds of all members may happen to come in a row.
+        return is_recent and state.read_rounds_in_row > occasional_rounds_max
 
     @property
     def progress(self) -> dict[NodeId, ProgressView]:

@@ -60,7 +60,7 @@ class StateBuilder:
         self._ledger = LedgerBuilder(spilled)
 
     def take(self, chunk: bytes) -> Iterator[None]:
-        """Add the next chunk, one block in each step of a few milliseconds."""
+        """Add the next chunk. Yield after each block of rows, which takes a few milliseconds."""
         for block in blocks_of(chunk, self._name):
             with _as_damage(self._name, _ROWS):
                 self._ledger.add(block)
@@ -139,7 +139,10 @@ def restore(
     """
     builder = StateBuilder(f"snapshot {snapshot.index}", spilled)
     chunks = source.chunks()
-    while (chunk := (yield from io_step(lambda: next(chunks, None)))) is not None:
+    while True:
+        chunk = yield from io_step(lambda: next(chunks, None))
+        if chunk is None:
+            break
         yield from builder.take(chunk)
         report(f"rows of snapshot {snapshot.index} read", *builder.rows)
     return (yield from io_step(lambda: builder.finish(source.header)))

@@ -101,8 +101,8 @@ class End(Transport):
         self._in_flight: deque[tuple[float, bytes | str]] = deque()  # sent items, each with its arrival time
         self._last_due = 0.0  # the arrival time of the last item sent, which later items must not overtake
         self._unread = 0  # bytes sent and not yet read by the peer
-        self._reader = ParkingLot()
-        self._writer = ParkingLot()
+        self._reader = ParkingLot()  # where the receiving task waits for data
+        self._writer = ParkingLot()  # where the sending task waits for room in the window
         self._sending = False
         self.poller: MemoryPoller | None = None  # the poller that watches this end
 
@@ -110,7 +110,10 @@ class End(Transport):
 
     def receive_now(self, bytes_max: int) -> bytes | None:
         """Read without blocking. Return None if nothing has arrived, and b"" at the end of the stream."""
-        return self._consume(bytes_max) if self.is_ready and self._check_open() else None
+        if not self.is_ready:
+            return None
+        self._check_open()
+        return self._consume(bytes_max)
 
     def send_now(self, data: bytes) -> int:
         """Send without blocking, and return how many bytes fitted into the send window."""
@@ -209,13 +212,15 @@ class End(Transport):
     # Delivery
 
     def _dispatch(self, item: bytes | str) -> None:
+        """Send data or a control packet to the peer. Only data takes up the bandwidth of a slow link."""
         bottlenecks = self._network.bottlenecks(self.process.name, self.peer.process.name)
         if isinstance(item, str) or not bottlenecks:
             self._schedule(item, trio.current_time())
             return
         for start in range(0, len(item), SEGMENT_BYTES):
             segment = item[start : start + SEGMENT_BYTES]
-            self._schedule(segment, max(bottleneck.carry(len(segment)) for bottleneck in bottlenecks))
+            sent_at = max(bottleneck.carry(len(segment)) for bottleneck in bottlenecks)
+            self._schedule(segment, sent_at)
 
     def _schedule(self, item: bytes | str, sent_at: float) -> None:
         due = max(sent_at + self.path.delay_s(), self._last_due)
@@ -227,7 +232,8 @@ class End(Transport):
         """Deliver what has arrived by now, unless the path holds it back."""
         now = trio.current_time()
         while self._in_flight and self._in_flight[0][0] <= now and not self.path.holds_data_back:
-            self._deliver(self._in_flight.popleft()[1])
+            _, item = self._in_flight.popleft()
+            self._deliver(item)
 
     def release(self) -> None:
         """Send the data that was held back again, now that the path is open."""
@@ -378,8 +384,12 @@ class Network:
 
     def bottlenecks(self, sender: str, receiver: str) -> list[Bottleneck]:
         """Return the slow links on the way from one host to another."""
-        first, last = self.slow_links.get(sender), self.slow_links.get(receiver)
-        return [bottleneck for bottleneck in (first and first.outgoing, last and last.incoming) if bottleneck]
+        bottlenecks = []
+        if sender in self.slow_links:
+            bottlenecks.append(self.slow_links[sender].outgoing)
+        if receiver in self.slow_links:
+            bottlenecks.append(self.slow_links[receiver].incoming)
+        return bottlenecks
 
     def is_on(self, host: str) -> bool:
         return host not in self._powered_off
@@ -399,14 +409,16 @@ class Network:
         Raises:
           ConnectionRefusedError: no process listens there.
         """
-        outbound, inbound = self.path(process.name, peer_host(address)), self.path(peer_host(address), process.name)
+        host = peer_host(address)
+        outbound = self.path(process.name, host)
+        inbound = self.path(host, process.name)
         self.dials[outbound.name] += 1
         await _travel(outbound)
-        if peer_host(address) in self._powered_off:
+        if host in self._powered_off:
             await trio.sleep_forever()
         await _travel(inbound)
         listener = self.listeners.get(address)
-        if listener is None or self._is_refused(process.name, peer_host(address)):
+        if listener is None or self._is_refused(process.name, host):
             raise ConnectionRefusedError(ECONNREFUSED, f"no process listens on {address}")
         ours, theirs = End(self, process, outbound), End(self, listener.process, inbound)
         ours.peer, theirs.peer = theirs, ours

@@ -81,9 +81,11 @@ def _reference(kind: type) -> Schema:
     return {"$ref": f"#/components/schemas/{kind.__name__}"}
 
 
-def _parameter(name: str, location: str, schema: Schema, required: bool, example: object = None) -> Schema:
+def _parameter(name: str, location: str, schema: Schema, *, required: bool, example: object = None) -> Schema:
     schema = dict(schema)
-    if name in ("statuses", "kinds"):  # Answers have these as plain texts, because a later version may add values.
+    # Responses declare a status or a kind as a plain string, because a later version may add values. So these filters
+    # also take any string, and a generated client can pass back a value that it has received.
+    if name in ("statuses", "kinds"):
         schema["items"] = {"anyOf": [schema["items"], {"type": "string"}]}
     optional_fields = {"description": schema.pop("description", None), "example": example}
     optional_fields = {key: value for key, value in optional_fields.items() if value is not None}
@@ -117,23 +119,27 @@ def _describe(operation: Operation, schemas: Schema, id_location: str = "path") 
     }
     text = {"type": "string", "minLength": 1}
     if operation.takes_id:
-        described["parameters"].append(_parameter("id", id_location, text, True, example["id"]))
+        described["parameters"].append(_parameter("id", id_location, text, required=True, example=example["id"]))
     if operation.writes:
         key = {
             **text,
             "pattern": KEY_PATTERN,
             "description": "The id of this write: 1 to 128 bytes of UTF-8, percent-encoded. Quotes are part of it.",
         }
-        described["parameters"].append(_parameter("Idempotency-Key", "header", key, True, example["key"]))
+        described["parameters"].append(
+            _parameter("Idempotency-Key", "header", key, required=True, example=example["key"])
+        )
     if operation.has_body:
         described["requestBody"] = {"required": True, "content": _json(_reference(operation.given), example["body"])}
     else:
+        required_fields = given.get("required", ())
+        example_query = example.get("query", {})
         described["parameters"] += [
-            _parameter(field, "query", schema, field in given.get("required", ()), example.get("query", {}).get(field))
+            _parameter(field, "query", schema, required=field in required_fields, example=example_query.get(field))
             for field, schema in given["properties"].items()
         ]
     if operation.is_list:
-        described["parameters"].append(_parameter("next", "query", _NEXT, False))
+        described["parameters"].append(_parameter("next", "query", _NEXT, required=False))
     return described
 
 
@@ -141,10 +147,14 @@ def _add_query_form(paths: Schema, operation: Operation, schemas: Schema) -> Non
     """Describe the form with `?id=`. If a list has the same path, one operation must describe both."""
     form = _describe(operation, schemas, "query")
     method = operation.method.lower()
-    shared = paths[operation.path.removesuffix("/{id}")].setdefault(method, form)
-    if shared is not form:
+    by_method = paths[operation.path.removesuffix("/{id}")]
+    if method not in by_method:
+        by_method[method] = form
+    else:
+        shared = by_method[method]
         description = f"Return this one {operation.answer.__name__} in place of a page. Give no other parameter."
-        shared["parameters"].append(_parameter("id", "query", {"type": "string", "description": description}, False))
+        id_schema = {"type": "string", "description": description}
+        shared["parameters"].append(_parameter("id", "query", id_schema, required=False))
         content = shared["responses"]["200"]["content"]["application/json"]
         content["schema"] = {"anyOf": [content["schema"], _reference(operation.answer)]}
 
@@ -152,11 +162,12 @@ def _add_query_form(paths: Schema, operation: Operation, schemas: Schema) -> Non
 @cache
 def document() -> Schema:
     kinds = dict.fromkeys([Problem, *(kind for one in OPERATIONS for kind in (one.given, one.answer))])
-    schemas = TypeAdapter.json_schemas(
+    _, definitions = TypeAdapter.json_schemas(
         [(kind, "validation", TypeAdapter(kind)) for kind in kinds],
         ref_template="#/components/schemas/{model}",
         schema_generator=_Schemas,
-    )[1]["$defs"]
+    )
+    schemas = definitions["$defs"]
     paths: Schema = {}
     for operation in OPERATIONS:
         paths.setdefault(operation.path, {})[operation.method.lower()] = _describe(operation, schemas)

@@ -24,9 +24,9 @@ from bankd.web.console.session import sign_in_form
 from bankd.web.places import while_connected
 from bankd.web.problems import status_of
 
-# A slower page sends its header first, with a note that it is working. Its status is then 200.
+# A slower page sends its top first, with a note that it is working. Its status is then 200.
 WORKING_AFTER_S: Final = 0.7
-HISTORY_S: Final = 300.0  # for a call that may read the whole history, as after the start of a node
+HISTORY_S: Final = 300.0  # the timeout of a call that may read the whole history, as after the start of a node
 
 Values = Mapping[str, object]  # for a template
 
@@ -60,7 +60,7 @@ class Visit:
     def whole(self, name: str) -> int | None:
         """Return a query parameter as a non-negative integer, or None if it is missing or empty."""
         text = self.text(name)
-        if text and not (text.isascii() and text.isdigit() and len(text) < 19):
+        if text and not (text.isascii() and text.isdigit() and len(text) < 19):  # 18 digits always fit in 64 bits
             raise ValueError(f"{name} must be a whole number")
         return int(text) if text else None
 
@@ -98,15 +98,16 @@ class Page:
                 tasks.start_soon(send_working_notice)
             answer = await self._answer(request, token)
             tasks.cancel_scope.cancel()
-        # `answer` is a download, or (status, HTML). Once the top has been sent, the status can no longer change.
-        if isinstance(answer, Response):
+        if isinstance(answer, Response):  # a download
             await answer(scope, receive, send)
-        elif has_sent_top:
-            await send({"type": "http.response.body", "body": answer[1].encode()})
-        elif answer[0] == 401:
+            return
+        status, html = answer
+        if has_sent_top:  # The status 200 went out with the top, and can no longer change.
+            await send({"type": "http.response.body", "body": html.encode()})
+        elif status == 401:
             await sign_in_form(request)(scope, receive, send)
         else:
-            await HTMLResponse(top + answer[1], answer[0])(scope, receive, send)
+            await HTMLResponse(top + html, status)(scope, receive, send)
 
     async def _answer(self, request: Request, token: Token) -> tuple[int, str] | Response:
         """Return a download, or else the HTTP status and the HTML that follows top.html."""
@@ -128,7 +129,7 @@ class Page:
 
     async def _begin_visit(self, bank: BankClient, request: Request) -> Visit:
         """Make the first reads. They have the usual time limit, so no page waits HISTORY_S for a bank that is down."""
-        visit = Visit(bank, request.query_params, (), request.app.state.chart)
+        visit = Visit(bank, request.query_params, currencies=(), chart=request.app.state.chart)
         account = await bank.get_account(visit.id()) if self.is_of_account else None
         currencies = await bank.list_currencies(at_least=account.index if account else None)
         return attrs.evolve(visit, currencies=currencies, account=account)

@@ -39,6 +39,8 @@ BY_BALANCE: Final = "as the running balance shows"
 BY_RISING_BALANCE: Final = f"{BY_BALANCE}, if it rises when money comes in"
 BY_LEDGER: Final = "as the ledger has them (check that they were not booked the wrong way round)"
 MEANINGS: Final = {1: "correction", -1: "ordinary"}  # what --minus calls a figure with a minus, by the ordinary sign
+_RISING: Final = 1  # the sign of a running balance that rises when money comes in
+_FALLING: Final = -1
 
 Warn = Callable[[str], None]
 Reading = tuple[int, ...]  # the ordinary sign of each column
@@ -103,11 +105,13 @@ def guess_of_fees(name: str, fees: Sequence[int], amounts: Sequence[int]) -> Gue
     of_incoming = sum(fee for fee, amount in zip(fees, amounts, strict=True) if amount > 0)
     total = sum(fees)
     sign = 1 if (of_incoming or total) > 0 else -1
-    charged, returned = sum(fee * sign > 0 for fee in fees), sum(fee * sign < 0 for fee in fees)
+    charged_count = sum(fee * sign > 0 for fee in fees)
+    returned_count = sum(fee * sign < 0 for fee in fees)
     if total and not of_incoming:
         warning = f"no incoming payment has a fee in the column {name}, so its sum is read as charged"
-        return Guess(sign, warning, is_doubtful=returned > 0 or charged == 1)
-    if total * sign < 0 or (total and returned >= charged):
+        return Guess(sign, warning, is_doubtful=returned_count > 0 or charged_count == 1)
+    total_disagrees = total * sign < 0
+    if total_disagrees or (total and returned_count >= charged_count):
         warning = f"in the column {name}, the fees of incoming payments are read as charged, and not as given back"
         return Guess(sign, warning, is_doubtful=True)
     return Guess(sign)
@@ -120,6 +124,7 @@ def payment_signs(
 
     The second result is a function to call after the comparison. It suggests --minus flags that would match more.
     """
+    # What the user has stated with --minus replaces the column's own guess.
     stated = {meaning: Guess(sign) for sign, meaning in MEANINGS.items()}
     guesses = [stated[evidence.minus[one.name]] if one.name in evidence.minus else one.guess for one in columns]
     scores = _Scores(columns, payments, evidence)
@@ -132,10 +137,9 @@ def payment_signs(
             warn(f"{chosen}, {BY_BALANCE}")
             continue
         if guess.warning:
-            flags = (
-                f"confirm: {_flag(column, reading[position])}; if that is wrong: {_flag(column, -reading[position])}"
-            )
-            warn(f"{guess.warning if reading[position] == guess.sign else chosen} ({flags})")
+            sign = reading[position]
+            warning = guess.warning if sign == guess.sign else chosen
+            warn(f"{warning} (confirm: {_flag(column, sign)}; if that is wrong: {_flag(column, -sign)})")
         if column.has_minus and column.name not in evidence.minus:
             guessed.append(position)
         elif column.name in evidence.minus and not column.has_minus and any(column.amounts):
@@ -159,11 +163,10 @@ def fee_signs(columns: Sequence[Column], payments: Sequence[Payment], evidence: 
     guesses = [column.guess for column in columns]
     scores = _Scores(columns, payments, evidence)
     possible = _possible_readings(guesses, scores)
-    by_balance = _best(possible, lambda reading: scores.fits_balance(reading, 1))
+    by_balance = _best(possible, lambda reading: scores.fits_balance(reading, _RISING))
     by_ledger = _best(possible, lambda reading: scores.matched_references(evidence.bookings(), reading))
-    readings = [
-        reading for reading in by_ledger if reading in by_balance
-    ] or possible  # If they disagree, neither decides.
+    by_both = [reading for reading in by_ledger if reading in by_balance]
+    readings = by_both or possible  # If the balance and the ledger disagree, neither decides.
     for position, column in enumerate(columns):
         if position in _doubtful(guesses) and _agree(readings, position):
             # Name the first evidence that was enough to decide this column.
@@ -178,11 +181,11 @@ def fee_signs(columns: Sequence[Column], payments: Sequence[Payment], evidence: 
 def _possible_readings(guesses: Sequence[Guess], scores: "_Scores") -> list[Reading]:
     """Return the readings that fit a running balance, or else all.
 
-    The balance of a credit card may be what is owed, which falls when money comes in. Only rows with a certain sign
-    show whether it does.
+    The balance of a credit card may be what is owed, which falls when money comes in. So both directions are tried.
+    They can be told apart only if the file also has amounts whose sign is not in doubt.
     """
     readings = _readings([guess.sign for guess in guesses], _doubtful(guesses))
-    return _best(readings, lambda one: scores.fits_balance(one, 1) or scores.fits_balance(one, -1))
+    return _best(readings, lambda one: scores.fits_balance(one, _RISING) or scores.fits_balance(one, _FALLING))
 
 
 def _doubtful(guesses: Sequence[Guess]) -> list[int]:
@@ -191,7 +194,8 @@ def _doubtful(guesses: Sequence[Guess]) -> list[int]:
 
 def _readings(signs: Sequence[int], undecided: Sequence[int]) -> list[Reading]:
     """Return all readings that differ from `signs` only at `undecided`. `signs` comes first, and so wins a tie."""
-    return [*product(*[(sign, -sign) if position in undecided else (sign,) for position, sign in enumerate(signs)])]
+    choices = [(sign, -sign) if position in undecided else (sign,) for position, sign in enumerate(signs)]
+    return list(product(*choices))
 
 
 def _how_read(sign: int) -> str:
@@ -226,7 +230,7 @@ class _Scores:
     def fits_balance(self, reading: Reading, balance_sign: int) -> bool:
         """Whether some column changes by the amount of each row, with the oldest row first or last.
 
-        `balance_sign` is 1 for a balance that rises when money comes in, and -1 for one that falls.
+        `balance_sign` is _RISING or _FALLING.
         """
         for balances, sums in product(self._figure_columns, self._running_sums(reading)):
             # In a running balance, every row implies the same opening balance.
@@ -246,7 +250,7 @@ class _Scores:
 
     @cached_property
     def _figure_columns(self) -> list[dict[int, int]]:
-        """The unread columns that have at least two amounts, each by the number of its row."""
+        """The possible running balances: each unused column with at least two amounts, as {row number: amount}."""
         columns = zip_longest(*(payment.unread for payment in self._payments[:BALANCE_ROWS]))
         figures = (enumerate(map(self._evidence.figure_of, cells)) for cells in columns)
         filled = ({row: figure for row, figure in column if figure is not None} for column in figures)
@@ -259,8 +263,9 @@ class _Scores:
             in_file[payment.reference] += payment.amount
             for column, sign in zip(self._columns, reading, strict=True):
                 in_file[column.reference or payment.reference] += sign * column.amounts[row]
-        usable = set(filter(is_usable, in_file))
+        usable = set(filter(is_usable, in_file))  # without the placeholders that mean "no reference"
         for booking in bookings:
+            # A refund counts under its own reference if the file has that, and otherwise under that of its payment.
             in_ledger[booking.reference_among(usable)] += booking.amount
         sums = [(in_file[reference], in_ledger[reference]) for reference in usable & in_ledger.keys()]
         return max(sum(amount == sign * booked for amount, booked in sums) for sign in self._evidence.ledger_signs)

@@ -5,9 +5,9 @@ call waits here, and is read again when an entry has changed its account, or whe
 other accounts cost a watch no read and no answer. A change to its account that its filter excludes costs a read, but
 sends no answer.
 
-The calls wait here and not in the replica, where every waiting call makes a follower apply each entry by itself, and
-makes a leader expect more writes. The node checks them once per tick, so a watch of a busy account gets one page for
-many changes.
+The calls do not wait in the replica, because any call that waits there changes how it batches: a follower then applies
+entries one at a time, and a leader expects more writes. The node checks the calls here once per tick, so a watch of a
+busy account gets one page for many changes.
 """
 
 from collections.abc import Callable
@@ -84,10 +84,12 @@ class ChangeWaits:
         return True
 
     def take_due(self, ledger: Ledger, has_leader: bool, now_ns: int) -> list[ReadCall]:
-        """Remove the calls that have waited long enough, and return their reads."""
+        """Remove the calls whose time is over or that may now find a change, and return their reads."""
         if not self._waits:
             return []
-        if not has_leader:  # the read is refused, and the client asks a node that may be connected to the majority
+        if not has_leader:
+            # End the waits whose read mode needs a leader. Their reads are refused, so their clients move on to another
+            # node, which may be connected to the majority.
             self._expire(lambda wait: not isinstance(wait.mode, Stale | AtLeast))
         if now_ns >= self._callers_check_ns:
             self._callers_check_ns = now_ns + CALLERS_CHECK_NS
@@ -106,9 +108,10 @@ class ChangeWaits:
         )
 
     def require(self, index: LogIndex) -> None:
-        """Fail all calls but those in the read mode `Stale`, because this node's disk hangs before `index`.
+        """Make the waiting calls fail, because this node's disk hangs, and it cannot apply the log up to `index`.
 
-        Their final read is refused, so each watch moves to another node instead of getting empty pages.
+        Their final read needs that index, and is refused. So each watch moves to another node instead of getting empty
+        pages. Calls in the read mode `Stale` accept any state, and keep waiting.
         """
         self._expire(lambda wait: not isinstance(wait.mode, Stale))
         for wait in self._waits:

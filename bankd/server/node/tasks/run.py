@@ -39,12 +39,13 @@ from bankd.server.node.tasks.watched_files import watch_files
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica.start import tick_s
 
-LAST_ANSWERS_S_MAX: Final = 1.0  # for the last answers to leave
-LEADERSHIP_TRANSFER_SHARE: Final = 0.5  # of the drain timeout, at most
+LAST_ANSWERS_S_MAX: Final = 1.0  # how long the connections get to send their last answers after the drain
+# A leadership transfer at shutdown may take this share of the drain timeout, and this many election timeouts.
+LEADERSHIP_TRANSFER_SHARE: Final = 0.5
 LEADERSHIP_TRANSFER_ELECTION_TIMEOUTS: Final = 1.0  # Raft itself gives up a transfer after this
 
 # How often a node confirms with a ReadIndex round that its state is current, which bounds the age of a stale read on a
-# healthy node. This adds a tenth to the heartbeats.
+# healthy node. These rounds add about a tenth to the heartbeat traffic.
 AGE_REFRESH_S: Final = 1.0
 HISTORY_CHECK_S: Final = 60.0  # one history file is checked this often; 10 million transfers have 38 files
 
@@ -72,7 +73,7 @@ async def run_tasks(
         core.start_soon(node.loop.run)
         core.start_soon(_tick, node, tick_s(config))
         core.start_soon(node.receiver.run)
-        core.start_soon(node.loop.release_appends)
+        core.start_soon(node.loop.release_appends)  # sends the delayed appends to followers outside the quorum
         core.start_soon(watch_resources, config, environment, node)
         if isinstance(environment.disk, OsDisk):  # No other program can reach a disk in memory.
             core.start_soon(watch_folder, node, worker_thread)
@@ -113,7 +114,8 @@ async def _tick(node: Node, period_s: float) -> None:
     """Tick until cancelled."""
     node.loop.turns.ticks.start(monotonic_ns(), period_s)
     while True:
-        node.counters.event_loop_delay.add(await node.loop.wait_tick())
+        delay = await node.loop.wait_tick()
+        node.counters.event_loop_delay.add(delay)
         node.tick()
 
 
@@ -128,7 +130,9 @@ async def _check_history(node: Node) -> None:
 
 
 async def _drain(config: Config, node: Node, acceptor: Acceptor) -> None:
-    """Drain, and return when every connection is about to close after its last answer, within the drain timeout.
+    """Transfer the leadership, refuse new calls, and wait for those in progress, all within the drain timeout.
+
+    On return, each connection only has to send its last answers and close.
 
     Cancellation: immediate; callers of calls in progress get no answer.
     """
