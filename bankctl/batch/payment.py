@@ -22,10 +22,10 @@ AS_WRITTEN: Final = tuple(column for column in OPTIONAL if column.kind is not Ki
 DETAILS: Final = ("currency", "value_date", "labels", "transaction")
 COLUMNS: Final = (*REQUIRED, "tx_id", *(column.name for column in AS_WRITTEN), *DETAILS)
 FIRST_DETAIL: Final = len(COLUMNS) - len(DETAILS)  # the position in COLUMNS at which DETAILS begin
-PAYMENTS: Final = Layout(COLUMNS, REQUIRED, ("amount",), "a payment", takes_total=True)
-# What `bankctl export`, `watch` and `history` write besides: the outcome of each row, and the fields of legs.
+PAYMENTS: Final = Layout(COLUMNS, REQUIRED, amounts=("amount",), item="a payment", takes_total=True)
+# The further columns in which `bankctl export`, `watch` and `history` write the outcome of each row.
 RECORD_ONLY: Final = ("status", "change", "position", "time", "balance", "index", "available", "missing")
-# What the rows of the JSON API have besides.
+# The further fields in the rows of the JSON API.
 OF_THE_API: Final = ("ok", "source", "target", "parts", "total", "error", "repeated", "reversed", "reversals")
 # The layout of a file that was exported from a bank. PAYMENTS is the layout of a file that a user wrote.
 RECORDED: Final = Layout(
@@ -39,8 +39,8 @@ RECORDED: Final = Layout(
         *(one.name for one in OF_LEGS if one.name not in DETAILS),
     ),
     REQUIRED,
-    ("amount",),
-    "a change",
+    amounts=("amount",),
+    item="a change",
     is_record=True,
     takes_total=True,
 )
@@ -59,8 +59,8 @@ class Typed:
 class Payment:
     """One parsed row of a payment file.
 
-    A decimal amount is taken to be in the default currency, until `currencies` sets the real one and corrects `amount`.
-    Apart from that, only `recorded.check_expired`, `copying` and `other_order` change a payment that has been read.
+    A decimal amount is taken to be in the default currency, until currencies.py sets the real one and corrects
+    `amount`. Apart from that, only `recorded.check_expired`, copying.py and other_order.py change a parsed payment.
     """
 
     number: int  # the first payment is 1
@@ -101,10 +101,12 @@ class Payment:
     @property
     def names_other_currency(self) -> bool:
         """Whether the row shows that its currency may not be the default one."""
-        written = self.written
-        return bool(
-            self.named_currency or (written and (written.signs or written.decimals > DEFAULT_CURRENCY.exponent))
-        )
+        if self.named_currency:
+            return True
+        if self.written is None:
+            return False
+        has_currency_sign = bool(self.written.signs)
+        return has_currency_sign or self.written.decimals > DEFAULT_CURRENCY.exponent
 
     @property
     def reverses(self) -> str:
@@ -130,6 +132,7 @@ def fault_of(payment: Payment) -> str | None:
     if payment.tx_id and (refusal := validate_tx_id(payment.tx_id)):
         return f"tx_id: {refusal.message}"
     for name, value in payment.optional.items():
-        if refusal := validate_tx_id(value) if name == "reverses" else validate_value(BY_NAME[name], value):
+        refusal = validate_tx_id(value) if name == "reverses" else validate_value(BY_NAME[name], value)
+        if refusal:
             return f"{name}: {refusal.message}"
     return f"to: {payment.target!r} is also the account that pays" if payment.source == payment.target else None

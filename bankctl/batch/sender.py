@@ -59,8 +59,9 @@ class Sending:
         self.refused = 0  # steps that were refused, in this run or an earlier one
         self.repeated = 0  # payments that were made before, and moved nothing now
         self.first_paid_ns = 0  # when the earliest repeated payment was made; 0 if there is none
-        self.has_other_labels = False  # a step that is still paid differs from its record in nothing but its labels
-        self.has_other_fields = False  # a step has any other conflict
+        # These two say which id conflicts there were. The first ignores payments that were wholly refunded since.
+        self.has_other_labels = False  # a step differs from the recorded payment only in its labels
+        self.has_other_fields = False  # a step differs from it in another field
         self.needs_upgrade = False  # the cluster does not know transactions
         self.sums = Sums()  # only if the file uses currencies or transactions
         self.refunds = Refunds(context, prepared.last_index)
@@ -70,17 +71,19 @@ class Sending:
 
     def results(self) -> Iterator[Row]:
         plan = self._prepared.plan
-        for chunk in self._tally.shown(plan.chunks()):
+        for chunk in self._tally.shown(plan.chunks()):  # with a progress bar
             chunk_results = self._send(chunk)
             self._find_refunds(chunk, chunk_results)
+            # Each step's outcome in words, such as "already paid but refunded since".
             outcomes = [
                 self.refunds.qualify(word_of(result, is_repeated=self._is_repeated(result)), step)
                 for step, result in zip(chunk, chunk_results, strict=True)
             ]
             self._tally.add([(outcome, one.error) for outcome, one in zip(outcomes, chunk_results, strict=True)])
-            self.needs_upgrade |= plan.needs_transactions and bool(
-                chunk_results[0].error and chunk_results[0].error.reason in TOO_OLD
-            )
+            if plan.needs_transactions:
+                first_error = chunk_results[0].error
+                if first_error and first_error.reason in TOO_OLD:
+                    self.needs_upgrade = True
             missing = self._find_missing(chunk_results)
             for step, result, outcome in zip(chunk, chunk_results, outcomes, strict=True):
                 is_repeated = self._is_repeated(result)
@@ -123,6 +126,7 @@ class Sending:
             return {}
 
     def _find_refunds(self, steps: Sequence[Step], chunk_results: Sequence[Result]) -> None:
+        """Look up whether the steps that an earlier run may have paid were refunded since."""
         try:
             self.refunds.add_steps(
                 step
@@ -140,7 +144,8 @@ class Sending:
         if not result.ok:
             self.has_other_labels |= differs_in_labels(result) and self.refunds.state_of(step) != WHOLLY
             self.has_other_fields |= isinstance(result.error, IdConflict) and not differs_in_labels(result)
-            self.refused += result.status is not _UNKNOWN
+            if result.status is not _UNKNOWN:
+                self.refused += 1
         elif is_repeated:
             self.repeated += 1
             self.first_paid_ns = min(self.first_paid_ns or result.time_ns, result.time_ns)

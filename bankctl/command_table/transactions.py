@@ -35,15 +35,17 @@ from bankd.core.velocity import DIRECTIONS, NO_LIMITS, PERIODS
 from bankd.types import AccountState
 
 STATES: Final = tuple(state.value for state in AccountState)
+# What shell completion offers for --velocity, such as "out/day=".
 LIMIT_STARTS: Final = (*(f"{direction}/{period}=" for direction in DIRECTIONS for period in PERIODS), NO_LIMITS)
 
 ACCOUNT: Final = Argument("account", "ACCOUNT", "the account's id")
 CODE: Final = Argument("code", "CODE", "2 to 12 capital letters and digits, such as JPY", parse_code)
-PAYMENT: Final = (
-    Argument("source", "FROM", "the account that pays"),
-    Argument("target", "TO", "the account that is paid"),
-    Argument("amount", "AMOUNT", "such as 12.50, with at most the decimals of the accounts' currency", check_amount),
+_FROM: Final = Argument("source", "FROM", "the account that pays")
+_TO: Final = Argument("target", "TO", "the account that is paid")
+_AMOUNT: Final = Argument(
+    "amount", "AMOUNT", "such as 12.50, with at most the decimals of the accounts' currency", check_amount
 )
+PAYMENT: Final = (_FROM, _TO, _AMOUNT)
 HOLD: Final = Argument("hold", "HOLD", "the id of the hold, or of the leg that placed it, such as order-7#1")
 PART_OF_HOLD: Final = (
     HOLD,
@@ -67,10 +69,15 @@ HOW_TO_PAY: Final = (
     Flag("--force", "skip floor, ceiling, freeze and velocity limits; needs a manager's permissions"),
 )
 TO_CEILING: Final = Flag("--to-ceiling", "move as much as TO can take below its ceiling, at most AMOUNT")
-HOW_TO_HOLD: Final = (
-    Flag("--expires-in", "when it expires, such as 15m, 72h, 30d or never", "TIME", parse_lifetime, "7d", (NO_EXPIRY,)),
-    *HOW_TO_PAY,
+_EXPIRES_IN: Final = Flag(
+    "--expires-in",
+    "when it expires, such as 15m, 72h, 30d or never",
+    "TIME",
+    parse_lifetime,
+    default="7d",
+    offers=(NO_EXPIRY,),
 )
+HOW_TO_HOLD: Final = (_EXPIRES_IN, *HOW_TO_PAY)
 ADDED_TO_HOLD: Final = (
     HOLD,
     Argument("amount", "AMOUNT", "what to add, such as 12.50 (default: nothing)", check_amount, required=False),
@@ -354,7 +361,7 @@ SPEND: Final = Command(
     "pay from several accounts, one after the other",
     "bankctl.commands.payments.spending:spend",
     ("spend --from ann:promo --from ann:paid revenue 30.00", "spend --prefix ann: revenue 30.00 --tx-id job-8"),
-    PAYMENT[1:],  # TO and AMOUNT
+    (_TO, _AMOUNT),
     _MULTI_SOURCE_FLAGS,
     about=SPEND_ABOUT,
 )
@@ -366,7 +373,7 @@ WATERFALL: Final = Command(
         "waterfall cards 250.00 --to loan:7:fees --to loan:7:principal",
         "waterfall ann 80.00 --to fees --to loan --at-most fees=5.00 --up-to",
     ),
-    (PAYMENT[0], PAYMENT[2]),  # FROM and AMOUNT
+    (_FROM, _AMOUNT),
     (
         Flag("--to", "an account that is paid; repeat it for each, in the order of payment", "ACCOUNT", collect=tuple),
         attrs.evolve(_CAPS, summary="a cap for one of these accounts, such as loan:7:fees=5.00; may be repeated"),
@@ -429,8 +436,8 @@ HOLD_WRITES: Final = (
             "hold reserve --prefix ann: revenue 50.00 --tx-id job-9",
             "hold reserve --from gift --from ann shop 97.00 --expires-in 1h",
         ),
-        PAYMENT[1:],
-        (*_for_holds(_MULTI_SOURCE_FLAGS), HOW_TO_HOLD[0]),  # The last flag is --expires-in.
+        (_TO, _AMOUNT),
+        (*_for_holds(_MULTI_SOURCE_FLAGS), _EXPIRES_IN),
         about=RESERVE_ABOUT,
     ),
     Command(
@@ -476,7 +483,7 @@ _CHECKS: Final = ("--balance-min", "--balance-max", "--available-min", "--availa
 # A "chain" is a run of legs that together move one amount, from several sources or to several targets.
 _CHAIN_FLAGS: Final = (Flag("--continues", ""), Flag("--at-most", "an amount", "AMOUNT"))
 LEGS: Final = Grammar(
-    (
+    commands=(
         _leg(
             "transfer",
             PAYMENT,
@@ -496,6 +503,6 @@ LEGS: Final = Grammar(
         _leg("currency", (CODE,), *NEW_CURRENCY_FLAGS),
         _leg("close_period", (PERIOD,)),
     ),
-    (Group((), "", SUBMIT.examples),),
-    (),
+    groups=(Group((), "", SUBMIT.examples),),  # only the root group, which has no words
+    global_flags=(),
 )

@@ -142,11 +142,11 @@ def to_items(rows: Iterable[ForeignRow], bookings: Iterable[Booking], in_file: C
     `in_file` has the usable references of the rows.
     """
     items: dict[object, ReconciledItem] = {}
+    key: object
     # A row without a usable reference is keyed by its position. Its line is not unique: in JSON, rows may share one.
     for position, row in enumerate(rows):
-        items.setdefault(
-            row.reference if row.reference in in_file else position, ReconciledItem(row.reference)
-        ).rows.append(row)
+        key = row.reference if row.reference in in_file else position
+        items.setdefault(key, ReconciledItem(row.reference)).rows.append(row)
     for booking in bookings:
         reference = booking.reference_among(in_file)
         # Without a usable reference, group a payment only with its reversals. A tuple cannot collide with a reference.
@@ -179,7 +179,8 @@ def explain(
                 nearby[reference][side].append(booking)
     for item in [item for item in items if item.reference in nearby]:
         earlier, later = nearby[item.reference]
-        missing = item.sign * item.difference
-        groups = [later, earlier, earlier + later, *([one] for one in later + earlier)]
+        missing = item.sign * item.difference  # with the sign that a booking would have
+        single_bookings = [[booking] for booking in later + earlier]
+        groups = [later, earlier, earlier + later, *single_bookings]
         fitting = (group for group in groups if group and sum(one.amount for one in group) == missing)
         item.other_day = next((group[0].day for group in fitting), None)

@@ -70,15 +70,16 @@ from bankd.wire.transactions import count_legs
 from bankd.wire.transactions.columns import decode_transactions
 from bankd.wire.turnover import PATTERNS_MAX
 
-# Counting control bytes (below 32) bounds the number of rows without parsing. The length prefix of each short string is
-# such a byte. Valid strings contain none, so a row has at most one for each column and three for tags. A batch with
-# twice as many is refused before it is parsed, which would take 0.1 s for a million empty rows.
+# Parsing a million empty rows would take 0.1 s, so a batch that is far too large is refused before it is parsed. Its
+# control bytes (those below 32) give it away, because the length prefix of each short string is such a byte. Valid
+# strings contain none, so a row has at most one for each column, and three for protobuf tags. The limit is twice that.
 _CONTROLS: Final = bytes(range(32))
 _CONTROLS_MAX: Final = 2 * (len(REQUIRED) + len(OPTIONAL) + 3) * BATCH_TRANSFERS_MAX + UNKNOWN_BYTES_MAX
-# The same for transactions. A label has six such bytes, and a leg may come with two sets of labels and 100 others.
+# The same for transactions. A leg may have two sets of labels, with six control bytes a label, and 100 further ones.
 _LEG_CONTROLS_MAX: Final = (2 * 6 * LABELS_MAX + 100) * BATCH_LEGS_MAX
 _DRY_CONTROLS_MAX: Final = _LEG_CONTROLS_MAX + 50 * DRY_RUN_KEYS_MAX  # with the values that a dry run carries
-_GROUP_CONTROLS_MAX: Final = 10 * PATTERNS_MAX  # a group with one pattern has up to nine, and the splits need the rest
+# The same for a turnover. An account group with one pattern has up to nine, and the tenth leaves room for the splits.
+_GROUP_CONTROLS_MAX: Final = 10 * PATTERNS_MAX
 
 
 @value_class
@@ -107,10 +108,10 @@ Request = (
 def decode_request(
     method: int, body: bytes, versions: Versions = NEWEST_VERSIONS, origin: bytes = b""
 ) -> Request | Refusal:
-    """Read one call. Never raises on what a client sent. A write is read as it would be logged now.
+    """Read one call. Never raises on what a client sent. A write is decoded under `versions.now`.
 
-    `origin` is an encoded Origin, from the node that checked the caller's rights. It is logged beside a write whose
-    rows record it.
+    `origin` is an encoded Origin, which names the caller. It comes from the node that checked the caller's rights. It
+    is logged with transfers and transactions (`commands.Signed`), because their rows record their caller.
     """
     if len(body) > REQUEST_BYTES_MAX:
         return too_large(len(body))
@@ -139,10 +140,11 @@ def too_large(size_bytes: int) -> Refusal:
     return Refusal(Code.INVALID_ARGUMENT, "REQUEST_TOO_LARGE", message)
 
 
-def _decode_by_name(rpc: Rpc, _versions: Versions, body: bytes) -> Request | Refusal:
+def _decode_by_field_names(rpc: Rpc, _versions: Versions, body: bytes) -> Request | Refusal:
+    """Decode a method that has no decoder of its own. Its row in call_table.py converts and validates the message."""
     message = parse(rpc.requests.message_class, body)
     request = rpc.requests.to_value(message)
-    if getattr(request, "limit", None) == 0:
+    if getattr(request, "limit", None) == 0:  # Protobuf reads a missing limit as 0.
         request = attrs.evolve(request, limit=PAGE_RECORDS_DEFAULT)
     if (refusal := rpc.validate(request)) is not None:
         return refusal
@@ -168,14 +170,14 @@ def decode_read_log(_versions: Versions, body: bytes) -> Read:
 def decode_get_turnover(versions: Versions, body: bytes) -> Request | Refusal:
     if _has_too_many_control_bytes(body, _GROUP_CONTROLS_MAX):
         return _too_many_controls(PATTERNS_MAX, "patterns")
-    return _decode_by_name(RPCS[Method.GET_TURNOVER], versions, body)
+    return _decode_by_field_names(RPCS[Method.GET_TURNOVER], versions, body)
 
 
 def decode_create_account(versions: Versions, body: bytes) -> Write | Refusal:
     raw = wrap_command(Method.CREATE_ACCOUNT, body)
     request = parse_wrapped(raw, versions.now).create_account
     parts = (request, request.account, request.request_id)
-    refuse_groups(*parts)
+    refuse_groups(*parts)  # raises ProtocolError for protobuf's obsolete groups, which releases may parse differently
     command = commands.create_account(request)
     refusal = refuse_later_fields(versions, *parts) or validate_create_account(command)
     return refusal or Write(Method.CREATE_ACCOUNT, command, raw)
@@ -232,7 +234,9 @@ def decode_submit_transactions(versions: Versions, body: bytes) -> Write | Refus
         refusal = refuse_later_fields(versions, *legs, *parts)
     if refusal is None and versions.now < TRANSACTIONS_SINCE:
         refusal = too_low(versions.now, "a transaction", TRANSACTIONS_SINCE)
-    if refusal := refusal or refuse_unknown_fields(request):
+    if refusal is None:
+        refusal = refuse_unknown_fields(request)
+    if refusal is not None:
         return refusal
     command = decode_transactions(request)
     return validate_transactions(command) or Write(Method.SUBMIT_TRANSACTIONS, command, raw)
@@ -240,7 +244,8 @@ def decode_submit_transactions(versions: Versions, body: bytes) -> Write | Refus
 
 def decode_dry_run_request(versions: Versions, body: bytes) -> Read | Refusal:
     def read_call(method: Method, call: bytes) -> excerpt.Write | Refusal:
-        if isinstance(write := decode_request(method, call, versions), Refusal):
+        write = decode_request(method, call, versions)
+        if isinstance(write, Refusal):
             return write
         assert isinstance(write, Write), f"{method.name} is no write"
         assert not isinstance(write.command, Unreadable), "a write that is not refused has a command"
@@ -255,7 +260,10 @@ def decode_dry_run_request(versions: Versions, body: bytes) -> Read | Refusal:
 
 
 def _has_too_many_control_bytes(body: bytes, controls_max: int) -> bool:
-    return len(body) > controls_max and len(body) - len(body.translate(None, _CONTROLS)) > controls_max
+    if len(body) <= controls_max:
+        return False
+    control_count = len(body) - len(body.translate(None, _CONTROLS))
+    return control_count > controls_max
 
 
 def _too_many_controls(limit: int, what: str) -> Refusal:
@@ -287,5 +295,6 @@ def decode_change_members(_versions: Versions, body: bytes) -> ChangeMembers | R
 
 
 _DECODERS: Final[Mapping[int, Callable[[Versions, bytes], Request | Refusal]]] = {
-    method: load_function(rpc.decode) if rpc.decode else partial(_decode_by_name, rpc) for method, rpc in RPCS.items()
+    method: load_function(rpc.decode) if rpc.decode else partial(_decode_by_field_names, rpc)
+    for method, rpc in RPCS.items()
 }

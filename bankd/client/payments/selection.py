@@ -1,5 +1,8 @@
 """Decide whether a payment meets the conditions of `list_payments`. This module does no I/O.
 
+For example, a search for the reference "order-7" finds the hold with that reference, but also its capture, and a refund
+of that capture.
+
 A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
 several legs. `Transfer` represents all of these. A *line* is a `Payment`: a transaction as `list_payments` shows it,
 with one amount and one state. Its *texts* are the memo, the reference and the labels. A capture inherits the texts of
@@ -94,7 +97,9 @@ class Texts:
             return False
         if self.labels and not any(self.labels.items() <= row.labels.items() for row in rows):
             return False
-        written = " ".join(f"{row.memo} {row.reference}" for row in rows).casefold() if self.words else ""
+        if not self.words:
+            return True
+        written = " ".join(f"{row.memo} {row.reference}" for row in rows).casefold()
         return all(word.casefold() in written for word in self.words)
 
 
@@ -118,17 +123,18 @@ class Selection:
         """Return the selection with these conditions. Raises TypeError, ValueError or InvalidArgument."""
         if unknown := given.keys() - PaymentConditions.__annotations__.keys():
             raise TypeError(f"a list of payments has no condition {min(unknown)!r}")
+        # `moment`, `text`, `money` and `flag` check and convert one argument. They take its name for their errors.
         since_ns = moment("since", given.get("since"))
         until = given.get("until")
         state = given.get("state")
         amount, leg_amount = given.get("amount"), given.get("leg_amount")
         amounts = amount if isinstance(amount, Collection) and not isinstance(amount, str | bytes) else [amount]
         texts = Texts(
-            text("reference", given.get("reference", "")),
-            labels_of(packed_labels(given.get("labels"))),
-            tuple(text("text", given.get("text", "")).split()),
-            text("caller", given.get("caller", "")),
-            since_ns,
+            reference=text("reference", given.get("reference", "")),
+            labels=labels_of(packed_labels(given.get("labels"))),
+            words=tuple(text("text", given.get("text", "")).split()),
+            caller=text("caller", given.get("caller", "")),
+            caller_since_ns=since_ns,
         )
         selection = cls(
             texts,
@@ -145,7 +151,7 @@ class Selection:
         # The node gets only some of the conditions, so build a call with all of them, just to validate them. This also
         # rejects `account=""`, which would otherwise list the whole bank.
         if texts or account == "" or selection.state == PaymentState.HELD:
-            history_call(account, 1, "", {**selection.conditions, **texts.conditions})
+            history_call(account, limit=1, page_token="", conditions={**selection.conditions, **texts.conditions})
         return selection
 
     @property
@@ -207,10 +213,11 @@ class Selection:
             return True
         if self.state == PaymentState.REFUND:
             return False
-        return (self.amounts is None or figure(row) in self.amounts) and self.texts.are_in([row])
+        has_amount = self.amounts is None or figure(row) in self.amounts  # what it moved, or asked for if refused
+        return has_amount and self.texts.are_in([row])
 
     def fits(self, payment: Payment, legs: Sequence[Transfer]) -> bool:
-        """Whether a payment meets all conditions other than `texts`. One of `legs` must meet those on a leg."""
+        """Whether a payment meets all conditions other than `texts`. At least one of `legs` must pass `_selects`."""
         if not self.is_in_period(payment.time_ns) or not self._has_state(payment):
             return False
         if not any(self._selects(leg, payment.state) for leg in legs):

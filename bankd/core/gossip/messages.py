@@ -23,7 +23,7 @@ import attrs
 from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId
 
 MEMBERS_MAX: Final = 1024  # in one table and in one list of claims; the mesh is designed for 200
-INCARNATION_MAX: Final = 2**32  # one refutation a second for 136 years; a higher number is false
+INCARNATION_MAX: Final = 2**32  # one refutation a second for 136 years; no honest member gets higher
 NODE_ID_BYTES_MAX: Final = 64
 LABELS_MAX: Final = 16
 LABEL_BYTES_MAX: Final = 64  # of a key, and of a value
@@ -113,7 +113,7 @@ class Nack:
 class PushPull:
     """Members that the sender knows: all of them, or those that the receiver lacks.
 
-    Without members it only requests a table.
+    A message without members only asks the receiver for those that it knows.
     """
 
     members: tuple[Claim, ...]
@@ -160,7 +160,8 @@ def merge_claims(known: Claim, claim: Claim) -> Claim:
 def _is_later(claim: Claim, known: Claim) -> bool:
     if claim.heartbeat != known.heartbeat:
         return claim.heartbeat > known.heartbeat
-    return _data(claim) > _data(known)  # they differ only by a fault or a lie, but all members must choose alike
+    # Claims with the same heartbeat differ only through a fault or a lie. Even then, all members must choose the same.
+    return _data(claim) > _data(known)
 
 
 def _data(claim: Claim) -> tuple[object, ...]:

@@ -72,6 +72,7 @@ _CONTROL_PAIR: Final = re.compile(rb"\xc2[\x80-\x9f]")
 _ID_SHAPE: Final = f"must be 1 to {ID_BYTES_MAX} bytes of UTF-8 without control characters"
 _CODE: Final = re.compile(rf"[A-Z][A-Z0-9]{{1,{CURRENCY_BYTES_MAX - 1}}}")
 _NO_TEXT: Final = r"\x00-\x1f\x7f-\x9f\ud800-\udfff"  # control characters, and surrogates, which are not UTF-8
+# Packed labels are one text of the form: key KEY_END value PAIR_END key KEY_END value (core/labels.py).
 _LABEL: Final = rf"[^={_NO_TEXT}]+{KEY_END}[^{_NO_TEXT}]*"
 _LABELS: Final = re.compile(rf"{_LABEL}(?:{PAIR_END}{_LABEL})*")
 _LABEL_VALUE: Final = re.compile(rf"{KEY_END}[^{_NO_TEXT}]*")
@@ -147,7 +148,8 @@ def validate_value(column: Column, value: Any) -> Refusal | None:
         fault = f"must be 0 to {column.limit}"
     elif column.kind in _SHAPES:
         shown = "" if column.kind.is_number or column.kind in (Kind.LABELS, Kind.LIMITS) else f"{_quoted(value)} "
-        fault = f"{shown}must be {_SHAPES[column.kind][1]}"
+        _, description = _SHAPES[column.kind]
+        fault = f"{shown}must be {description}"
     else:
         fault = f"{_quoted(value)} must be at most {column.limit} bytes of UTF-8 without control characters"
     return refuse(f"{column.name.upper()}_INVALID", f"{column.name} {fault}", limit=str(column.limit))
@@ -210,6 +212,8 @@ def values_well_formed(column: Column, values: Sequence[Any]) -> bool:
 
 def many_labels_well_formed(texts: Sequence[str]) -> bool:
     """Whether all these packed labels are valid. Most differ only in their values, so their keys are checked once."""
+    # Cut out the values, so that texts with the same keys become equal. An invalid character is not cut out, and fails
+    # the check. Only the texts that may exceed the size limit are also checked whole.
     without_values = set(map(_LABEL_VALUE.sub, repeat(KEY_END), texts)) - {""}
     long = [text for text in texts if len(text) > LABELS_BYTES_MAX // 4]  # A character has at most 4 bytes.
     return all(map(_are_labels, [*without_values, *long]))
@@ -223,7 +227,7 @@ def _are_labels(packed: str) -> bool:
     return all(map(lt, keys, keys[1:]))
 
 
-# For the other kinds of columns: the test of one value, and what a refusal says that it must be.
+# For each kind of column but TEXT, ID and NUMBER: the test of one value, and how a refusal describes a valid one.
 _SHAPES: Final[Mapping[Kind, tuple[Callable[[Any], object], str]]] = {
     Kind.SIGNED: (lambda number: BALANCE_MIN <= number <= BALANCE_MAX, f"{BALANCE_MIN} to {BALANCE_MAX}"),
     Kind.TIME: (
@@ -261,7 +265,7 @@ def texts_well_formed(texts: Sequence[str], bytes_max: int) -> bool:
         raw = joined.encode()
     except UnicodeEncodeError:  # a lone surrogate: not UTF-8
         return False
-    if len(raw.translate(None, _CONTROL_BYTES)) != len(raw):
+    if len(raw.translate(None, _CONTROL_BYTES)) != len(raw):  # Deleting the control bytes has made it shorter.
         return False
     if joined.isascii():
         return max(map(len, texts)) <= bytes_max
@@ -285,10 +289,10 @@ def _refuse_row(command: SubmitTransfers, row: int, first_row: int) -> Refusal:
         or validate_account_id(target, system_allowed=False)
         or validate_amount(amount)
         or validate_pair(source, target)
-        or next(
-            filter(None, [validate_value(column, optional.get(column.name, column.empty)) for column in OPTIONAL]), None
-        )
     )
+    if refusal is None:
+        by_column = [validate_value(column, optional.get(column.name, column.empty)) for column in OPTIONAL]
+        refusal = next(filter(None, by_column), None)
     assert refusal is not None, f"row {row} is malformed, but no rule refuses it"
     number = first_row + row
     ids = {"row": str(number), "client_tx_id": cut_id(tx_id), "from": cut_id(source), "to": cut_id(target)}

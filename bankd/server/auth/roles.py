@@ -4,7 +4,7 @@
 |---|---|
 | reader | read accounts, transfers and the state of the nodes |
 | teller | the same, and transfer or hold money of its accounts, open them with the balance 0, check and label them |
-| manager | what a teller may, and set the floor, ceiling, state, limits and end of its accounts, and force legs |
+| manager | what a teller may, and set the floor, ceiling, state, limits and expiry of its accounts, and force legs |
 | operator | what a reader may, and manage members, leadership, snapshots and the cluster version |
 | admin | everything; only an admin adds currencies and closes periods |
 
@@ -18,9 +18,9 @@ release it, or capture it in a way that releases the rest. Its source may make e
 extension needs the source, as a hold does. A capture that may exceed the held amount (`beyond_hold`) needs the source,
 too, so that a payee cannot take more than was reserved.
 
-With target prefixes, a teller or manager may pay and hold only for the accounts that begin with one of them, its own
-included. That covers reversals, opening balances, extensions, captures with `beyond_hold`, and captures into an account
-that is not its own. A release moves no money, so it is exempt.
+A teller or manager with *target prefixes* may pay, or hold money for, only the accounts whose ids begin with one of
+them. Its own accounts are no exception. The limit also covers reversals, opening balances, extensions, captures with
+`beyond_hold`, and captures into an account that is not its own. A release moves no money, so it is exempt.
 
 A *tenant*, which is a caller with read, id or target prefixes, has further limits, which are in `tenants.py`.
 
@@ -90,8 +90,8 @@ _PAYING_KINDS: Final = frozenset({LegKind.TRANSFER, LegKind.HOLD, LegKind.EXTEND
 class Rights:
     """What one caller may do.
 
-    `accounts` and `prefixes` are those of a teller or manager; a prefix never means an account of the system. `caller`
-    is the name that its writes are recorded under (K34), or empty if it has proved none.
+    `accounts` and `prefixes` name the accounts of a teller or manager. A prefix never matches a system account.
+    `caller` is the name that its writes are recorded under (K34), or empty if it has not authenticated.
 
     A caller with `read_prefixes` sees only the accounts whose ids begin with one of them. A caller with `id_prefixes`
     may use only such ids for its writes. A caller with `target_prefixes` may pay and hold only for such accounts. An
@@ -223,7 +223,7 @@ def _check_legs(rights: Rights, command: SubmitTransactions) -> Refusal | None:
 
 
 def _missing_account(rights: Rights, leg: Leg) -> str:
-    """Say which account the caller lacks for this leg, or "". `source` is the account that pays, or the only one."""
+    """Say which account the caller lacks for this leg, or "". A leg with only one account has it in `source`."""
     if "beyond_hold" in leg.values and not rights.has(leg.source):
         return f"the account {leg.source!r}, because beyond_hold may take more than was reserved"
     if leg.kind in _PAYEE_KINDS:

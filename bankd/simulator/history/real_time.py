@@ -5,7 +5,10 @@ index i have position 2i. Reads of that index have 2i+1, because a read sees who
 called, A's position must come first. Two reads may share a position. Two writes may share one only if their calls
 overlapped, because both must have reached the leader before it proposed the entry.
 
-So only two times matter for each position: its latest call, and its earliest return.
+For example, a transfer is decided at index 7 (position 14), and returns. A linearizable read that is called afterwards
+must not be answered from index 6 (position 13).
+
+Only two times matter for each position: its latest call, and its earliest return.
 
 Herlihy and Wing, "Linearizability" (1990), 3.1: the order that must be kept is the one of operations that do
 not overlap.
@@ -37,10 +40,11 @@ class RealTime:
         if known is None:
             self._by_position[position] = [called, record, returned, record]
             return
-        if called > known[0]:
-            known[0], known[1] = called, record
-        if returned < known[2]:
-            known[2], known[3] = returned, record
+        latest_call, _, earliest_return, _ = known
+        if called > latest_call:
+            known[:2] = called, record
+        if returned < earliest_return:
+            known[2:] = returned, record
 
     def findings(self) -> list[Finding]:
         """Return a finding for each call that the log puts before an operation which had already returned."""
@@ -48,11 +52,12 @@ class RealTime:
         # Walk the log in order, and keep the latest call so far. A return before that call is a violation. The call of
         # a write (an even position) counts before its own position is tested, and the call of a read only afterwards.
         latest_call, latest_record, latest_position = LONG_AGO, -1, 0
-        for position, (called, call_record, returned, record) in sorted(self._by_position.items()):
-            if called > latest_call and not position & 1:  # writes of one position are compared as well
+        for position, (called, call_record, returned, return_record) in sorted(self._by_position.items()):
+            is_write = position % 2 == 0
+            if is_write and called > latest_call:  # Two writes of one position must have overlapped.
                 latest_call, latest_record, latest_position = called, call_record, position
             if returned < latest_call and latest_record not in findings:
-                findings[latest_record] = _finding(position, record, latest_position, latest_record)
+                findings[latest_record] = _finding(position, return_record, latest_position, latest_record)
             if called > latest_call:
                 latest_call, latest_record, latest_position = called, call_record, position
         return list(findings.values())
@@ -60,8 +65,8 @@ class RealTime:
     def bounds(self) -> "Bounds":
         positions = self._by_position.items()
         return Bounds(
-            sorted((known[2], position) for position, known in positions),
-            [(known[0], position) for position, known in positions],
+            returns=sorted((returned, position) for position, (_, _, returned, _) in positions),
+            calls=[(called, position) for position, (called, _, _, _) in positions],
         )
 
 
@@ -91,8 +96,9 @@ class Bounds:
         return self._lowest[bisect_right(self._calls, return_ns)]
 
 
-def _finding(position: int, record: int, earlier_position: int, later_record: int) -> Finding:
-    what = "read" if position & 1 else "decided"
-    index, earlier_index = position // 2, earlier_position // 2
-    text = f"what was {what} at index {index} had returned before a call that has its place at {earlier_index}"
-    return Finding("R1", text, (record, later_record))
+def _finding(return_position: int, return_record: int, call_position: int, call_record: int) -> Finding:
+    """Report an operation that returned before another was called, although the log does not put it first."""
+    what = "read" if return_position % 2 else "decided"
+    return_index, call_index = return_position // 2, call_position // 2
+    text = f"what was {what} at index {return_index} had returned before a call that has its place at {call_index}"
+    return Finding("R1", text, (return_record, call_record))

@@ -14,9 +14,9 @@ Rules
 - `index` is the log index of the entry that carried a write, or of the state that a read was answered from. It is None
   if the answer does not say. The answer to a retry names the entry that *first* decided the id. Record that index in
   the result, as `decided`.
-- A history has no memos, references or labels of transactions, which decide nothing. It needs value dates only if it
-  closes periods, and then each leg has its own or that of its transaction. An id conflict in these four alone is
-  recorded as an unknown outcome.
+- A history leaves out the memos, references and labels of transactions, because no outcome depends on them. It needs
+  value dates only if it closes periods. Each leg then has its own date, or else that of its transaction. If a call gets
+  an id conflict only because its memo, reference, labels or value date differ, record an unknown outcome.
 - `times` has the `time_ns` of each log entry that an answer to a write or to `OutcomeOf` names, by its index. That is
   the log's clock, which need not agree with the history's. Holds, velocity limits, closings and `spend_until`
   need it.
@@ -96,17 +96,22 @@ def transactions_of(operation: Move | Transact) -> Iterator[Transact]:
     if isinstance(operation, Transact):
         yield operation
         return
-    none = ("",) * len(operation.tx_ids)
-    columns = (operation.sources, operation.targets, operation.amounts, operation.currencies or none)
-    rows = zip(operation.tx_ids, *columns, operation.reverses or none, strict=True)
+    blanks = ("",) * len(operation.tx_ids)
+    currencies = operation.currencies or blanks
+    reversed_ids = operation.reverses or blanks
+    rows = zip(
+        operation.tx_ids, operation.sources, operation.targets, operation.amounts, currencies, reversed_ids, strict=True
+    )
     for tx_id, source, target, amount, currency, reverses in rows:
         yield Transact(tx_id, (Leg(LegKind.TRANSFER, source, target, amount, currency, reverses),))
 
 
 def ids_of(transaction: Transact) -> list[str]:
     """Return the id of a transaction, followed by the ids of its legs if it has several (K23)."""
-    tx_id, legs = transaction.tx_id, len(transaction.legs)
-    return [tx_id, *[f"{tx_id}#{leg}" for leg in range(1, legs + 1)]] if legs > 1 else [tx_id]
+    tx_id, leg_count = transaction.tx_id, len(transaction.legs)
+    if leg_count <= 1:
+        return [tx_id]
+    return [tx_id, *[f"{tx_id}#{number}" for number in range(1, leg_count + 1)]]
 
 
 def legs_by_id(transaction: Transact) -> Iterator[tuple[str, Leg]]:

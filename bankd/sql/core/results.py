@@ -29,6 +29,7 @@ _SUMMARY_BY_ADVICE: Final = {
     LEFT_CAPTURE_ADVICE: "{count} pending capture{s} left out",
     TAKE_BACK_ADVICE: "{count} payment{s} that may have to be taken back",
 }
+_ALL_AGREE: Final = "the database and the bank agree"
 
 Action = Literal["resend", "release", "send", "record", "adopt", "leave", "ask", "wait"]
 
@@ -83,18 +84,18 @@ class Findings:
         return not (self.only_in_sql or self.only_in_bank or self.stuck or self.unhandled)
 
     def __bool__(self) -> bool:
-        """Return True, with a RuntimeWarning if something was found."""
+        """Return True, with a RuntimeWarning if something was found. Test `ok` instead."""
         if not self.ok:
             warn_of_truth("this check has findings", "`.ok`")
         return True
 
     def __str__(self) -> str:
-        kinds = [
-            f"{len(ids)} {kind} ({', '.join(ids[:IDS_SHOWN_MAX])}{', ...' if len(ids) > IDS_SHOWN_MAX else ''})"
-            for kind, ids in attrs.asdict(self).items()
-            if ids
-        ]
-        return "; ".join(kinds) or "the database and the bank agree"
+        kinds = []
+        for kind, ids in attrs.asdict(self).items():
+            if ids:
+                more = ", ..." if len(ids) > IDS_SHOWN_MAX else ""
+                kinds.append(f"{len(ids)} {kind} ({', '.join(ids[:IDS_SHOWN_MAX])}{more})")
+        return "; ".join(kinds) or _ALL_AGREE
 
 
 @json_result
@@ -156,13 +157,15 @@ class Repair:
         if self.dry_run:
             lines.append("dry run: nothing has changed, and no handler has run")
             lines.append("the real run can have further questions")
+        elif self.ok:
+            lines.append(_ALL_AGREE)
         else:
-            lines.append(str(Findings()) if self.ok else "answer each line with 'ask', in order, and repair again")
-        to_check = [
-            text.format(count=count, s="s" if count > 1 else "")
-            for advice, text in _SUMMARY_BY_ADVICE.items()
-            if (count := sum(step.detail.endswith(advice) for step in self.steps))
-        ]
+            lines.append("answer each line with 'ask', in order, and repair again")
+        to_check = []
+        for advice, summary in _SUMMARY_BY_ADVICE.items():
+            count = sum(step.detail.endswith(advice) for step in self.steps)
+            if count:
+                to_check.append(summary.format(count=count, s="s" if count > 1 else ""))
         if to_check:
             lines[-1] += f"; check by hand: {', '.join(to_check)}"
         return "\n".join(lines)

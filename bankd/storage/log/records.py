@@ -6,9 +6,9 @@ base means that the log continues after a snapshot, and that all earlier entries
 A **batch** is the result of one write: a header, records, and zeros up to the end of its last 512-byte sector. A batch
 begins on a sector boundary and shares no sector with another batch, so a durable sector is never written again. The
 first and last byte of each sector, its **edges**, are 0xFF; they show whether the batch was written completely
-(scan.py). Header and records are contiguous from byte 1 on, except that the bytes displaced by edges are stored after
-them: first those from back edges, then those from front edges. If the displaced bytes reach an edge themselves, they
-skip it. All numbers are little-endian.
+(scan.py). Header and records are first laid out contiguously from byte 1 on. The bytes that fall on an edge are then
+moved behind the last record: first those from back edges (offsets 511, 1023, ...), then those from front edges (512,
+1024, ...). If the moved bytes reach an edge themselves, they skip it. All numbers are little-endian.
 
     sector of a batch   0xFF · 510 bytes · 0xFF
     batch header        u32 data bytes · u32 sector in the file · u64 segment nonce · u64 batch number
@@ -122,7 +122,7 @@ class BatchHeader:
 @value_class
 class Batch:
     records: tuple[Record, ...]
-    size: int  # whole sectors
+    size: int  # in bytes, padded to whole sectors
     running_crc: int  # for the next batch
 
 
@@ -142,7 +142,8 @@ def padded_size(data_bytes: int) -> int:
 
     It is a multiple of a sector.
     """
-    return -(-data_bytes // _CONTENT_BYTES) * SECTOR_BYTES
+    sectors = -(-data_bytes // _CONTENT_BYTES)  # rounded up
+    return sectors * SECTOR_BYTES
 
 
 def data_size(writes: Sequence[Write]) -> int:
@@ -197,7 +198,9 @@ def read_batch(data: bytes, position: BatchPosition) -> Batch:
     if header is None:
         raise BatchDamaged(f"the header of batch {position.number}, not {shown(data, offset)}")
     if header.position != position:
-        raise BatchDamaged(f"{_described(position, position)}, not {_described(header.position, position)}")
+        expected = _described(position, position.nonce)
+        actual = _described(header.position, position.nonce)
+        raise BatchDamaged(f"{expected}, not {actual}")
     size = header.size
     if offset + size > len(data):
         raise BatchDamaged(f"{size} bytes of batch {position.number}, not the end of the file")
@@ -224,9 +227,9 @@ def shown(data: bytes, offset: int) -> str:
     return f"{excerpt.hex()}..." if any(excerpt) else "zeros"
 
 
-def _described(position: BatchPosition, expected: BatchPosition) -> str:
+def _described(position: BatchPosition, segment_nonce: int) -> str:
     """Describe a place for an error message. The nonce is left out, because it must stay secret (see scan.py)."""
-    whose = "" if position.nonce == expected.nonce else " of another segment"
+    whose = "" if position.nonce == segment_nonce else " of another segment"
     return f"batch {position.number}{whose} in sector {position.sector} after checksum {position.running_crc:08x}"
 
 
@@ -290,8 +293,9 @@ def _make_edges(batch: bytearray, end: int) -> None:
     displaced = batch[_BACK:end:SECTOR_BYTES] + batch[SECTOR_BYTES:end:SECTOR_BYTES]
     at = 0
     for free in _free_after(end, len(displaced)):
-        # Fill this gap with the next displaced bytes, and advance `at` past them.
-        batch[free] = displaced[at : (at := at + free.stop - free.start)]
+        size = free.stop - free.start
+        batch[free] = displaced[at : at + size]
+        at += size
     batch[::SECTOR_BYTES] = batch[_BACK::SECTOR_BYTES] = EDGE * (len(batch) // SECTOR_BYTES)
 
 
@@ -299,13 +303,15 @@ def _undo_edges(batch: bytes, end: int) -> tuple[bytes, bytes]:
     """Reverse `_make_edges`. Return the batch up to `end` with the displaced bytes put back, and the padding."""
     if len(batch) == SECTOR_BYTES:  # the usual case on a log with little load
         return batch[:end], batch[end : -len(EDGE)]
-    backs, fronts = len(range(_BACK, end, SECTOR_BYTES)), len(range(SECTOR_BYTES, end, SECTOR_BYTES))
-    spaces = list(_free_after(end, backs + fronts))
+    back_count = len(range(_BACK, end, SECTOR_BYTES))
+    front_count = len(range(SECTOR_BYTES, end, SECTOR_BYTES))
+    spaces = list(_free_after(end, back_count + front_count))
     displaced = b"".join([batch[free] for free in spaces])
     data = bytearray(batch[:end])
-    data[_BACK::SECTOR_BYTES] = displaced[:backs]
-    data[SECTOR_BYTES::SECTOR_BYTES] = displaced[backs:]
-    return bytes(data), batch[spaces[-1].stop if spaces else end : -len(EDGE)]
+    data[_BACK::SECTOR_BYTES] = displaced[:back_count]
+    data[SECTOR_BYTES::SECTOR_BYTES] = displaced[back_count:]
+    padding_start = spaces[-1].stop if spaces else end
+    return bytes(data), batch[padding_start : -len(EDGE)]
 
 
 def _free_after(start: int, size: int) -> Iterator[slice]:

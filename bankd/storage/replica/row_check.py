@@ -57,8 +57,8 @@ class RowCheck:
         self._state = state
         self._holds = HoldCheck()
         # These three are indexed by account number. Real accounts start at 1.
-        self._balances = array("q", [0])
-        self._final_balances = array("q", [0])
+        self._balances = array("q", [0])  # as replayed so far
+        self._final_balances = array("q", [0])  # as the state has them
         self._currencies = array("H", [0])
         for rows, settings in account_blocks(state):
             self._balances.extend(rows.initial_balances)
@@ -74,16 +74,19 @@ class RowCheck:
             self._move(block.sources.values(), block.targets.values(), block.amounts.values(), block.statuses)
 
     def add(self, entries: EntryRows, rows: TransferRows) -> None:
-        """Check the next rows. `entries` has the log index of each run of rows, starting with the first of `rows`."""
+        """Check the next rows. `entries` has the log entries that recorded them."""
         self._move(rows.sources, rows.targets, rows.amounts, rows.statuses)
-        kinds, leg_of, legs_of = (rows.optional.get(name, {}) for name in ("kind", "leg", "legs"))
+        # These columns are sparse: each maps a row's position to its value.
+        kinds = rows.optional.get("kind", {})
+        leg_numbers = rows.optional.get("leg", {})
+        leg_counts = rows.optional.get("legs", {})
         self.other_rows.update([kind for kind in kinds.values() if kind not in PAYMENT_KINDS])
         for row, (tx_id, status) in enumerate(zip(rows.ids, rows.statuses, strict=True)):
             if self._unfinished:
-                self._add_leg(self._unfinished, tx_id, _index_of(row, entries), status, leg_of.get(row))
+                self._add_leg(self._unfinished, tx_id, _index_of(row, entries), status, leg_numbers.get(row))
             elif kinds.get(row) == LegKind.TRANSACTION:
-                self._unfinished = _Transaction(tx_id, legs_of.get(row, 0), _index_of(row, entries), status == _OK)
-            elif row in leg_of:
+                self._unfinished = _Transaction(tx_id, leg_counts.get(row, 0), _index_of(row, entries), status == _OK)
+            elif row in leg_numbers:
                 raise StateInvalid(f"each leg within its transaction, not {tx_id!r} alone")
         self._holds.add(entries, rows)
 
@@ -130,4 +133,6 @@ def rows_in_memory(state: FrozenState) -> Iterator[tuple[EntryRows, TransferRows
 
 def _index_of(row: int, entries: EntryRows) -> int:
     """Return the log index of a row. `row` counts from the start of the block that `entries` describes."""
-    return entries.indexes[bisect_right(entries.first_rows, entries.first_rows[0] + row) - 1]
+    row_in_history = entries.first_rows[0] + row  # The first entry is listed as starting with the block's first row.
+    entry = bisect_right(entries.first_rows, row_in_history) - 1
+    return entries.indexes[entry]

@@ -43,8 +43,10 @@ class Lines:
     @property
     def head(self) -> bytes:
         """The header line of a CSV file. It is empty for JSON lines."""
+        if not self.is_csv:
+            return b""
         mark = BOM_UTF8 if self.has_mark else b""
-        return mark + _csv_lines([[column.key for column in self.columns]]) if self.is_csv else b""
+        return mark + _csv_lines([[column.key for column in self.columns]])
 
     @property
     def first_bytes(self) -> bytes:
@@ -74,7 +76,7 @@ class Lines:
         has_mark = first_line.startswith(BOM_UTF8)
         # Releases only append columns, so an older header is a prefix of the current columns.
         counts = range(len(self.narrow.columns), len(self.columns) + 1)
-        known = [Lines(self.columns[:count], True, has_mark) for count in counts]
+        known = [Lines(self.columns[:count], is_csv=True, has_mark=has_mark) for count in counts]
         return next((lines for lines in known if lines.head == first_line), self)
 
     def encode(self, rows: Iterable[Row]) -> bytes:
@@ -149,16 +151,19 @@ class ExportFile:
         tail_start = stream.seek(max(size - LINE_BYTES_MAX, len(head)))
         tail = stream.read()
         complete_lines = tail[: tail.rfind(b"\n") + 1]
-        if tail and not complete_lines and not tail.startswith(lines.first_bytes[: len(tail)]):
+        may_be_torn_line = tail.startswith(lines.first_bytes[: len(tail)])
+        if tail and not complete_lines and not may_be_torn_line:
             raise NotContinuable("it has no line of an export")
-        self._end = tail_start + len(complete_lines) if len(head) == len(lines.head) else 0
+        has_whole_header = len(head) == len(lines.head)
+        self._end = tail_start + len(complete_lines) if has_whole_header else 0
         if complete_lines:
             self.first_line = first_line
-            self.last_line = complete_lines[complete_lines.rfind(b"\n", 0, -1) + 1 :]
+            last_line_start = complete_lines.rfind(b"\n", 0, -1) + 1
+            self.last_line = complete_lines[last_line_start:]
             self._check_order(len(head), tail_start, complete_lines)
 
     def _check_order(self, header_end: int, tail_start: int, tail: bytes) -> None:
-        """Raise NotContinuable if the file was sorted, because its last line is then not the newest.
+        """Raise NotContinuable if someone has reordered the lines, because the last one may then not be the newest.
 
         `tail` has the file's last lines, from the offset `tail_start` on. Between `header_end` and that offset, only
         SAMPLES evenly spaced lines are read.
@@ -185,7 +190,8 @@ class ExportFile:
         """Append rows. The first call also removes an incomplete last line, and writes the header if it is missing."""
         if not self._has_written:
             self._has_written = True
-            self._stream.truncate(self._stream.seek(self._end))
+            self._stream.seek(self._end)
+            self._stream.truncate(self._end)
             if not self._end:
                 self._stream.write(self._lines.head)
         self._stream.write(self._lines.encode(rows))

@@ -5,7 +5,8 @@ node. history.py and the reader of history files make a `Plan` for the query, an
 
 Indexes *select* the rows of an account, of a few accounts, of a reference, of labels, and of value dates. All other
 conditions are tested on the selected rows. A query whose tests may fail for nearly all of them is a *scan*, and its
-page stops early after a fixed number of rows. Every other page is full, or is the last one.
+page stops early after a fixed number of rows. Every other page is full, or is the last one. For example, in a
+search of one account for a word in the memo, the index selects the account's rows, and the word makes it a scan.
 
 So the end of a page depends on the history alone: not on which rows are in memory, nor on the state of an index. The
 exceptions are a page that would time out (`full_pages.may_stop_early`), and a query with *hints*, which are the
@@ -47,8 +48,10 @@ class Plan:
         """
         has_dates = bool(query.value_date_min or query.value_date_max)
         if query.within:
-            return cls(query, accounts, (), has_dates and accounts is not None)
-        return cls(query, accounts, indexed_keys(query), has_dates, query.caller if accounts else "")
+            return cls(query, accounts, keys=(), by_value_date=has_dates and accounts is not None)
+        return cls(
+            query, accounts, indexed_keys(query), by_value_date=has_dates, caller=query.caller if accounts else ""
+        )
 
     @property
     def selects_values(self) -> bool:
@@ -76,8 +79,9 @@ class Plan:
             or query.caller
             or query.has_amounts
             or query.has_hints
+            # The prefix is tested on each row, unless `accounts` are the accounts that have it.
             or (query.prefix and (self.accounts is None or query.account is not None))
-            or (query.within and (query.reference or query.labels))
+            or (query.within and (query.reference or query.labels))  # A tenant may not use their indexes.
             or (query.kinds and LegKind.TRANSFER not in query.kinds)
             or (query.statuses and TransferStatus.COMMITTED_OK not in query.statuses)
         )
@@ -130,7 +134,8 @@ class Part:
             return False
         self._next = row + self._rows.step
         self._offers += 1
-        self._room -= matches
+        if matches:
+            self._room -= 1
         return matches
 
     def pass_over(self, row: int) -> None:
@@ -145,7 +150,7 @@ class Part:
             return PartEnd(None, scanned)
         # With the newest row first, a position is exclusive: the next page begins with the row before it.
         next_row = self._next + 1 if query.newest_first else self._next
-        return PartEnd(next_row, scanned, self.ends_page or passed == len(self.window))
+        return PartEnd(next_row, scanned, ends_page=self.ends_page or passed == len(self.window))
 
 
 def in_page_order(query: ListTransfers, begin: int, end: int) -> range:

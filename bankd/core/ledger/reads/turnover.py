@@ -53,17 +53,17 @@ from bankd.core.ledger.state.periods import Periods
 from bankd.core.ledger.state.transfers import Transfers
 from bankd.types import Currency, LogIndex, Reason
 
-STEP_ACCOUNTS: Final = 2_048  # 2 to 4 ms
-STEP_ROWS: Final = 8_192  # in memory: 3 ms if each has a value date
+STEP_ACCOUNTS: Final = 2_048  # the accounts of one step, which takes 2 to 4 ms
+STEP_ROWS: Final = 8_192  # the rows of one step in memory, which takes 3 ms if each has a value date
 TALLIES_MAX: Final = 8
-KEPT_ACCOUNTS_MAX: Final = 1_000_000  # in all tallies together, unless only two are kept
+KEPT_ACCOUNTS_MAX: Final = 1_000_000  # the accounts of all cached tallies together; two tallies are always allowed
 PAGE_CHANGES_MAX: Final = 5_000  # lines times parts of the period, on one page
 UNMATCHED_MAX: Final = 10  # A report names this many of the accounts that are in no group.
 
 _BEGINNING: Final = Boundary(0, "")
 _NO_END: Final = Boundary(2**64 - 1, "9999-99-99")
-_NOT_SELECTED: Final = 0  # the line of the accounts that the prefixes leave out
-_NO_GROUP: Final = -1  # the group of those accounts
+_UNSELECTED_LINE: Final = 0  # the line of the accounts that the prefixes leave out
+_UNSELECTED_GROUP: Final = -1  # the group of those accounts
 _selection_of: Final = attrgetter("groups", "prefix", "within")
 
 _Wanted = BalancesWanted | PaymentsWanted
@@ -110,9 +110,10 @@ class Tally:
         self._index = LogIndex(question.at_index)
         self._since, self._until = question.since or _BEGINNING, question.until or _NO_END
         self._account_count = accounts.first_opened_at(self._index + 1)
-        self._line_of, self._is_listed = array("i"), bytearray()  # by account number
+        self._line_of = array("i")  # by account number: the number of its line
+        self._is_listed = bytearray()  # by account number: whether the report includes it
         self.group_of = array("h")  # by account number; append-only, so tallies with the same selection share it
-        self._lines = [_Line(_NOT_SELECTED, "", 0)]  # by number
+        self._lines = [_Line(_UNSELECTED_LINE, "", 0)]  # by number
         self._shown: list[_Line] = []  # the lines that have an account, in the order of the answer
         self._totals: dict[int, _Line] = {}  # by currency
         self._unmatched: list[str] = []
@@ -144,16 +145,19 @@ class Tally:
             yield from self._add_up_accounts()
             self._shown = [line for line in ordered_lines if line.accounts]
             for line in self._shown:
-                self._totals.setdefault(line.currency, _Line(0, "", line.currency)).add(line.figures, line.accounts)
+                total = self._totals.setdefault(line.currency, _Line(number=0, name="", currency=line.currency))
+                total.add(line.figures, line.accounts)
         self.is_done = True
 
     def _find_balances(self) -> Generator[_Wanted | None, None, Sequence[int]]:
         """Return all balances at the start of the period, or () if the period has no start."""
         if not self._since.time_ns:
             return ()
-        while not isinstance(past := self._past.step(Moment(self._index, self._since.time_ns), self._index), Past):
-            yield past
-        return self._past.all_balances(past)
+        while True:
+            result = self._past.step(Moment(self._index, self._since.time_ns), self._index)
+            if isinstance(result, Past):
+                return self._past.all_balances(result)
+            yield result
 
     def _assign_lines(self) -> Generator[None, None, list[_Line]]:
         """Fill `_line_of`. Return the lines in the order of their groups, and then of their currencies."""
@@ -164,17 +168,21 @@ class Tally:
         lines = dict[tuple[int, int], _Line]()
 
         def line_for(group: int, currency: int) -> int:
-            if group == _NO_GROUP:
-                return _NOT_SELECTED
+            if group == _UNSELECTED_GROUP:
+                return _UNSELECTED_LINE
             if (group, currency) not in lines:
                 lines[group, currency] = _Line(len(self._lines), names[group], currency)
                 self._lines.append(lines[group, currency])
             return lines[group, currency].number
 
+        # The more dictionary lookups the patterns need for each account, the fewer accounts fit into a step.
+        accounts_per_step = max(STEP_ACCOUNTS // (1 + patterns.lookups // 8), 1)
+        # Another tally may share `group_of`, and extend it between two steps.
         while (done := len(self.group_of)) < self._account_count:
-            # The costlier the patterns, the fewer accounts fit into a step.
-            chunk = ids[done : done + (STEP_ACCOUNTS // (1 + patterns.lookups // 8) or 1)]
-            self.group_of.extend([patterns.group_of(id_) if id_.startswith(prefixes) else _NO_GROUP for id_ in chunk])
+            chunk = ids[done : done + accounts_per_step]
+            self.group_of.extend(
+                [patterns.group_of(id_) if id_.startswith(prefixes) else _UNSELECTED_GROUP for id_ in chunk]
+            )
             yield None
         for numbers in _chunks(self._account_count, STEP_ROWS):
             part = slice(numbers.start, numbers.stop)
@@ -197,8 +205,11 @@ class Tally:
         transfers = self._transfers
         by_value_date = self.question.by_value_date
         row = 0
-        while row < (end := transfers.first_row_behind(self._index)):
-            if row < transfers.first_row:
+        while True:
+            end = transfers.first_row_behind(self._index)  # the first row that is newer than the report
+            if row >= end:
+                return
+            if row < transfers.first_row:  # The row is no longer in memory.
                 row = yield from self._add_spilled_rows(row)
             else:
                 # Without value dates, only the rows that were recorded within the period can count.
@@ -212,6 +223,7 @@ class Tally:
             yield None
 
     def _add_spilled_rows(self, row: int) -> Generator[PaymentsWanted, None, int]:
+        """Ask the driver for rows from `row` on, and add them once `supply` has got them. Return the next row."""
         self._wanted = PaymentsWanted(row, self._index, self._since, self._until, self.question.by_value_date)
         while self._read is None:
             yield self._wanted
@@ -223,9 +235,9 @@ class Tally:
     def _add_up_accounts(self) -> _Steps:
         """Add the accounts to their lines. Skip those opened after the period, unless backdating affects them."""
         ids = self._accounts.ids
-        opened = self._accounts.count_opened_before(self._until.time_ns)
+        opened_count = self._accounts.count_opened_before(self._until.time_ns)
         for numbers in _chunks(self._account_count, STEP_ACCOUNTS):
-            is_listed, sums = self._columns.add_up(numbers, opened)
+            is_listed, sums = self._columns.add_up(numbers, opened_count)
             self._is_listed += is_listed
             for line_number, figures, accounts in sums:
                 self._lines[line_number].add(figures, accounts)
@@ -235,9 +247,9 @@ class Tally:
                     ids[number] for number in compress(numbers, is_listed) if self._line_of[number] in unmatched
                 ]
             if any(line.name and not line.funded_account for line in lines):
-                self._find_funded(range(numbers.start, min(numbers.stop, opened)))
+                self._find_funded(range(numbers.start, min(numbers.stop, opened_count)))
             self._unmatched = sorted(self._unmatched)[:UNMATCHED_MAX]
-            self._find_late_openings(range(max(numbers.start, opened), numbers.stop))
+            self._find_late_openings(range(max(numbers.start, opened_count), numbers.stop))
             yield None
 
     def _find_funded(self, numbers: range) -> None:
@@ -255,7 +267,7 @@ class Tally:
         """
         initial_balances = self._accounts.initial_balances(opened_later.start, opened_later.stop)
         for number in self._columns.with_dated_payments(opened_later):
-            if initial_balances[number - opened_later.start] and self._line_of[number] != _NOT_SELECTED:
+            if initial_balances[number - opened_later.start] and self._line_of[number] != _UNSELECTED_LINE:
                 self._late_openings.append(self._accounts.ids[number])
         self._late_openings = sorted(self._late_openings)[:LATE_OPENINGS_MAX]
 
@@ -264,14 +276,14 @@ class Tally:
         if self.is_too_large:
             return TurnoverPage(index=self._index, is_too_large=True)
         lines, next_after = self._page_of_groups(query) if query.lists_groups else self._page_of_accounts(query)
-        totals = tuple([self._result(self._totals[currency]) for currency in sorted(self._totals)])
+        totals = tuple([self._result_of_line(self._totals[currency]) for currency in sorted(self._totals)])
         unmatched, late = tuple(self._unmatched), tuple(self._late_openings)
         return TurnoverPage(tuple(lines), totals, unmatched, next_after, self._index, late_openings=late)
 
     def _page_of_groups(self, query: GetTurnover) -> tuple[list[TurnoverLine], str]:
         begin = int(query.after or 0)
         end = begin + min(query.limit, PAGE_CHANGES_MAX // (len(query.splits) + 1))
-        lines = [self._result(line, self._columns.changes(line.number)) for line in self._shown[begin:end]]
+        lines = [self._result_of_line(line, self._columns.changes(line.number)) for line in self._shown[begin:end]]
         return lines, str(end) if end < len(self._shown) else ""
 
     def _page_of_accounts(self, query: GetTurnover) -> tuple[list[TurnoverLine], str]:
@@ -284,7 +296,7 @@ class Tally:
         found = zip(numbers, self._columns.figures(numbers), strict=True)
         return [_result(accounts.ids[one], accounts.currency(one), figures, 1) for one, figures in found], next_after
 
-    def _result(self, line: _Line, changes: tuple[int, ...] = ()) -> TurnoverLine:
+    def _result_of_line(self, line: _Line, changes: tuple[int, ...] = ()) -> TurnoverLine:
         currency = self._accounts.currencies.by_number[line.currency]
         return _result(line.name, currency, line.figures, line.accounts, changes, line.funded_account)
 
@@ -328,17 +340,20 @@ class Turnovers:
 
     def step(self, query: GetTurnover, applied_index: LogIndex, time_ns: int) -> bool | _Wanted:
         """Do one step. Return True if `page` can answer now, False if more steps are needed, or a file request."""
-        if query.at_index > applied_index:  # the node refuses it
+        if query.at_index > applied_index:  # There is nothing to compute, because the node refuses such a query.
             return True
-        if self not in query.progress:  # a snapshot may have replaced the ledger that began it
+        # The progress is keyed by `self`, so the query starts again if a snapshot has replaced the ledger meanwhile.
+        if self not in query.progress:
             query.progress.clear()
             query.progress[self] = self._begin(query, applied_index, time_ns)
         progress: _Progress = query.progress[self]
         progress.tally = progress.tally or self._tally_for(progress.question)
         if progress.tally is not None and progress.tally.is_done:
-            return query.lists_groups or self._accounts.prepare_page()
+            return query.lists_groups or self._accounts.prepare_page()  # A page of accounts needs the sorted ids.
         # Without a tally of its own, the query advances another one, which can be evicted once it is done.
-        return (progress.tally or self._tallies[0]).step() or False
+        tally = progress.tally or self._tallies[0]
+        wanted = tally.step()
+        return wanted or False
 
     def page(self, query: GetTurnover, applied_index: LogIndex, time_ns: int) -> TurnoverPage | _Wanted:
         """Return the answer, or what is needed from history files. `applied_index` and `time_ns` are those of now."""
@@ -346,7 +361,7 @@ class Turnovers:
             pass
         if found is not True:
             return found
-        if (progress := query.progress.get(self)) is None:
+        if (progress := query.progress.get(self)) is None:  # `at_index` is not applied yet.
             return TurnoverPage(index=applied_index)
         page: TurnoverPage = progress.tally.page(query)
         return attrs.evolve(page, provisional=progress.provisional, closed=progress.closed)
@@ -380,10 +395,11 @@ class Turnovers:
 
         A full cache evicts its least recently used finished tally. Return None if it is full of unfinished ones.
         """
+        capacity = min(max(KEPT_ACCOUNTS_MAX // len(self._accounts.ids), 2), TALLIES_MAX)
         tally = next((tally for tally in self._tallies if tally.question == question), None)
         if tally is not None:
             self._tallies.remove(tally)
-        elif len(self._tallies) >= min(max(KEPT_ACCOUNTS_MAX // len(self._accounts.ids), 2), TALLIES_MAX):
+        elif len(self._tallies) >= capacity:
             evicted = next((tally for tally in self._tallies if tally.is_done), None)
             if evicted is None:
                 return None

@@ -96,7 +96,7 @@ class Accounts:
     # Account number 0 also stands for an account that does not exist, so the fast path must never accept it.
     lowest: "array[int]" = attrs.field(factory=lambda: array("q", [_NO_DEBIT]))
     highest: "array[int]" = attrs.field(factory=lambda: array("q", [_NO_CREDIT]))
-    usages: dict[int, Usages] = attrs.field(factory=dict)  # of the accounts that have velocity limits
+    usages: dict[int, Usages] = attrs.field(factory=dict)  # velocity limits and their use so far, by account number
     settings: Settings = attrs.field(factory=Settings)
     currencies: Currencies = attrs.field(factory=Currencies)
     _initial_balances: "array[int]" = attrs.field(factory=lambda: array("q", [0]))
@@ -110,7 +110,7 @@ class Accounts:
 
     @property
     def arrays(self) -> AccountArrays:
-        """Works on many accounts at once. It loads numpy, which the ledger of a client's dry run may lack."""
+        """The numpy operations on many accounts. They are made lazily, because a client's dry run may lack numpy."""
         if self._arrays is None:
             self._arrays = AccountArrays(self.numbers, self.balances, self.lowest, self.highest)
         return self._arrays
@@ -326,7 +326,7 @@ class Accounts:
 
     def prepare_settings(self, query: ListAccounts | SumBalances) -> bool:
         """Do one step of indexing by `spend_until` or labels, as the query needs. Return whether it can run now."""
-        if query.within:
+        if query.within:  # A tenant's query uses neither index (see `few_with_settings`).
             return True
         if query.expires_before_ns and not self._by_end.catch_up(self.settings.bounds):
             return False
@@ -344,16 +344,22 @@ class Accounts:
         few = None
         if query.expires_before_ns:
             few = _if_few(self._by_end.ending_by(self.settings.bounds, query.expires_before_ns))
-        return self._few_with_labels(query.labels) if few is None and query.labels else few
+        if few is None and query.labels:
+            few = self._few_with_labels(query.labels)
+        return few
 
     def _few_with_labels(self, wanted: str) -> list[int] | None:
+        # The index narrows the search to chunks, which are ranges of account numbers.
         chunks = self._by_label.chunks_with([wanted], range(len(self.ids)))
         if len(chunks) > CHUNKS_READ_MAX:
             return None
         labels = self.settings.labels
         # A substring test for the longest wanted label is a cheap prefilter. It may keep accounts that do not match.
-        pair = repeat(max(wanted.split(PAIR_END), key=len))
-        candidates = (compress(chunk, map(contains, labels[chunk.start : chunk.stop], pair)) for chunk in chunks)
+        longest = max(wanted.split(PAIR_END), key=len)
+        # This is a fast form of: number for number in chunk if longest in labels[number]
+        candidates = (
+            compress(chunk, map(contains, labels[chunk.start : chunk.stop], repeat(longest))) for chunk in chunks
+        )
         return _if_few(chain.from_iterable(candidates))
 
     def few_with_prefixes(self, prefixes: tuple[str, ...]) -> list[int] | None:
@@ -361,7 +367,7 @@ class Accounts:
         return _if_few(map(self.numbers.__getitem__, self.ids_with(prefixes)))
 
     def page(self, query: ListAccounts, time_ns: TimeNs) -> AccountsPage:
-        """Return a page of the accounts as they are. The limit of the query is cut to 1 to 1,000."""
+        """Return a page of the accounts as they are now. The query's limit is clamped to between 1 and 1,000."""
         numbers, next_after = self.find_page(query, count=len(self.ids))
         records = tuple([self.record(number, self.balances[number], time_ns) for number in numbers])
         return AccountsPage(records, bool(next_after), next_after if _selects_by_settings(query) else "")
@@ -378,21 +384,26 @@ class Accounts:
             has_prefix = OPENING_ACCOUNT.startswith(selected_prefixes(query.prefix, query.within))
             is_selected = has_prefix and not _selects_by_settings(query)
             is_on_page = is_selected and query.system and query.after < OPENING_ACCOUNT and is_wanted(OPENING_NUMBER)
-            return [OPENING_NUMBER] if is_on_page else [], ""
+            return ([OPENING_NUMBER] if is_on_page else []), ""
         while not self.prepare_page():
             pass
         limit = page_limit(query.limit)
         page = list[int]()
-        ids = self._ids_for(query)
+        ids = (id_ for id_ in self._ids_for(query) if query.system or not id_.startswith(SYSTEM_PREFIX))
         end_ns = query.expires_before_ns
         bounds, labels = self.settings.bounds, self.settings.labels
-        for ids_read, id_ in enumerate(id_ for id_ in ids if query.system or not id_.startswith(SYSTEM_PREFIX)):
+        for ids_read, id_ in enumerate(ids):
             number = self.numbers[id_]
-            is_skipped = number >= count or (end_ns and not ends_by(bounds[number], end_ns))
-            if is_skipped or not (has_labels(labels[number], query.labels) and is_wanted(number)):
+            is_match = (
+                number < count
+                and (not end_ns or ends_by(bounds[number], end_ns))
+                and has_labels(labels[number], query.labels)
+                and is_wanted(number)
+            )
+            if not is_match:
                 if ids_read >= IDS_READ_MAX:
                     return page, id_
-            elif len(page) == limit:
+            elif len(page) == limit:  # This match does not fit, so another page follows.
                 return page, self.ids[page[-1]]
             else:
                 page.append(number)

@@ -70,7 +70,7 @@ class Health:
             return "the node shuts down"
         if expired := why_expired(node.encryption.first_expiry()):
             return expired
-        if (replaced := node.write_gate.shortage) is not None:
+        if (replaced := node.write_gate.shortage) is not None:  # Another bank has replaced this one.
             return f"the node {replaced.text}"
         if raft.is_refilling:
             return "the node lost data, and a leader sends it again"

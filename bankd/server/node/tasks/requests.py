@@ -37,7 +37,7 @@ from bankd.server.node.admission.audit import AuditTrail
 from bankd.server.node.io.receiver import Reader
 from bankd.server.node.io.sender import FrameSender
 from bankd.server.node.replica_driver.node import Node
-from bankd.server.node.tasks.bundles import offer
+from bankd.server.node.tasks.bundles import offer as offer_to_bundle
 from bankd.server.node.tasks.session import IncomingCall, Session
 from bankd.types import LINEARIZABLE, OPENING_ACCOUNT, NodeId
 from bankd.wire.client_codec import encode_get_balance
@@ -47,9 +47,10 @@ from bankd.wire.methods import RAFT, WRITES, Method
 from bankd.wire.peers.origins import split_checked
 from bankd.wire.peers.raft_codec import decode_message
 
-_GATEWAY_PROBE: Final = encode_get_balance(OPENING_ACCOUNT, LINEARIZABLE)  # gateway/probe.py
+# The request with which a gateway checks, once a second and without a token, whether there is a leader.
+_GATEWAY_PROBE: Final = encode_get_balance(OPENING_ACCOUNT, LINEARIZABLE)
 
-REQUESTS_AT_ONCE_MAX: Final = 64  # in one piece of a caller's work; most calls take about 20 microseconds
+REQUESTS_AT_ONCE_MAX: Final = 64  # in one turn in the fair queue; most calls take about 20 microseconds
 FORWARDED_BYTES_MAX: Final = 8 * 1024 * 1024  # the size of one peer's calls that wait in the fair queue
 
 STALL_S: Final = 0.5  # many times what a write takes, and less than PING_AFTER_S of client/core/connection.py
@@ -87,7 +88,8 @@ class Connection:
         self._requests: deque[Frame] = deque()  # requests that wait in the fair queue, and their traces
         self.request_bytes = 0  # the size of their bodies
         self._nursery: trio.Nursery | None = None
-        self._ping_after_s = STALL_S if hello is None else 1.5 * node.ping_interval_s  # A peer's ping is then overdue.
+        # How long data may arrive unanswered before this node pings. After 1.5 intervals, a peer's own ping is overdue.
+        self._ping_after_s = STALL_S if hello is None else 1.5 * node.ping_interval_s
         self._unanswered_since_s: float | None = None  # since when data has arrived that this node does not respond to
 
     @property
@@ -116,9 +118,9 @@ class Connection:
     def _take_frames(self, frames: list[Frame]) -> None:
         """Handle the frames of one read."""
         self.heard = True
-        if frames and self.peer is None:
+        if frames and self.peer is None:  # A client's complete frames get responses, which are signs of life.
             self._unanswered_since_s = None
-        elif frames or self.decoder.has_advanced:
+        elif frames or self.decoder.has_advanced:  # a peer's frames, or only a part of a large frame
             self._show_progress()
         were_waiting = bool(self._requests)
         for frame in frames:
@@ -133,10 +135,12 @@ class Connection:
             elif frame.kind is not TRACE:
                 self._session.refuse(self._to_call(frame), refusals.overloaded())
         self._receiver.unsent[self.sender] = None  # Add the sender to the set that the receiver flushes.
-        if self.peer is None:  # a client is read only through the fair queue
+        if self.peer is None:  # A client is read only through the fair queue, so it already has its turn.
             self._take_requests()
-        elif self._requests and not were_waiting and not self._receiver.fair_queue.do_now(self._take_requests):
-            self._reader.post(self._take_requests)
+        elif self._requests and not were_waiting:  # If requests were waiting, their turn is already queued.
+            is_done = self._receiver.fair_queue.do_now(self._take_requests)
+            if not is_done:
+                self._reader.post(self._take_requests)
 
     def _show_progress(self) -> None:
         """Send a sign of life if data keeps arriving, but none of it calls for a response on this connection."""
@@ -186,7 +190,7 @@ class Connection:
             elif frame.body == _GATEWAY_PROBE and frame.method == Method.GET_BALANCE and not self.has_rights:
                 self._session.refuse_probe(self._to_call(frame))
             elif frame.method in WRITES and self._may_bundle:
-                offer(self._session, self._to_call(frame), fair_queue.now_s)
+                offer_to_bundle(self._session, self._to_call(frame), fair_queue.now_s)
             else:
                 self._session.take(self._to_call(frame), fair_queue.now_s)
         self._receiver.unsent[self.sender] = None

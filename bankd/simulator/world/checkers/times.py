@@ -6,9 +6,9 @@ timestamps into the log. `Times` checks these timestamps, and `ReadTimes` the ti
 The checker knows the true clocks from the plan. It ignores a clock that has jumped recently, because nodes may still
 rely on a reading from before the jump.
 
-An entry may be later than the majority's time only if it follows an earlier entry by the smallest step. It may be
-earlier only if the leader could not know better: it has not heard from that majority, although it has waited for an
-election timeout since it was elected, and since its own clock jumped.
+Times in the log only rise. So an entry may be later than the majority's time, but only if it is at most 1 ns after an
+earlier entry. It may be earlier only if the leader could not know better: it has not heard from that majority, although
+it has waited for an election timeout since it was elected, and since its own clock jumped.
 
 Limits: nothing is checked while an old release may run, because it may not exchange clock readings.
 """
@@ -28,7 +28,7 @@ from bankd.types import NodeId
 from bankd.wire.entries import decode_batch
 
 AGREE_NS: Final = 2 * S  # Clocks agree if they differ by at most this much (docs/reference/guarantees.md).
-NEAR_NS: Final = 2 * AGREE_NS + S  # how far an entry may be from the majority's clocks, plus a round trip
+NEAR_NS: Final = 2 * AGREE_NS + S  # how far an entry may be from the majority's clocks; a round trip is added to it
 REMEMBERED_NS: Final = 10 * S  # how long a node may rely on a reading of another clock
 HEARD_NS: Final = 5 * S  # a node certainly uses a response if it sent the request within this time
 
@@ -46,7 +46,8 @@ class Times:
         # Clocks that run at different rates seem further apart than they are, because their readings differ in age.
         self._agree_ns = AGREE_NS - 4 * drift_ppm * self._window_ns // PPM
         has_downgrade = any(isinstance(fault, Downgrade) for fault in plan.faults)
-        self._all_report_clocks = not plan.is_upgraded or (plan.upgraded == set(plan.nodes) and not has_downgrade)
+        all_stay_upgraded = plan.upgraded == set(plan.nodes) and not has_downgrade
+        self._all_report_clocks = not plan.is_upgraded or all_stay_upgraded
         self._jumped_ns: dict[NodeId, int] = {}
         self._heard_ns: dict[NodeId, dict[NodeId, int]] = {}  # by node and peer: when the answered request was sent
         self._waits_from_ns: dict[NodeId, int] = {}  # its election or last large jump, on its monotonic clock
@@ -71,7 +72,8 @@ class Times:
         for event in events:
             if type(event) is Received and type(response := event.message) is ClockResponse:
                 started_ns = self._clocks[node.name].monotonic_ns(node.started_ns)
-                if response.asked_ns >= max(started_ns, self._monotonic_ns(node) - self._round_trip_ns_max):
+                timely_since_ns = self._monotonic_ns(node) - self._round_trip_ns_max
+                if response.asked_ns >= max(started_ns, timely_since_ns):
                     self._heard_ns[node.name][response.sender] = response.asked_ns
 
     def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
@@ -84,18 +86,23 @@ class Times:
 
     def latest_allowed_ns(self, node: NodeRecord, entry: Entry) -> int | None:
         """Return the latest time that a leader may give to its next entry, or None if any time is allowed."""
-        if not self._is_checked(node, entry) or not (agreeing := self._agreeing(node)):
+        if not self._is_checked(node, entry):
+            return None
+        agreeing = self._agreeing(node)
+        if not agreeing:
             return None
         return max(min(agreeing.values()) + self._near_ns, self._latest_ns + 1)
 
     def earliest_allowed_ns(self, node: NodeRecord) -> int:
         """Return the earliest time that a leader who hears all running nodes may use now.
 
-        Without a majority that agrees, that is the earliest clock, as it would be after only its jumps back.
+        Without a majority that agrees, a leader uses the earliest clock. Its reading may be from before a jump ahead,
+        so this bound counts only the jumps back.
         """
         wall_times = self._steady_wall_times()
         running = {peer.name for peer in self._cluster.running}
-        agreeing = _agreeing(node, {name: wall_times[name] for name in wall_times if name in running}, self._agree_ns)
+        running_times = {name: wall_times[name] for name in wall_times if name in running}
+        agreeing = _agreeing_quorum(node, running_times, self._agree_ns)
         if agreeing and self._all_report_clocks:
             return min(agreeing.values()) - self._near_ns
         return min(clock.wall_ns(self._cluster.now_ns) for clock in self._slowest.values()) - self._near_ns
@@ -119,7 +126,7 @@ class Times:
         raise node.violation("K15", f"dates entry {entry.index} {how} the clocks of {', '.join(agreeing)}")
 
     def _agreeing(self, node: NodeRecord) -> dict[NodeId, int]:
-        return _agreeing(node, self._steady_wall_times(), self._agree_ns)
+        return _agreeing_quorum(node, self._steady_wall_times(), self._agree_ns)
 
     def _steady_wall_times(self) -> dict[NodeId, int]:
         """Return the wall clocks that have not jumped for a while."""
@@ -135,6 +142,7 @@ class Times:
 
         It knows its own, and those that it has read recently and after its own last jump.
         """
+        # For a clock that never jumped, assume a jump so long before the run that it excludes no reading.
         jumped_ns = self._clocks[node.name].monotonic_ns(self._jumped_ns.get(node.name, -HEARD_NS))
         since_ns = max(self._monotonic_ns(node) - HEARD_NS, jumped_ns + HEARD_NS)
         heard = {node.name, *(peer for peer, asked_ns in self._heard_ns[node.name].items() if asked_ns >= since_ns)}
@@ -147,7 +155,7 @@ class Times:
         return self._clocks[node.name].monotonic_ns(self._cluster.now_ns)
 
 
-def _agreeing(node: NodeRecord, wall_times: dict[NodeId, int], agree_ns: int) -> dict[NodeId, int]:
+def _agreeing_quorum(node: NodeRecord, wall_times: dict[NodeId, int], agree_ns: int) -> dict[NodeId, int]:
     """Return those of the wall clocks that agree and are a quorum for this node, or nothing if there are none."""
     for earliest_ns in wall_times.values():
         group = {name: wall_ns for name, wall_ns in wall_times.items() if 0 <= wall_ns - earliest_ns <= agree_ns}
@@ -177,6 +185,7 @@ class ReadTimes:
             self._fastest[fault.node].jump(max(fault.by_ns, 0))
 
     def turned(self, node: NodeRecord, events: Sequence[Event]) -> None:
+        """Note the events of one turn of a node's loop, which may exempt the node from the check."""
         has_old_peer = any(type(event) is PeerConnected and not event.tells_clock for event in events)
         if has_old_peer or len(node.log.newest.members.voters) == 1:
             self._unchecked.add(node.name)

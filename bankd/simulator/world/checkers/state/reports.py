@@ -40,7 +40,7 @@ from bankd.types import NO_END, OPENING_ACCOUNT, LegKind, LogIndex, Reason
 
 TURNOVERS: Final = 4  # for each node
 PAGES: Final = 3  # Most answers are cut into this many pages, or one more.
-HALF_PPM: Final = PPM // 2
+HALF_PPM: Final = PPM // 2  # a chance of one half, in parts per million
 # Each node gets one search for each of these conditions that a row meets.
 CONDITIONS: Final = ("reference", "caller", "labels", "memo", "value_date", "amount", "prefix", "account", "time")
 # Boundaries have these dates. Clients use the first three as value dates.
@@ -67,10 +67,9 @@ class Reports:
         self._check_ending_accounts(node, ledger, bank)
 
     def _check_ending_accounts(self, node: NodeRecord, ledger: Ledger, bank: BankAt) -> None:
-        """Ask for the accounts that end by each `spend_until` of the bank (K36)."""
-        for end_ns in sorted(
-            {account_record.spend_until for account_record in bank.accounts(ListAccounts())} - {NO_END}
-        ):
+        """For each `spend_until` in the bank, check the list and the sum of the accounts that expire by then (K36)."""
+        ends_ns = {account.spend_until for account in bank.accounts(ListAccounts())} - {NO_END}
+        for end_ns in sorted(ends_ns):
             for query in ListAccounts(expires_before_ns=end_ns), SumBalances(expires_before_ns=end_ns):
                 if mistake := bank.mistake(query, self._history.read(ledger, query)):
                     raise node.violation("K36", f"answers {mistake}, for {query}")
@@ -94,8 +93,8 @@ class Reports:
         expected = turnover(query, accounts, then.rows())
         query = attrs.evolve(query, limit=_page_limit(expected.lines))
         found = self._read_turnover(ledger, query)
-        for lines, right in (found.lines, expected.lines), (found.totals, expected.totals):
-            if mistake := first_difference(_in_order(lines), _in_order(right)):
+        for found_lines, expected_lines in (found.lines, expected.lines), (found.totals, expected.totals):
+            if mistake := first_difference(_in_order(found_lines), _in_order(expected_lines)):
                 raise node.violation("K51", f"has a turnover with {mistake}, for {query}")
 
     def _read_turnover(self, ledger: Ledger, query: GetTurnover) -> Turnover:
@@ -152,12 +151,15 @@ def _draw_condition(stream: Stream, condition: str, row: TransferRecord) -> dict
             pairs = stream.shuffled(sorted(unpack_labels(row.optional["labels"]).items()))
             return {"labels": pack_labels(dict(pairs[: stream.between(1, 2)]))}
         case "memo":
-            text = row.optional.get("reference") if stream.chance(HALF_PPM) else None
-            return {"text": (text or row.optional["memo"])[stream.below(2) :].upper()}
+            # A search by text must find a part of a memo or of a reference, in any letter case.
+            reference = row.optional.get("reference") if stream.chance(HALF_PPM) else None
+            text = reference or row.optional["memo"]
+            return {"text": text[stream.below(2) :].upper()}
         case "value_date":
             return {stream.pick(("value_date_min", "value_date_max")): row.optional["value_date"]}
         case "amount":
-            amount_min, amount_max = max(row.amount, 0) // stream.between(1, 2), max(row.amount, 0)
+            amount_max = max(row.amount, 0)
+            amount_min = amount_max // stream.between(1, 2)
             return {"amount_min": stream.pick((amount_min, amount_min + 1, None)), "amount_max": amount_max}
         case "prefix":
             return {"prefix": row.source[: stream.between(1, len(row.source))]}
