@@ -120,8 +120,8 @@ EXITS_BY_CODE: Final[Mapping[Code, Exit]] = {
 
 
 def exit_code(error: BankError) -> Exit:
-    by_code = EXITS_BY_CODE.get(error.code, Exit.INTERNAL)
-    return next((code for kind, code in EXITS if isinstance(error, kind)), by_code)
+    fallback = EXITS_BY_CODE.get(error.code, Exit.INTERNAL)
+    return next((exit_ for error_class, exit_ in EXITS if isinstance(error, error_class)), fallback)
 
 
 # What to do next, by reason.
@@ -169,13 +169,13 @@ def refusal(reason: str, message: str, hint: str = "") -> CommandFailed:
 
 def failure_of(error: BankError, exponent: int | None = None, noun: str = "transfer") -> Failure:
     """Convert a client error to a Failure. `exponent` gives the decimals of its amounts. `noun` names what was sent."""
-    code = exit_code(error)
+    exit_ = exit_code(error)
     return Failure(
-        exit=code,
+        exit=exit_,
         code=error.code,
         reason=error.reason,
         message=message_of(error, exponent),
-        hint=hint_of(error, code, noun),
+        hint=hint_of(error, exit_, noun),
         retryable=error.retryable,
         metadata=error.metadata,
     )
@@ -205,6 +205,7 @@ def message_of(error: BankError, exponent: int | None = None) -> str:
         return f"{metadata['from']} has {available}, {money(error.needed)} needed"
     if isinstance(error, errors.CeilingExceeded) and {"to", "needed", "reverses"} <= metadata.keys():
         return f"{metadata['to']} has room for {available} below its ceiling, {money(int(metadata['needed']))} needed"
+    # Only the ledger's refusals have "client_tx_id". "limit" means that the transfer has REVERSALS_MAX reversals.
     if isinstance(error, errors.InvalidReversal) and "client_tx_id" in metadata and "limit" not in metadata:
         if not error.left:
             return f"nothing of transfer {metadata['reverses']} could be reversed"
@@ -216,9 +217,9 @@ def message_of(error: BankError, exponent: int | None = None) -> str:
 def hint_of(error: BankError, code: Exit, noun: str) -> str:
     """Return what the user should do next, or "". `noun` names what was sent, such as "transfer"."""
     tx_id = error.metadata.get("client_tx_id", "")
-    if "id_prefix" in error.metadata:
+    if "id_prefix" in error.metadata:  # The caller may use only ids with this prefix.
         return "begin your own ids so, and give --id-prefix for those that bankctl makes"
-    if error.metadata.get("needs") == "account":
+    if error.metadata.get("needs") == "account":  # A tenant has asked for a list without naming one of its accounts.
         return "add an account, or a prefix if --help shows one; bankctl account list shows yours"
     if tx_id and isinstance(error, errors.InvalidReversal) and not error.left:
         causes = f"it was refused, is returned already, has {REVERSALS_MAX} reversals, or is a reversal itself"
@@ -237,7 +238,8 @@ def hint_of(error: BankError, code: Exit, noun: str) -> str:
     if tx_id and isinstance(error, errors.TransferRefused):
         return f"{noun} {tx_id} is recorded as refused; use a new id to try again"
     if isinstance(error, errors.IdConflict) and {"account", "initial_balance"} & set(error.differs):
-        return "use a new id for another account"  # `bankctl status` does not find the id of such an opening.
+        # The id was used to open an account. `bankctl status` does not find such an id, so do not suggest it.
+        return "use a new id for another account"
     if tx_id and isinstance(error, errors.IdConflict):
         return (
             f"the first outcome stands, see: {shell_command('bankctl status', tx_id)}; use a new id for another {noun}"

@@ -47,6 +47,7 @@ class Step:
 
     @property
     def legs(self) -> int:
+        """The number of its legs, which is 1 for a transfer."""
         return self.payments[0].legs or 1
 
     def row_id(self, payment: Payment) -> str:
@@ -103,7 +104,9 @@ class Plan:
 
     @cached_property
     def step_count(self) -> int:
-        return len(self.payments) - sum(len(positions) - 1 for positions in groups_of(self.payments).values())
+        transactions = groups_of(self.payments).values()
+        single_rows = len(self.payments) - sum(map(len, transactions))
+        return single_rows + len(transactions)
 
     @property
     def size(self) -> str:
@@ -169,5 +172,8 @@ def unchecked_plan(payments: Sequence[Payment], run: str | None, id_prefix: str)
 
 
 def own_ids(payments: Sequence[Payment], run: str | None) -> Ids:
-    """Compute the ids from the file alone, without asking the ledger whether it was sent under other ids."""
+    """Compute the ids from the file alone, without asking the ledger whether it was sent under other ids.
+
+    They are computed from the rows as bankctl 0.2.0 parsed them, so that an upgrade does not change a file's ids.
+    """
     return Ids(payments_in_0_2_0(payments), run)

@@ -30,7 +30,8 @@ class Currencies:
 
     def __init__(self, context: CommandContext, *, read: ReadMode | None = None) -> None:
         self._reads = READS if read is None else (Stale(), read)  # A stale read must work without a leader.
-        self._account_timeout_s = None if read is None else HISTORY_S  # A listing waits as long as for its pages.
+        # Without --timeout, a read-only command waits as long for an account as for a page of the history.
+        self._account_timeout_s = None if read is None else HISTORY_S
         self._context = context
         self._by_code: dict[str, Currency] = {}  # The default currency is also stored under "".
         self._by_account: dict[str, Currency] = {}
@@ -99,9 +100,14 @@ class Currencies:
         return sums[0].currency if len(sums) == 1 else None
 
     def existing(self) -> tuple[Currency, ...]:
-        """Return the bank's currencies, the default one first, with any code that it got from `expect_currency`."""
+        """Return the bank's currencies, the default one first.
+
+        If the default currency has no code yet, it is returned with the one that `expect_currency` gave it, if any.
+        """
         default, *others = self._list(LINEARIZABLE)
-        return (default if default.code else self._by_code[""]), *others
+        if not default.code:
+            default = self._by_code[""]
+        return default, *others
 
     def have_codes(self) -> bool:
         """Return whether any currency of the bank has a code, as far as one node knows."""
@@ -120,6 +126,7 @@ class Currencies:
         return self._by_account.get(account)
 
     def _list(self, read: ReadMode) -> tuple[Currency, ...]:
+        """Return the bank's currencies, the default one first, and add those that are new to `_by_code`."""
         if read not in self._lists:
             try:
                 found = self._context.bank.list_currencies(read=read, timeout_s=self._context.left_s())

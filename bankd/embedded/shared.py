@@ -98,7 +98,7 @@ class _OwnAttempt:
     `timeout_refusal` is carried over from the previous state. It applies until the run gets the lock or fails.
     """
 
-    run: Run  # the node's thread in this process
+    run: Run  # the node's thread in this process; its `refusal` is None until it has ended
     disk: HostDisk
     timeout_refusal: Refusal
 
@@ -124,18 +124,19 @@ class SharedNode(ManagedNode):
         timeout_s: float,
         create: bool,
     ) -> None:
-        # Do not report an empty mount point as a bank that root owns.
+        # Skip the check if there is no bank and none may be created. For an empty mount point, the error must say
+        # that the bank is missing, and not that root owns it.
         if user_id() != ROOT and (create or not lacks_bank(folder)):
             require_owner(folder)
         identity = identity_if_any(folder)
         self._configure = partial(configure, folder, listen, settings, cluster)
-        self.address = self._configure(identity).listen.advertise  # It is never dialled.
+        self.address = self._configure(identity).listen.advertise  # only a name: clients use `connect`
         self.clock_ns = time_of_day_ns
         self.on_connect: Callable[[], None] = lambda: None  # It is called under `forks.guard`.
         self._folder = folder
         self._listens = bool(listen)
         self._timeout_s = timeout_s
-        # These three change only under `forks.guard`.
+        # These three change only under `forks.guard`, a process-wide lock that also holds off `fork`.
         self._may_create = create and identity is None
         self._bank: KnownBank | _NotOpen = _NotOpen.CLOSED
         self._host: _NoHost | _OtherHost | _OwnAttempt = _no_host_yet(folder)
@@ -151,7 +152,8 @@ class SharedNode(ManagedNode):
     def stop(self) -> Run | None:
         with forks.guard:
             run = self._stop_hosting()
-            if isinstance(bank := self._bank, KnownBank):  # A signal handler may close it meanwhile.
+            bank = self._bank  # Read it only once, because a signal handler may close the node meanwhile.
+            if isinstance(bank, KnownBank):
                 bank.close()
             self._bank = _NotOpen.CLOSED  # This comes last, so that a `stop` after Ctrl-C still finds the bank.
             return run
@@ -186,7 +188,7 @@ class SharedNode(ManagedNode):
         """Return whether a process listens in the folder. Raises NodeError if its socket takes no connection."""
         try:
             connection = dial_host(self._folder)
-        except BlockingIOError:
+        except BlockingIOError:  # The host is alive, but accepts no connections.
             raise DataDirLocked(_other_host(self._folder).timeout_refusal.message) from None
         except OSError as error:
             raise _cannot_connect(self._folder, error) from error
@@ -218,6 +220,7 @@ class SharedNode(ManagedNode):
         return host.name if isinstance(host, _OtherHost) else f"the host of {self._folder}"
 
     def check(self) -> None:
+        """Raise Unavailable if the node is closed."""
         if self._bank is _NotOpen.CLOSED:
             raise Unavailable(CLOSED)
 
@@ -263,7 +266,8 @@ class SharedNode(ManagedNode):
         if not isinstance(host, _OwnAttempt) or not host.run.is_ours:
             return host.timeout_refusal
         run = host.run
-        if run.refusal is None and host.disk.has_locked:
+        is_running = run.refusal is None
+        if is_running and host.disk.has_locked:
             state = "is busy" if run.is_ready else f"is still starting ({slow_start_advice(self._folder)})"
             return _retryable(NO_HOST, f"this process hosts the bank in {self._folder}, which {state}")
         if isinstance(run.failure, NodeError):

@@ -134,7 +134,8 @@ class SteppingDriver:
         deadline_s = self.now() + timeout_s
         direct_call = DirectCall(call, deadline_s)
         if not cluster.stepper.run_in_pause(partial(submit, nodes[0], [direct_call])):
-            return None
+            return None  # The world has ended, or has other work to do first.
+        # Let simulated time pass until the node has answered.
         while (answer := direct_call.wait(0.0)) is None and self.now() < deadline_s:
             cluster.stepper.run(cluster.world.pause)
         if isinstance(answer, Refusal) and answer.retryable:  # A rate limit ends only if the world's time passes.
@@ -165,7 +166,9 @@ class SyncMemoryBank(SyncBankClient):
     def __init__(self, cluster: Cluster, faults: FaultPlan | None = None) -> None:
         self._options = cluster.options
         is_direct = len(cluster.world.hosts) == 1
-        self._driver = cast(SyncDriver, SteppingDriver(cluster, self._options, True, faults, is_direct=is_direct))
+        self._driver = cast(
+            SyncDriver, SteppingDriver(cluster, self._options, blocks=True, faults=faults, is_direct=is_direct)
+        )
         self.cluster = SyncClusterAdmin(self._driver, self._options)
         self.clock = SyncClock(cluster)
 
@@ -181,7 +184,7 @@ class MemoryBank(BankClient):
 
     def __init__(self, cluster: Cluster, faults: FaultPlan | None = None) -> None:
         self._options = cluster.options
-        self._driver = cast(AioDriver, SteppingDriver(cluster, self._options, False, faults))
+        self._driver = cast(AioDriver, SteppingDriver(cluster, self._options, blocks=False, faults=faults))
         self.cluster = ClusterAdmin(self._driver, self._options)
         self.clock = Clock(cluster)
 

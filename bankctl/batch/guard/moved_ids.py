@@ -1,4 +1,4 @@
-"""Refuse a file whose ids have moved to other rows, as when a row is inserted above ids that count down a column.
+"""Refuse a file whose ids have moved to other rows, as when a row is inserted and the ids are numbered again.
 
 The ledger would answer most rows with an id conflict, and pay the last row again under its new id. The ids have moved
 if an id of the file is recorded for another payment, and that payment now stands in a row with another id. A row that
@@ -50,9 +50,10 @@ def refuse_moved_ids(context: CommandContext, plan: Plan, index: int) -> Command
         keys_in_file = {details.key for details in in_file}
         for details in on_record:
             if details not in in_file:
-                # If the row still has the recorded accounts and amount, only a match in all details shows where the
-                # payment went. Otherwise the key is enough. `unrecorded` is indexed both ways.
-                displaced.setdefault(details if details.key in keys_in_file else details.key, step.tx_id)
+                # Look for the payment in other rows by its key. But if its own row still has that key, and differs
+                # only in the memo, say, another row must match in all details. `unrecorded` is indexed both ways.
+                sought = details if details.key in keys_in_file else details.key
+                displaced.setdefault(sought, step.tx_id)
         for details in in_file.keys() - on_record:
             unrecorded.setdefault(details, in_file[details])
             unrecorded.setdefault(details.key, in_file[details])

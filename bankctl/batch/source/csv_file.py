@@ -24,6 +24,7 @@ Names with "split" belong to the check of the whole file, and names with "cut" t
 
 Two quotes that are typed as ditto marks swallow a row, and are an error, too (see `typing_slips`). All these checks are
 heuristics. --expect-total turns off the checks for mistakes that would also change the sum of the file.
+`layout.suspicion` adds a hint about that flag to an error message.
 """
 
 import csv
@@ -53,12 +54,12 @@ BY_NUMBER: Final = "if columns have no headings, name each by its number, as in 
 # Pandas writes row numbers in a first column without a name, and reads it under this name.
 _ROW_NUMBERS: Final = "unnamed:_0"
 _LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")
-_FIGURE: Final = re.compile(r"\W{0,3}[0-9][0-9.,']*\W{0,3}")  # with signs, as in -$5.00
-_NUMBER: Final = re.compile(r"[0-9]+(?:[., ][0-9]{3})*(?:[.,][0-9]+)?")
-_ONE_FIGURE: Final = re.compile(r"[^\d,;|]*\d[\d.,'\s]*+[^\d,;|]*")  # with any signs, but no further cell
+_BARE_NUMBER: Final = re.compile(r"[0-9]+(?:[., ][0-9]{3})*(?:[.,][0-9]+)?")  # as in 1,250.00
+_NUMBER_WITH_SYMBOLS: Final = re.compile(r"\W{0,3}[0-9][0-9.,']*\W{0,3}")  # as in -$5.00
+_NUMBER_WITH_TEXT: Final = re.compile(r"[^\d,;|]*\d[\d.,'\s]*+[^\d,;|]*")  # as in EUR 5,00 CR, but not ann;5,00
 _COLUMN_NUMBER: Final = re.compile(r"[1-9][0-9]{0,3}")
 _REST_OF_AMOUNT: Final = re.compile(r"\d\d|\d{3}\.\d\d")  # what follows the comma in 12,50 or 1,250.00
-_COMMA_IN_NUMBER: Final = re.compile(r",(?<=[0-9],)(?:[0-9]{3}\.|000)")
+_COMMA_IN_NUMBER: Final = re.compile(r",(?<=[0-9],)(?:[0-9]{3}\.|000)")  # the comma in 1,250.00 or 1,000
 # A cell with spaces before an opening quote, and no closing quote. The parser takes such a quote for text, and so has
 # split the value at a separator.
 _QUOTE_AFTER_SPACE: Final = re.compile(r'\s+"(?:[^"]|"")*')
@@ -99,7 +100,8 @@ def csv_records(
         yield header.line, ValueError(problem)
         return
     if not has_total and (file_error := find_split_amounts(text, header, layout, may_be_cents)):
-        yield file_error[0], ValueError(file_error[1])
+        line, message = file_error
+        yield line, ValueError(message)
         return
     positions = [header.keys.index(column) if column in header.keys else None for column in layout.columns]
     row_errors = {} if has_total else find_cut_amounts(text, header, layout, ignored)
@@ -121,12 +123,11 @@ def find_cut_amounts(text: str, header: Header, layout: Layout, ignored: Collect
     messages: dict[int, str] = {}
     if header.separator != "," or layout.is_record:
         return messages
-    for position, (column, key) in enumerate(pairwise(header.keys)):
-        may_be_cut = column in layout.amounts and column not in ignored and key not in ("", *layout.required)
+    for position, (column, next_column) in enumerate(pairwise(header.keys)):
+        may_be_cut = column in layout.amounts and column not in ignored and next_column not in ("", *layout.required)
         if may_be_cut and _COMMA_IN_NUMBER.search(text):  # Most files have none, and are not read again.
-            for row in find_cut_thousands(
-                partial(pairs_at, position, text, header), is_next_money=key in layout.amounts
-            ):
+            read_pairs = partial(pairs_at, position, text, header)
+            for row in find_cut_thousands(read_pairs, is_next_money=next_column in layout.amounts):
                 message = cut_message(tidy(row.amount), tidy(row.following))
                 messages.setdefault(row.line, layout.suspicion(f"{column}: {message}"))
     return messages
@@ -166,23 +167,28 @@ def find_split_amounts(
     Return None as soon as one row contradicts that pattern.
     """
     amount_column = layout.amounts[0]
-    position = header.keys.index(amount_column) if amount_column in header.keys else len(header.keys)
-    next_keys = header.keys[position + 1 : position + 2]
-    if header.separator != "," or not next_keys or next_keys[0] in layout.required:
+    if header.separator != "," or amount_column not in header.keys[:-1]:  # Another column must follow the amount.
+        return None
+    position = header.keys.index(amount_column)
+    next_column = header.keys[position + 1]
+    if next_column in layout.required:
         return None
     suspects: list[tuple[int, str, str]] = []
     for line, cells in csv_rows(text, ","):
         if line <= header.line or isinstance(cells, ValueError) or is_blank(cells[position + 1 : position + 2]):
             continue
-        integer, rest = map(tidy, cells[position : position + 2])
-        (integer, _), (rest, signs) = split_signs(integer), split_signs(rest)
+        amount_cell, next_cell = map(tidy, cells[position : position + 2])
+        integer, _ = split_signs(amount_cell)
+        rest, signs = split_signs(next_cell)  # "50 €" gives "50" and ("€",)
         is_amount = integer.isdecimal() and may_be_one(integer, rest) and all(map(is_known_sign, signs))
-        if len(cells) > len(header.keys) or not is_amount or (signs and not tidy(cells[position + 1]).startswith(rest)):
+        # A next cell that begins with a currency sign, such as €50, is an amount of its own.
+        if len(cells) > len(header.keys) or not is_amount or (signs and not next_cell.startswith(rest)):
             return None
         suspects.append((line, integer, rest))
     rests = [rest for _, _, rest in suspects]
-    # The legs of a transaction share its number, so drop duplicates before testing whether the numbers count up.
-    if not suspects or counts_up([*dict.fromkeys(rests)] if next_keys[0] == "transaction" else rests):
+    if next_column == "transaction":  # The legs of a transaction share its number, so drop the duplicates.
+        rests = [*dict.fromkeys(rests)]
+    if not suspects or counts_up(rests):
         return None
     line, integer, rest = suspects[0]
     return line, layout.suspicion(f"{amount_column}: {split_message(integer, rest)}")
@@ -211,23 +217,23 @@ def find_header(text: str, layout: Layout, naming: Naming) -> Header:
         raise ValueError(1, "the file is empty")
     if layout.is_foreign and (numbered := find_numbered_columns(text, layout, naming)):
         return numbered
-    best_match: tuple[int, list[str]] = (1, [])  # the line and the keys of the best row so far
+    best_line = 1
+    best_keys: list[str] = []
     header: Header | None = None
     for separator in SEPARATORS:
         for line, cells in islice(csv_rows(text, separator), TITLE_ROWS_MAX):
             headings = [] if isinstance(cells, ValueError) else cells
             keys = [naming.key(cell) for cell in naming.headings(headings, layout)]
-            if len(known_columns(keys, layout)) > len(known_columns(best_match[1], layout)):
-                best_match = (line, keys)
+            if len(known_columns(keys, layout)) > len(known_columns(best_keys, layout)):
+                best_line, best_keys = line, keys
                 header = None if naming.missing(keys, layout) else Header(line, separator, keys, headings)
     if header is not None:
         return header
-    line, keys = best_match
-    missing = naming.missing(keys, layout)
-    named = f" (found {', '.join(filter(None, keys))})" if keys else ""
+    missing = naming.missing(best_keys, layout)
+    named = f" (found {', '.join(filter(None, best_keys))})" if best_keys else ""
     message = f"the column names must say {words(layout.required)}: {', '.join(missing)} missing{named}"
     by_number = f"; {BY_NUMBER}" if layout.is_foreign else ""
-    raise ValueError(line, f"{message}; {how_to_name(missing)}{by_number}")
+    raise ValueError(best_line, f"{message}; {how_to_name(missing)}{by_number}")
 
 
 def find_numbered_columns(text: str, layout: Layout, naming: Naming) -> Header | None:
@@ -241,9 +247,11 @@ def find_numbered_columns(text: str, layout: Layout, naming: Naming) -> Header |
     money_positions = [number - 1 for number, name in names.items() if name in layout.amounts]
 
     def has_money(cells: Sequence[str]) -> bool:
-        return any(_ONE_FIGURE.fullmatch(cells[position]) for position in money_positions if position < len(cells))
+        return any(
+            _NUMBER_WITH_TEXT.fullmatch(cells[position]) for position in money_positions if position < len(cells)
+        )
 
-    widths: dict[str, list[int]] = {}
+    widths: dict[str, list[int]] = {}  # by separator: the number of cells in each row that has an amount
     for separator in reversed(SEPARATORS):  # The comma loses a tie, because it may be the decimal mark.
         rows = [cells for _, cells in islice(csv_rows(text, separator), TITLE_ROWS_MAX) if isinstance(cells, list)]
         if any(map(has_numbers_as_headings, rows)):
@@ -319,14 +327,15 @@ def csv_rows(
 def are_whole_rows(lines: Sequence[str], separator: str, width: int) -> bool:
     """Return whether the lines of one multi-line row look like separate rows that stray quotes have joined.
 
-    They do if each line has `width` cells, and some column has the same kind of number in every line. A real multi-line
-    text rarely does.
+    They do if each line has `width` cells, and some column has a number in every line: either all are plain digits, as
+    ids are, or none is, as with 5.00 and 7.50. A real multi-line text rarely looks like that.
     """
     rows = [line.split(separator) for line in lines if line.strip()]
     if any(len(cells) != width for cells in rows):
         return False
-    numbers = (column for column in zip(*rows, strict=True) if all(_FIGURE.fullmatch(cell.strip()) for cell in column))
-    return any(len({cell.strip().isdecimal() for cell in column}) == 1 for column in numbers)
+    columns = zip(*rows, strict=True)
+    numeric = (column for column in columns if all(_NUMBER_WITH_SYMBOLS.fullmatch(cell.strip()) for cell in column))
+    return any(len({cell.strip().isdecimal() for cell in column}) == 1 for column in numeric)
 
 
 def without_padding(line: str, separator: str, *, begins_in_quotes: bool) -> str:
@@ -361,7 +370,8 @@ def find_shape_error(line: int, cells: Sequence[str], header: Header, layout: La
     # shifted an id or an account without changing the sum, so --expect-total would not notice.
     is_padded = len(cells) > len(keys) and is_blank(cells[len(keys) :]) and keys[-1] in layout.required
     # A row must reach the last named column, and must not be wider than the header.
-    if not (named[-1] < len(cells) <= len(keys) or (is_padded and has_total)):
+    has_right_width = named[-1] < len(cells) <= len(keys)
+    if not has_right_width and not (is_padded and has_total):
         count = f"{len(cells)} field{'' if len(cells) == 1 else 's'}"
         message = f"{count}, and {named[-1] + 1} columns{why_miscounted(cells, len(keys), header.separator)}"
         return layout.suspicion(message) if is_padded else message
@@ -378,7 +388,7 @@ def fills_required(cells: Sequence[str], keys: Sequence[str], layout: Layout) ->
     """Return whether a row has a numeric amount, and a value in each required column that the file has."""
     row = dict(zip(keys, cells, strict=False))
     number = split_signs(tidy(row.get(layout.amounts[0], "")))[0]
-    return _NUMBER.fullmatch(number) is not None and all(row.get(key) for key in layout.required if key in keys)
+    return _BARE_NUMBER.fullmatch(number) is not None and all(row.get(key) for key in layout.required if key in keys)
 
 
 def why_miscounted(cells: Sequence[str], columns: int, separator: str) -> str:

@@ -57,7 +57,7 @@ CHANGES: Final = (
     Column("index", INT),
     Column("available", MONEY),
     Column("missing", TEXT),  # accounts that did not exist, with commas between
-    *optional_columns(EXACT_TEXT, later=True),
+    *optional_columns(EXACT_TEXT, later=True),  # the fields of later releases, placed here so that no column moved
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
     *SPENDING_COLUMNS,
@@ -80,9 +80,8 @@ def watch(
 ) -> Exit:
     # JSON and tables wait for more rows before they print, so use their streaming counterparts.
     streaming_formats = {Format.JSON: Format.JSONL, Format.TABLE: Format.TEXT}
-    printer = attrs.evolve(
-        context.printer, format=streaming_formats.get(context.printer.format, context.printer.format)
-    )
+    asked_format = context.printer.format
+    printer = attrs.evolve(context.printer, format=streaming_formats.get(asked_format, asked_format))
     resume_position = after or ""
     currencies = Currencies(context, read=read)
 
@@ -101,6 +100,7 @@ def watch(
         first = next(all_pages)
         first_rows = (row_of_change(change, account, currencies) for change in first.changes)
         if printer.format is Format.CSV:
+            # The header is printed once, so decide now whether it has the rare columns, although more pages follow.
             wide = wide or bool(kind) or needs_wide(context, CHANGES, first_rows, more=True)
         rows = islice(rows_of_pages(chain([first], all_pages)), limit)
         printer.listing(Listing("changes", CHANGES, rows, lambda row: str(row["line"]), is_wide=wide))

@@ -77,6 +77,7 @@ class LinkedTransaction:
     def _are_whole_payment(self, legs: Sequence[Transfer]) -> bool:
         """Whether the transaction pays and reserves nothing besides these legs."""
         numbers = {leg.leg for leg in legs}
+        # `figure` is the amount that is shown for a leg.
         return all(leg.leg in numbers for leg in self.transaction.legs if leg.kind in LISTED_KINDS and figure(leg))
 
     def _texts_by_rank(self, field: TextField, legs: Sequence[Transfer], party: Party) -> Iterator[Any]:
@@ -86,11 +87,12 @@ class LinkedTransaction:
             for row in (*captures, *self._captured_holds(captures)):
                 yield getattr(row, field)
         for leg in legs:
-            # Skip a text that was copied from the refunded leg. An undo copies the references in reverse order, so it
-            # would otherwise show the last leg's reference, while its original shows the first.
+            # Skip a text that was copied from the refunded leg. If a payment's legs have the references A and B, it
+            # shows A. `undo` refunds them in reverse order, so the refund would otherwise show B.
             original = self.earlier_rows[leg.reverses] if leg.reverses in self.originals else None
             if original is None or _text_of(leg, field) != getattr(original, field):
                 yield _text_of(leg, field)
+        # A refund inherits from the legs that it pays back, and then from all the party's legs in their transaction.
         for linked, refunded in self._refunded_legs(legs):
             yield linked._shown(field, refunded, party)
             if not linked._are_separate_orders(refunded):
@@ -125,11 +127,13 @@ class LinkedTransaction:
 
     def _with_holds(self, rows: Sequence[Transfer]) -> list[Transfer]:
         holds = self._captured_holds(rows)
-        return [*rows, *holds, *self._known([transaction_id(hold) for hold in holds if hold.leg])]
+        headers_of_holds = self._known([transaction_id(hold) for hold in holds if hold.leg])
+        return [*rows, *holds, *headers_of_holds]
 
     # How rows are related
 
     def _captured_holds(self, legs: Iterable[Transfer]) -> list[Transfer]:
+        # A capture with `beyond_hold` may take nothing from its hold. It then has the hold's id in `named_hold`.
         named = [
             (leg, self.earlier_rows.get(leg.hold or leg.named_hold)) for leg in legs if leg.kind is LegKind.CAPTURE
         ]
@@ -173,7 +177,8 @@ class LinkedTransaction:
         if not (captures := self._captures_of_purchase):
             return []
         purchase = [*captures, *self._captured_holds(captures)]
-        # A source that reserved nothing may pay the excess of a settlement. Its transfer has the order's reference.
+        # If an order costs more than was reserved, an account without a hold may pay the excess. Its leg is a plain
+        # transfer, with the same target and reference as the purchase.
         orders = {(row.target, row.reference) for row in purchase if row.reference != self.transaction.reference}
         if any(leg.reference and (leg.target, leg.reference) in orders for leg in legs):
             return purchase
@@ -181,7 +186,7 @@ class LinkedTransaction:
         # Trace the money through the transfers in order, starting from the accounts of the captures.
         involved = {account for capture in captures for account in (capture.source, capture.target)}
         for leg in self.transaction.legs:
-            # The two sides of an exchange have no account in common.
+            # A leg in another currency counts, too, because the two sides of an exchange have no account in common.
             if leg.kind is LegKind.TRANSFER and (leg.source in involved or leg.currency != captures[0].currency):
                 if leg.leg in numbers:
                     return purchase

@@ -81,7 +81,11 @@ class StatementReader:
         across the period's start or end.
         """
         account, period = self._account, self._period
-        index = at_index or min(await self._read_closing_index() or account.index, account.index)
+        if at_index:
+            index = at_index
+        else:
+            closing_index = await self._read_closing_index()
+            index = min(closing_index, account.index) if closing_index else account.index
         if index > account.index:
             message = f"the log has not reached index {index} (it ends at {account.index})"
             raise BankError(Refusal(Code.OUT_OF_RANGE, "NOT_APPLIED", message, metadata={"index": str(account.index)}))
@@ -94,7 +98,8 @@ class StatementReader:
         first_day = period.first_day
         last_day = period.last_day
         existed_by_end = period.day_of(account.created_ns) <= last_day
-        lines = [self._account_opened_line()] if existed_by_end and period.since_ns <= account.created_ns else []
+        was_opened_in_period = existed_by_end and period.since_ns <= account.created_ns
+        lines = [self._account_opened_line()] if was_opened_in_period else []
         for transfer in await self._value_date_candidates(index):
             line = self._line(transfer, transfer.value_date)
             # Correct the opening balance. It includes what was recorded before the period, but must include what is
@@ -193,7 +198,7 @@ class StatementReader:
 
     def _part_from_page(self, page: TransfersPage, lines: list[StatementLine]) -> Statement:
         """Return the part with `lines` and then the page's transfers, and carry its closing balance forward."""
-        index = min(self._closing_index or page.index, page.index)
+        index = min(self._closing_index, page.index) if self._closing_index else page.index
         part = self._statement(self._carried_balance, [*lines, *map(self._line, page.transfers)], index)
         self._carried_balance = part.closing_balance
         return part
@@ -218,7 +223,9 @@ class StatementReader:
     def _account_opened_line(self) -> StatementLine:
         time_ns, amount = self._account.created_ns, self._account.initial_balance
         day = self._period.day_of(time_ns)
-        return StatementLine("account opened", day, time_ns, "", amount, amount, timezone=self._period.zone)
+        return StatementLine(
+            "account opened", day, time_ns, other_account="", amount=amount, balance=amount, timezone=self._period.zone
+        )
 
     def _line(self, transfer: Transfer, day: date | None = None) -> StatementLine:
         """Return the line of a transfer. It counts on `day`, or by default on the day on which it was recorded."""

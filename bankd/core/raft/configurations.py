@@ -34,7 +34,7 @@ class ConfigurationCodec:
     decode: Callable[[bytes], tuple[Configuration, Addresses]]
 
     def keep_version(self, body: bytes, version: int) -> bytes:
-        """Return the body of a CONFIG entry that follows one of this cluster version."""
+        """Return the body of a CONFIG entry with its cluster version raised to at least `version`."""
         configuration, addresses = self.decode(body)
         if configuration.version >= version:
             return body
@@ -115,7 +115,8 @@ class Configurations:
         A new node becomes a voter only after its addition as a learner is committed. So the oldest configuration that
         has the directory is committed, even if this node has restarted and does not know its commit index yet.
         """
-        newest, member = self.newest.configuration, (node_id, directory_id)
+        newest = self.newest.configuration
+        member = (node_id, directory_id)
         if node_id not in newest.voters | newest.voters_outgoing or member not in newest.directory_ids:
             return LogIndex(0)
         return next(entry.index for entry in self._entries if member in entry.configuration.directory_ids)

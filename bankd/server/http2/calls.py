@@ -43,7 +43,8 @@ PREFIX_BYTES: Final = PREFIX.size
 CALL_BYTES: Final = 1024  # the estimated memory of an open call, without its headers and request
 FIELDS_MEMORY: Final = 4  # Decoded headers take at most this many times their size in memory.
 OPEN_BYTES_MAX: Final = 256 * 2**20  # the memory limit for the metadata and partial requests of all open calls
-# A host may use this many times the remaining budget, so a single host, such as a proxy, can get nearly all of it.
+# A host may hold this many times the memory that is still free. So a lone host, such as a proxy, can get 8/9 of the
+# budget, and the rest stays free for other hosts.
 HOST_SHARE: Final = 8
 UNTRUSTED_PART: Final = 2  # Untrusted calls get their own memory: the limit for other calls, divided by this.
 UNSENT_BYTES_MAX: Final = 2**20  # the most that a streaming call may buffer for a slow client
@@ -226,8 +227,12 @@ class Call(Stream):
             self.connection.send_fields(self, self._frames.fields)
 
     def _ended(self, code: Code) -> None:
-        """Run `on_end`, and drop the callbacks, so that a cancellation during a blocked response has no effect."""
-        on_end, self.on_cancel, self.on_end = self.on_end, None, None
+        """Run `on_end`, and drop the callbacks.
+
+        Flow control may still hold back the response. If the client cancels then, the handler must not hear of it.
+        """
+        on_end = self.on_end
+        self.on_cancel = self.on_end = None
         if self.fields:
             self._forget_request()
         if on_end is not None:
@@ -246,12 +251,15 @@ class Call(Stream):
         elif (method := self._service.methods.get(head.path)) is None:
             self.fail(Status(Code.UNIMPLEMENTED, f"there is no method {head.path.decode(errors='replace')}"))
         else:
-            self._method, self.timeout_s, self.missing_bytes = method, head.timeout_s, head.content_length
+            self._method = method
+            self.timeout_s = head.timeout_s
+            self.missing_bytes = head.content_length
             self.fields, self._repeating = head.fields, head.repeating
             rights = self.connection.rights
             self.path, self.authorization = head.path, head.fields.get(b"authorization", b"")
             # A token that has crossed the network unencrypted does not count.
             authorization = b"" if self.is_remote_plaintext else self.authorization
+            # `accepted` is the token that was last found valid on this connection, and needs no new look-up.
             if authorization != rights.accepted and rights.find(authorization) is not Standing.HAS_RIGHTS:
                 self._untrusted_authorization = authorization
             self._reserve_memory(CALL_BYTES + FIELDS_MEMORY * head.size_bytes)
@@ -263,7 +271,7 @@ class Call(Stream):
             if self._method.takes_many:
                 self.end()
             return
-        if self._untrusted_authorization is not None and self._is_refused_for(len(self._received) + size):
+        if self._untrusted_authorization is not None and self._fail_if_large_and_refused(len(self._received) + size):
             return
         self._received += data
         if not self._reserve_memory(len(data)):
@@ -288,6 +296,7 @@ class Call(Stream):
     def check(self, age_s: int) -> None:
         """Enforce the deadline and the timeouts. `age_s` may be up to a second too high, hence the `- 1`."""
         is_late = self.timeout_s is not None and age_s - 1 >= self.timeout_s
+        # For its first UNTRUSTED_S_MAX seconds, a call is not timed out for lack of rights.
         standing = self._standing() if age_s > UNTRUSTED_S_MAX else Standing.HAS_RIGHTS
         is_untrusted_and_slow = standing is not Standing.HAS_RIGHTS
         if self.unsent and (is_late or is_untrusted_and_slow):  # a status cannot follow a part of a message
@@ -309,7 +318,7 @@ class Call(Stream):
             self._count_memory(size)
         return standing
 
-    def _is_refused_for(self, request_bytes: int) -> bool:
+    def _fail_if_large_and_refused(self, request_bytes: int) -> bool:
         """Fail the call if its caller has no rights and its request is not small. Return whether it has failed."""
         is_refused = request_bytes > UNTRUSTED_REQUEST_BYTES_MAX and self._standing() is Standing.REFUSED
         if is_refused:
@@ -327,6 +336,7 @@ class Call(Stream):
         return self._method.takes_many or self._responding
 
     def leave(self) -> None:
+        """End a long-lived call gracefully, because the connection shuts down."""
         self.end()
 
     def _take_one(self) -> None:
@@ -338,9 +348,9 @@ class Call(Stream):
             self._handle(message)
 
     def _take_many(self) -> None:
-        while len(self._received) >= PREFIX_BYTES and len(self._received) >= PREFIX_BYTES + _message_size(
-            self._received
-        ):
+        while len(self._received) >= PREFIX_BYTES:
+            if len(self._received) < PREFIX_BYTES + _message_size(self._received):
+                break
             framed = self._take_message()
             if not self.client_ended:
                 self.connection.make_room(self, len(framed))
@@ -358,7 +368,7 @@ class Call(Stream):
         # send a request.
         if self._repeating:
             self.fields = joined(self._repeating)
-        fields = self.fields
+        fields = self.fields  # for the log: a handler that ends the call clears `self.fields`
         takes_many = self._method.takes_many
         # A handler may keep the request while the token is checked. So an untrusted request counts until its call ends.
         is_kept = (
@@ -416,7 +426,10 @@ class Call(Stream):
         return None
 
     def _forget_request(self, kept_bytes: int = 0) -> None:
-        """Free the request's body and metadata early, because the response may take long or never be read."""
+        """Free the request's body and metadata early, because the response may take long or never be read.
+
+        An open call stays charged for CALL_BYTES, and for the `kept_bytes` that its handler may still hold.
+        """
         self._received.clear()
         self.fields, self._repeating = _NO_FIELDS, ()
         if not self.closed:

@@ -30,7 +30,7 @@ _WORD_BITS: Final = 64
 _VECTORIZED_HASHES_MIN: Final = 12  # fewer hashes are looked up faster one by one
 # The hashes of one block have equal upper bits. After multiplication by an odd number,
 # each of their bytes depends on the lower bits too.
-_MIXER: Final = 0x9E3779B97F4A7C15
+_MIXER: Final = 0x9E3779B97F4A7C15  # 2**64 divided by the golden ratio, as in Fibonacci hashing
 
 Hashes: TypeAlias = "npt.NDArray[np.uint64]"
 
@@ -59,7 +59,9 @@ class Filter:
     def __init__(self, blocks: int) -> None:
         # Allocate one block too many, so that the filter can start at the boundary of a cache line.
         memory = np.zeros((blocks + 1) * BLOCK_BYTES, np.uint8)
-        aligned = memory[-memory.ctypes.data % BLOCK_BYTES :][: blocks * BLOCK_BYTES]
+        address = memory.ctypes.data
+        padding = -address % BLOCK_BYTES
+        aligned = memory[padding : padding + blocks * BLOCK_BYTES]
         self.data = aligned.data
         self.blocks = aligned.view("<u8").reshape(blocks, _WORDS)
 
@@ -130,4 +132,4 @@ def _masks(chosen_bits: npt.NDArray[np.uint8]) -> Hashes:
 def _mask_of_block(hash_: int) -> int:
     """Return the eight bits of a hash as one 512-bit integer. They are the same bits as in `_chosen_bits`."""
     mixed = (hash_ * _MIXER % 2**64).to_bytes(_WORDS, "little")
-    return sum([1 << _WORD_BITS * word + byte % _WORD_BITS for word, byte in enumerate(mixed)])
+    return sum([1 << (_WORD_BITS * word + byte % _WORD_BITS) for word, byte in enumerate(mixed)])

@@ -133,11 +133,15 @@ class Faults:
     def overload(self, *node_ids: NodeId) -> None:
         """Take all slots for in-flight calls, so that these nodes refuse reads and writes as overloaded."""
         for node_id in node_ids:
-            for limiter in map(
-                self._world.node(node_id).limiter_for, (Method.TRANSFER, Method.GET_BALANCE, Method.DRY_RUN)
-            ):
+            node = self._world.node(node_id)
+            for method in (Method.TRANSFER, Method.GET_BALANCE, Method.DRY_RUN):
+                limiter = node.limiter_for(method)
                 # One caller may take only a share of the slots, so invent a new caller for each slot.
-                while limiter.check(caller := f"other {len(self._taken_slots)}") is None:
+                while True:
+                    caller = f"other {len(self._taken_slots)}"
+                    refusal = limiter.check(caller)
+                    if refusal is not None:
+                        break
                     limiter.take(caller)
                     self._taken_slots.append((limiter, caller))
 

@@ -38,7 +38,8 @@ def balance_chart(points: Sequence[tuple[str, int]]) -> BalanceChart | None:
     high = max(balance for _, balance in points)
     # Round the axis outwards to multiples of a power of ten, so that all three ticks are round numbers. For example,
     # balances from 120 to 870 give the unit 100, and the ticks 100, 500 and 900.
-    unit = 10 ** (len(str(high - low or abs(high))) - 1)
+    spread = (high - low) or abs(high)  # A flat line is scaled by its balance.
+    unit = 10 ** (len(str(spread)) - 1)
     low = low // unit * unit
     tick_step = max(-((low - high) // (2 * unit)), 1) * unit  # half the range, rounded up to whole units
     heights = [100 - (balance - low) * 50 / tick_step for _, balance in points]  # In SVG, y grows downwards.
@@ -84,14 +85,14 @@ def flow(legs: Sequence[Transfer]) -> Flow | None:
     in_currency = Counter[str]()
     for (*_, code), amount in amounts.items():
         in_currency[code] += amount
-    # A band is as wide as its share of its currency (key[3]), but at least 2 pixels, so that it stays visible.
-    widths = [max(BANDS_PX * amount / (in_currency[key[3]] or 1), 2) for key, amount in amounts.items()]
+    # A band is as wide as its share of its currency, but at least 2 pixels, so that it stays visible.
+    widths = [max(BANDS_PX * amount / (in_currency[code] or 1), 2) for (*_, code), amount in amounts.items()]
     # Center the boxes of each side vertically.
-    lefts = _stack([key[0] for key in amounts], widths, (height_px - BOX_PX * len(sources)) / 2)
-    rights = _stack([key[1] for key in amounts], widths, (height_px - BOX_PX * len(targets)) / 2)
+    lefts = _stack([start for start, _, _, _ in amounts], widths, (height_px - BOX_PX * len(sources)) / 2)
+    rights = _stack([end for _, end, _, _ in amounts], widths, (height_px - BOX_PX * len(targets)) / 2)
     bands = [
-        Band(f"M0 {left:.1f}C50 {left:.1f} 50 {right:.1f} 100 {right:.1f}", round(width, 1), key[2])
-        for key, width, left, right in zip(amounts, widths, lefts, rights, strict=True)
+        Band(f"M0 {left:.1f}C50 {left:.1f} 50 {right:.1f} 100 {right:.1f}", round(width, 1), style)
+        for (_, _, style, _), width, left, right in zip(amounts, widths, lefts, rights, strict=True)
     ]
     return Flow(sources, targets, bands, height_px)
 
@@ -122,17 +123,19 @@ def _side(legs: Sequence[Transfer], accounts: Sequence[str]) -> tuple[list[Box],
 def _box(account: str, legs: Sequence[Transfer]) -> Box:
     """Return the box of an account, with the total of its legs.
 
-    If legs that share one amount are refused, the account common to all of them shows the whole amount. For the other
-    accounts, only an upper bound is known.
+    Suppose that a shop is to get 10.00, first from a gift card and the rest from a wallet, and that this is refused.
+    The shop's box has both legs, and shows 10.00. The part of each payer is not known, so its box shows "up to 10.00".
     """
-    is_shared = legs[1:] and any(leg.continues for leg in legs)
-    if not is_shared and all(not leg.ok and is_open_amount(leg) for leg in legs):
+    share_one_amount = len(legs) > 1 and any(leg.continues for leg in legs)
+    if not share_one_amount and all(not leg.ok and is_open_amount(leg) for leg in legs):
         return Box(account, f"up to {total_text(add_up(legs, upper_bound))}")
     return Box(account, total_text(add_up(legs)))
 
 
 def _style(leg: Transfer) -> str:
     """Return the style of a leg's band. "stopped" is the leg that caused a refusal, and "idle" moved nothing."""
-    if leg.ok:
-        return "reserved" if leg.held and not leg.amount else "moved" if leg.amount else "idle"
-    return "idle" if leg.reason is Reason.OTHER_LEG_REFUSED else "stopped"
+    if not leg.ok:
+        return "idle" if leg.reason is Reason.OTHER_LEG_REFUSED else "stopped"
+    if leg.amount:
+        return "moved"
+    return "reserved" if leg.held else "idle"
