@@ -1,10 +1,11 @@
 """Refuse a file that was sent with the other `--date-order`. The only I/O is to ask the ledger.
 
 03/04/2026 is 3 April with day-first, and 4 March with month-first. A user who notices the wrong order may send the file
-again with the right one. So this module parses the file in the other order, and looks up the resulting ids.
+again with the right one. The same payments with other value dates count as a new file (sent_before.py), so all its rows
+would be paid again.
 
-The same payments with other value dates count as a new file (`sent_before`), so all its rows would be paid again. Every
-row is looked up, because the first run may have ended anywhere, and the file may have been sorted since.
+To prevent that, this module parses the file in the other order, and looks up the resulting ids. Every row is looked up,
+because the first run may have ended anywhere, and the file may have been sorted since.
 """
 
 from collections.abc import Iterator, Sequence
@@ -25,7 +26,10 @@ from bankd.client import Transfer
 
 
 def refuse_other_order(plan: Plan, source: Source, run: str | None, ledger: Records, id_prefix: str) -> None:
-    """Raise BatchInvalid if a row is recorded as the other order reads it. Raises BankError."""
+    """Raise BatchInvalid if the ledger has a row with day and month swapped. `run` is the batch name.
+
+    Raises BankError if a lookup fails.
+    """
     other_order = MONTH_FIRST if source.date_order == DAY_FIRST else DAY_FIRST
     try:
         days = [row.value_date for row in read_batch(attrs.evolve(source, date_order=other_order))]
@@ -39,7 +43,7 @@ def refuse_other_order(plan: Plan, source: Source, run: str | None, ledger: Reco
     # then recognizes it by these swapped dates.
     for position in changed:
         plan.payments[position].swapped_date = days[position]
-    own_days = {
+    planned_day_by_id = {
         f"{request.tx_id}#{row.leg}" if row.leg else request.tx_id: row.value_date
         for row, request in zip(plan.payments, plan.requests, strict=True)
     }
@@ -47,7 +51,8 @@ def refuse_other_order(plan: Plan, source: Source, run: str | None, ledger: Reco
     for position, transfer in records:
         # The record must have the swapped date, and differ from what this run sends under that id. The second test is
         # for two equal payments on 03/04 and 04/03, which have the same records in both orders.
-        if day_of(transfer) == swapped[position].value_date != own_days.get(transfer.tx_id):
+        recorded_day = day_of(transfer)
+        if recorded_day == swapped[position].value_date and recorded_day != planned_day_by_id.get(transfer.tx_id):
             advice = f"to go on with it, use --date-order {other_order}; {NEW_OR_CORRECTED}"
             message = (
                 f"value_date: this file was sent before with day and month swapped, as {transfer.tx_id} ({advice})"
@@ -71,5 +76,6 @@ def _records(
         undated = spelling_on_record(rows, payments_in_0_2_0(rows), run, records)
         # Computed ids come in two variants. Those that ignore value dates are the same in both orders, so only the
         # changed rows matter. Those that hash the value dates differ in every row.
-        for ids, positions in (undated.ids, changed), (Ids(undated.rows, run, dated=True), range(len(rows))):
+        dated_ids = Ids(undated.rows, run, dated=True)
+        for ids, positions in [(undated.ids, changed), (dated_ids, range(len(rows)))]:
             yield from recorded_by_position({position: ids.of_row(position) for position in positions}, records).items()

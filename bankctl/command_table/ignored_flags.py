@@ -19,15 +19,15 @@ def ignored_flags(invocation: Invocation) -> Iterator[str]:
     options = invocation.options
     given_flags = invocation.typed  # the raw values of each flag on the command line, as in {"token_file": ["a.txt"]}
     repeatable = {flag.name for flag in command.flags if flag.collect}
+    keeps_by_number = command.path == ("backup", "keep") and invocation.values.get("timeline") is not None
     for name, texts in given_flags.items():
         spelling = f"--{name.replace('_', '-')}"
+        is_connection_flag = spelling in REMOTE
         if spelling in command.ignores:
             yield f"{spelling} is ignored: {command.typed} has no use for it"
-        elif "backup" in given_flags and spelling in REMOTE and spelling != "--timeout":
+        elif "backup" in given_flags and is_connection_flag and spelling != "--timeout":
             yield f"{spelling} is ignored: --backup reads no cluster"
-        elif (
-            command.path == ("backup", "keep") and invocation.values.get("timeline") is not None and spelling in REMOTE
-        ):
+        elif keeps_by_number and is_connection_flag:
             yield f"{spelling} is ignored: {command.typed} has no use for it beside a NUMBER"
         elif len(set(texts)) > 1 and name not in repeatable:
             yield f"{spelling} is given {len(texts)} times, and all but the last are ignored"
@@ -41,11 +41,12 @@ def ignored_flags(invocation: Invocation) -> Iterator[str]:
         value for value in invocation.values.values() if isinstance(value, datetime) and value.tzinfo is None
     ]
     uses_calendar_days = (
-        command.path == ("statement",) or invocation.values.get("by") == "value-date" or "keep_dates" in given_flags
+        command.path == ("statement",)
+        or command.path[:1] in (("report",), ("reconcile",))
+        or invocation.values.get("by") == "value-date"
+        or "keep_dates" in given_flags
     )
-    if "timezone" in given_flags and not (
-        local_times or uses_calendar_days or command.path[0] in ("report", "reconcile")
-    ):
+    if "timezone" in given_flags and not (local_times or uses_calendar_days):
         yield "--timezone is ignored: it applies to times that you give without an offset, and times are printed in UTC"
     if "color" in given_flags and options.color == "always" and options.output in ("json", "jsonl"):
         yield "--color is ignored: JSON has no colors"

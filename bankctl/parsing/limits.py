@@ -44,7 +44,8 @@ class LimitChanges(NamedTuple):
             if amount is None and count is None:
                 limits.pop(key, None)
             else:
-                limits[key] = Limit(*key, None if amount is None else read_amount(amount), count, offset)
+                minor_units = None if amount is None else read_amount(amount)
+                limits[key] = Limit(*key, minor_units, count, offset)
         return [*limits.values()]
 
 
@@ -55,12 +56,14 @@ def parse_limit(text: str) -> TypedLimit | None:
     match = re.fullmatch(_LIMIT, text)
     if match is None:
         raise ValueError(f"{text[:SHOWN_CHARS_MAX]!r} is not a limit: write it as {_EXAMPLES}")
-    offset = (int(match["hours"] or 0) * 60 + int(match["minutes"] or 0)) * (-1 if match["sign"] == "-" else 1)
+    sign = -1 if match["sign"] == "-" else 1
+    offset = sign * (int(match["hours"] or 0) * 60 + int(match["minutes"] or 0))
     if offset not in UTC_OFFSETS_MINUTES:
         raise ValueError("an offset from UTC is -12:00 to +14:00")
-    amount, count = match["amount"], match["count"] or match["count_alone"]
+    amount = check_balance(match["amount"]) if match["amount"] else None  # Like a balance, a limit may be 0.
+    count = match["count"] or match["count_alone"]
     key = match["direction"], match["period"]
-    return TypedLimit(key, amount and check_balance(amount), int(count) if count else None, offset)
+    return TypedLimit(key, amount, int(count) if count else None, offset)
 
 
 def to_limit_changes(given: Sequence[TypedLimit | None]) -> LimitChanges | None:
@@ -70,4 +73,4 @@ def to_limit_changes(given: Sequence[TypedLimit | None]) -> LimitChanges | None:
         if named.setdefault(limit.key, limit) != limit:
             key = "/".join(limit.key)
             raise ValueError(f"{key} is given twice: write an amount and a count together, as {key}=1000.00+20x")
-    return LimitChanges(tuple(named.values()), None in given) if given else None
+    return LimitChanges(tuple(named.values()), removes_others=None in given) if given else None

@@ -68,7 +68,8 @@ def verdict_of(findings: Findings, now_ns: int, max_age_s: float | None) -> Chec
     # `seen_ns` is when the shipper last saw that the archive was up to date.
     age_s = (now_ns - newest.end.seen_ns) / 1e9
     faults += tuple(_faults_of_age(age_s, max_age_s))
-    return Checked(faults, warnings, newest.number, newest.end.index, newest.end.time_ns, max(age_s, 0))
+    end = newest.end
+    return Checked(faults, warnings, timeline=newest.number, index=end.index, until_ns=end.time_ns, age_s=max(age_s, 0))
 
 
 def _faults_of_age(age_s: float, max_age_s: float | None) -> list[str]:

@@ -64,7 +64,8 @@ class StatementOperations(Client, Protocol):
           BankError: the log has not reached `at_index` (reason "NOT_APPLIED").
         """
         period = period_of(month, since, until, time_zone(timezone), "a statement")
-        is_by_time = one_of("by", by, ("time", "value-date")) == "time"
+        basis = one_of("by", by, ("time", "value-date"))
+        is_by_time = basis == "time"
         if is_by_time and at_index is not None:
             raise ValueError('at_index works only with by="value-date" (by time, a period that is over never changes)')
         if not is_by_time:
@@ -72,7 +73,7 @@ class StatementOperations(Client, Protocol):
         at_index = None if at_index is None else whole("at_index", at_index)
         if at_index is not None and at_index < 1:
             raise ValueError(f"at_index must be a log index, which is 1 or more, not {at_index}")
-        mode = read_mode(read, None, LINEARIZABLE)
+        mode = read_mode(read, at_least=None, default=LINEARIZABLE)
         current_account = await run(self, calls.get_account(account, mode), timeout_s)
         reader = StatementReader(self, current_account, period, mode, lambda: timeout_s, lines_max)
         if not is_by_time:

@@ -67,13 +67,15 @@ class EmbeddedBank(BankClient):
         if self._backup is not None:
             # asyncio can cancel a job for a worker thread before it begins. The backup would then keep its file lock,
             # so the closing gets a thread of its own.
-            closing = Thread(target=self._close_after, args=(self._backup,), name="backup-close")
+            closing = Thread(target=self._close_in_thread, args=(self._backup,), name="backup-close")
             closing.start()
             await anyio.to_thread.run_sync(closing.join)
-        elif (run := self._node.stop()) is not None:
-            await anyio.to_thread.run_sync(run.wait_ended)
+        else:
+            stopping = self._node.stop()
+            if stopping is not None:
+                await anyio.to_thread.run_sync(stopping.wait_ended)
 
-    def _close_after(self, backup: "FolderBackup") -> None:
+    def _close_in_thread(self, backup: "FolderBackup") -> None:
         """Close the backup and then the node. The backup needs the node to read the last writes."""
         try:
             backup.close()

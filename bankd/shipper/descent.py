@@ -1,8 +1,10 @@
 """Find out whether the archive still has the writes of a folder whose own timeline is pruned.
 
-A *folder* is the data directory of an embedded bank. If it is outdated, a new restore may replace it, but only if that
-loses no write. A *timeline* is one gapless history in the backup archive, and a *head* is a timeline that no other
-supersedes. Each has an ORIGIN object, which records its first state, and where the earlier timelines ended then.
+Say the *folder* (data directory) of an embedded bank was backed up to timeline 1. A restored copy went on in timeline
+2, and timeline 1 was pruned. A new restore may replace the outdated folder, but only if that loses no write.
+
+A *timeline* is one gapless history in the backup archive, and a *head* is a timeline that no other supersedes. Each
+timeline has an ORIGIN object, which records its first state, and where the earlier timelines ended then.
 
 A prune never deletes an ORIGIN, so the ancestry of the timelines can still be traced. A timeline is an *heir* of the
 folder if it began with the folder's last write, or with all writes of an earlier heir. The folder's writes are safe if
@@ -22,8 +24,8 @@ from bankd.storage.replica.jobs import Work
 
 
 def can_restore(catalog: Catalog, comparison: ArchiveComparison) -> Work[bool]:
-    """Return whether a new restore may take the place of a refused folder (`BankReplaced.can_restore`)."""
-    if not comparison.may_give_way:
+    """Return whether a new restore may replace a folder that was not allowed to open (`BankReplaced.can_restore`)."""
+    if not comparison.may_give_way:  # For example, the folder has a write that it has never shipped.
         return False
     if comparison.is_archived:
         return True
@@ -47,12 +49,18 @@ def _origin(catalog: Catalog, number: int) -> Work[Origin | None]:
         return None
 
 
-def _continues(origin: Origin, numbers: Collection[int]) -> bool:
-    """Return whether the timeline of `origin` began with all writes that one of the timelines `numbers` had then."""
-    # Equal last writes prove nothing without `lacks_no_write`. If a restore skipped a timeline that had no base, the
-    # entry for that timeline may carry the restored bank's own last write (`_before_writes_of` in joining.py).
-    for earlier in [earlier for earlier in origin.earlier if earlier.timeline in numbers and earlier.lacks_no_write]:
-        # After a restore, `lacks_no_write` may only mean that a person has given those writes up.
+def _continues(origin: Origin, heirs: Collection[int]) -> bool:
+    """Return whether the timeline of `origin` began with all writes that one of the timelines `heirs` had then."""
+    for earlier in origin.earlier:
+        # `lacks_no_write` says that the bank had all writes of `earlier` that still counted. Without it, equal last
+        # writes prove nothing: if a restore skipped a timeline that had no snapshot, `earlier` may carry the restored
+        # bank's own last write (`_before_writes_of` in joining.py).
+        if earlier.timeline not in heirs or not earlier.lacks_no_write:
+            continue
+        # That flag alone is not enough either, because a person may have given writes up in a restore. So the last
+        # writes must be equal, or the same bank must have gone on after a gap: it dropped log entries before they were
+        # shipped, but its state has their writes. Only a restore changes the generation. An inherited `earlier` was
+        # copied from the previous ORIGIN, and may be out of date.
         is_same_bank = generation_of(earlier.index) == generation_of(origin.start.index) and not earlier.differs
         is_after_gap = is_same_bank and not earlier.is_inherited and origin.reason == "gap"
         if earlier.last_write == origin.start.last_write or is_after_gap:

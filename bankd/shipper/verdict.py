@@ -2,7 +2,8 @@
 
 A *head* is a history in the archive that no bank has extended, and no operator has discarded with
 `bankctl backup keep`. An archive has one head, or several in a fork. The verdict follows from three facts about the
-bank. Only client writes count: restarts, snapshots, reports and expiries change none of these facts.
+bank. Only client writes count: restarts, snapshots, reports and expiries change none of these facts. To *ship* a write
+is to upload it to the archive.
 
 | `keep` has replaced it | it has all writes of a head | it has an unshipped write | verdict  |
 |------------------------|-----------------------------|---------------------------|----------|
@@ -10,6 +11,9 @@ bank. Only client writes count: restarts, snapshots, reports and expiries change
 | no                     | yes                         | any                       | CURRENT  |
 | no                     | no                          | no                        | OUTDATED |
 | no                     | no                          | yes                       | DIVERGED |
+
+The verdict decides what the bank may do when `open_bank` opens it, and afterwards. A *rewind* is a restore to an
+earlier point in time, and `wait` is `bank.backup.wait`.
 
 | verdict  | at its opening                                 | while it runs                    |
 |----------|------------------------------------------------|----------------------------------|
@@ -19,9 +23,6 @@ bank. Only client writes count: restarts, snapshots, reports and expiries change
 | REPLACED | is refused                                     | takes no more writes             |
 
 comparison.py finds the facts, and refusal.py words the errors. docs/internals/backup.md has worked examples.
-
-A write is *unshipped* if it is not in the backup archive yet. A *rewind* is a restore to an earlier point in time. A
-*stamp* is a hash that identifies one write. `wait` is `bank.backup.wait`, and a bank *opens* with `open_bank`.
 """
 
 from enum import Enum, auto
@@ -37,24 +38,24 @@ class Verdict(Enum):
 class Row(Enum):
     """The rules that decide whether a bank has all writes of a head. Messages about refusals and forks name them.
 
-    Each is a row of the table in docs/internals/backup.md.
+    Each is a row of the table in docs/internals/backup.md. A *stamp* is a hash that identifies one write.
     """
 
     SAME_WRITES = auto()  # Yes: the head ends with the bank's last write.
-    OWN_HISTORY = auto()  # Yes: the head is the bank's timeline, or ends with its last write in the archive.
+    OWN_HISTORY = auto()  # Yes: the bank has shipped the head itself, or the head ends with its last shipped write.
     HAS_STAMP = auto()  # Yes: the bank has the head's last write, or the last one before a damaged object.
     RESTORED = auto()  # Yes: the bank's restore from this archive had the head's writes, or gave them up.
     BACK_TO_FILE = auto()  # Yes: a restore from a file gives up the writes that the archive had before it.
     NO_STAMP = auto()  # Unknown. A wrong refusal would stop the real bank, so the folder opens and makes a fork.
     LACKS_STAMP = auto()  # No: the bank lacks the write that has the head's stamp.
-    OTHER_HISTORY = auto()  # No: the bank's digests or notes show another history.
+    OTHER_HISTORY = auto()  # No: the bank's digests, or its notes of where it has shipped, show another history.
     # No: the archive got a write or a `keep` after this bank was restored. Or this bank was restored from a file, and
     # the archive has another restore that is newer than that file.
     SINCE_RESTORE = auto()
 
 
 def verdict_of(*, is_replaced: bool, has_a_head: bool, has_unshipped_write: bool) -> Verdict:
-    """Apply the first table."""
+    """Apply the first table. `has_a_head` means that the bank has all writes of a head."""
     if is_replaced:
         return Verdict.REPLACED
     if has_a_head:

@@ -27,7 +27,8 @@ def summary_of(source: Source, plan: Plan, results: Sequence[Result], refunds: R
     sums = Sums()
     paid, received = Counter[str](), Counter[str]()
     for step, result in zip(plan.steps(), results, strict=True):
-        counts[kind := refunds.qualify(kind_of(result), step)] += 1
+        kind = refunds.qualify(kind_of(result), step)  # the predicted outcome, in words
+        counts[kind] += 1
         sums.add(step, kind)
         for request in step.requests:
             amount = request.amount if result.ok and not result.repeated else 0
@@ -61,7 +62,8 @@ def largest(payments: Iterable[Payment]) -> Iterator[str]:
     """Yield a line with the largest payment in each currency."""
     by_currency: dict[str, Payment] = {}
     for payment in payments:
-        if payment.amount > by_currency.setdefault(payment.currency.code, payment).amount:
+        largest_so_far = by_currency.setdefault(payment.currency.code, payment)
+        if payment.amount > largest_so_far.amount:
             by_currency[payment.currency.code] = payment
     for row in by_currency.values():
         yield f"largest: {money(row.amount, row.currency)} from {row.source} to {row.target}, in line {row.line}"
@@ -76,7 +78,8 @@ def payers(paid: Counter[str], received: Counter[str], ledger: Lookups) -> Itera
             yield f"{name} does not exist, or this caller may not see its balance"
             continue
         afterwards = account.balance - amount + received[name]
-        pays, has = (format_money(one, account.exponent, account.currency) for one in (amount, afterwards))
+        pays = format_money(amount, account.exponent, account.currency)
+        has = format_money(afterwards, account.exponent, account.currency)
         yield f"{name} pays {pays}, and has {has} afterwards"
     if len(paid) > len(shown):
         yield f"further paying accounts: {len(paid) - len(shown)}"

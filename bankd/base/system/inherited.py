@@ -16,8 +16,8 @@ class Closable(Protocol):
 
 C = TypeVar("C", bound=Closable)
 
-# This is a plain set of weak references. A WeakSet runs Python code when a member dies, and Python would drop a signal
-# handler's exception there.
+# This is not a WeakSet, which runs a Python callback when a member dies. A signal handler could run inside that
+# callback, and Python would then drop the handler's exception, such as KeyboardInterrupt.
 _registered: Final[set[ref[Closable]]] = set()
 
 
@@ -29,7 +29,8 @@ def close_in_children(resource: C) -> C:
 
 def _close_all() -> None:
     while _registered:
-        if (resource := _registered.pop()()) is not None:
+        weak_reference = _registered.pop()
+        if (resource := weak_reference()) is not None:
             resource.close()
 
 

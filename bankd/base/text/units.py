@@ -39,7 +39,8 @@ def rough_duration(seconds: float) -> str:
 
 
 def format_money(minor_units: int, exponent: int = DEFAULT_CURRENCY.exponent, code: str = "") -> str:
-    """Write any int of minor units with the `exponent` decimals of its currency, and then the currency's `code`."""
+    """Write an amount of any size with `exponent` decimals: `format_money(1250, 2, "EUR")` is "12.50 EUR"."""
     whole, fraction = divmod(abs(minor_units), 10**exponent)
-    number = f"{'-' if minor_units < 0 else ''}{whole}{f'.{fraction:0{exponent}}' if exponent else ''}"
+    sign = "-" if minor_units < 0 else ""
+    number = f"{sign}{whole}.{fraction:0{exponent}}" if exponent else f"{sign}{whole}"
     return f"{number} {code}" if code else number

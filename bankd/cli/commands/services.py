@@ -30,14 +30,15 @@ def declare_unit(parser: Parser) -> None:
 
 
 def unit(options: argparse.Namespace) -> int:
-    from bankd.cli.provision import unit
+    from bankd.cli.provision.unit import unit as render_unit
 
     if USER.fullmatch(options.user) is None:
         raise UsageError(f"--user: {options.user!r} cannot be the name of a user")
     role = Role.GATEWAY if options.gateway else Role.NODE
     # Ignore this shell's environment variables, because the service will not have them.
     config = load_config(options.config, environ={}, role=role).config
-    show(unit.unit(config, role, bankd_script_path(), options.config, Path.cwd(), options.user), end="", verbatim=True)
+    text = render_unit(config, role, bankd_script_path(), options.config, Path.cwd(), options.user)
+    show(text, end="", verbatim=True)
     return Exit.OK
 
 

@@ -30,9 +30,9 @@ class Dialer:
     def __init__(self, options: ClientOptions, *, traced: bool) -> None:
         self.timeout_s = options.timeout_s  # of the latest call
         self._token = options.token
-        self._credentials = options.credentials
+        self._credentials = options.credentials  # for TLS; None without it
         self._outages = options.outages
-        self._known = options.known
+        self._known = options.known  # what the client knows about its cluster, including the Hello to send
         self._traced = traced
 
     def may_dial(self, address: str) -> bool:
@@ -40,7 +40,7 @@ class Dialer:
         return not self._token or self._credentials is not None or is_loopback(address)
 
     def fetch_token(self) -> Refusal | None:
-        """Get the token for the next connection. Return why the token callback has failed, or None."""
+        """Refresh the token that `greet` will send. Return why the token callback has failed, or None."""
         try:
             self._token()
         except NotAllowed as error:

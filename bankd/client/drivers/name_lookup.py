@@ -1,6 +1,6 @@
 """Look up the addresses of a host in a thread, because getaddrinfo can block for long and cannot be cancelled."""
 
-# getaddrinfo would import this at its first use. After a fork at that moment, the child's import would stay locked.
+# getaddrinfo would import this at its first use. A child forked during that import would inherit the held import lock.
 import encodings.idna  # noqa: F401
 from contextlib import suppress
 from socket import AI_NUMERICHOST, SOCK_STREAM, gaierror, getaddrinfo, socket, socketpair
@@ -27,7 +27,7 @@ class NameLookup:
     def __init__(self, address: str) -> None:
         self.addresses: list[SocketAddress] = []
         self.error: Exception = OSError("the name has no address")
-        self.signal: socket | None = None
+        self.signal: socket | None = None  # the wake-up socket; unrelated to Unix signals
         self.has_tried_address = False  # set by `take_address`
         host, port = split_address(address)
         try:
@@ -62,7 +62,8 @@ class NameLookup:
         except (OSError, ValueError) as error:  # ValueError means that it is not a valid host name
             self.error = error
         with done, suppress(OSError):  # the client may be closed
-            done.send(b".")  # the driver would not notice a close while a forked child holds a copy
+            # Closing the socket is not enough to wake the driver, because a forked child may hold a copy of it.
+            done.send(b".")
 
 
 def look_up(lookups: dict[str, NameLookup], connection: Connection) -> NameLookup:

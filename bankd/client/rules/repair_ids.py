@@ -20,15 +20,15 @@ def spare_id(tx_id: str, ending: str) -> str:
 
 
 def repeated_expiry_id(hold: str) -> str:
-    """Return the id of the release that replays the expiry of a hold that a restore has lost."""
+    """Return the id of the release that ends this hold again, after a restore has lost its expiry."""
     return spare_id(hold, f"expired:{_digest(hold)}")
 
 
 def lost_end_id(hold: str) -> str:
-    """Return the id of the marker which records that a payment had ended this hold before a restore lost the payment.
+    """Return the id of the marker which says that this hold has been ended by a payment.
 
-    The restored bank shows the hold as expired. The marker, a transaction that moves no money, keeps `settle` from
-    charging the hold a second time.
+    If a restore loses that payment, the restored bank shows the hold as expired. The marker, a transaction that moves
+    no money, keeps `settle` from charging the hold a second time.
     """
     return spare_id(hold, f"ended:{_digest(hold)}")
 

@@ -21,8 +21,8 @@ from bankd.core.ledger.queries import ListTransfers
 from bankd.errors import NotAllowed
 from bankd.types import AccountId, AtLeast, LegKind, LogIndex
 
-ACCOUNTS_READ_MAX: Final = 20  # for one refusal; each is read by itself
-ROWS_UNDONE_MAX: Final = 100  # of one account, so that the retry of an old refusal stays cheap
+ACCOUNTS_READ_MAX: Final = 20  # how many accounts explanations.py reads for one refusal, with one call each
+ROWS_UNDONE_MAX: Final = 100  # for each account, so that it stays cheap to explain an old refusal on a retry
 
 
 @attrs.frozen
@@ -39,7 +39,7 @@ class PastAccounts:
     _accounts: dict[str, Account] = attrs.field(factory=dict, init=False)
 
     async def unchanged(self, name: str) -> Account | None:
-        """Return the current account, or None if access is denied or its settings may differ from the refusal's."""
+        """Return the current account, or None if access is denied or the refused leg may have seen other settings."""
         # An earlier leg with settings and without a target, such as an update, may have changed this account.
         if any(leg.source == name and leg.settings and not leg.target for leg in self._earlier):
             return None
@@ -73,7 +73,7 @@ class PastAccounts:
         )
         for row in page.transfers:
             if row.index < self.leg.index or transaction_id(row) == transaction_id(self.leg):
-                return balance
+                return balance  # All rows after the refusal are undone.
             if row.ok and row.held is not None:  # The row placed or changed a hold.
                 return None
             if row.ok:

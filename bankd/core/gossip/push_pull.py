@@ -20,7 +20,7 @@ from bankd.core.gossip.messages import LIVE_STATES, Claim, PushPull, merge_claim
 from bankd.core.gossip.state import State
 
 SMALL_MESH: Final = 32  # members; in a larger mesh exchanges become rarer in proportion
-GROWTH_MIN: Final = 8  # new members that call for an exchange immediately; in a large mesh a quarter of its size
+GROWTH_MIN: Final = 8  # A mesh that has grown by a quarter, and by at least this many members, causes an exchange.
 # A process that has not joined answers no table request for this long: it does not know yet which names are taken.
 SILENT_PERIODS: Final = 3
 
@@ -28,7 +28,7 @@ TABLE_REQUEST: Final = PushPull((), reply_wanted=True)
 
 
 class PushPulls:
-    __slots__ = ("_answers_from_ns", "_local", "_merger", "_periods_left", "_size", "_state")
+    __slots__ = ("_answers_from_ns", "_local", "_merger", "_periods_left", "_size_at_exchange", "_state")
 
     def __init__(self, state: State, merger: ClaimMerger, local: LocalMember) -> None:
         self._state = state
@@ -36,15 +36,16 @@ class PushPulls:
         self._local = local
         self._answers_from_ns = state.now_ns + SILENT_PERIODS * state.options.period_ns
         self._periods_left = state.random.below(state.options.exchange_periods)  # jitter between members
-        self._size = 0  # of the mesh, at the last exchange
+        self._size_at_exchange = 0  # the number of live members at the last exchange
 
     def begin_period(self) -> None:
         """Exchange tables with a random member when it is time."""
         self._periods_left -= 1
         live_count = self._state.live_count
-        if self._periods_left >= 0 and live_count < self._size + max(GROWTH_MIN, self._size // 4):
+        has_grown = live_count - self._size_at_exchange >= max(GROWTH_MIN, self._size_at_exchange // 4)
+        if self._periods_left >= 0 and not has_grown:
             return
-        self._size = live_count
+        self._size_at_exchange = live_count
         self._periods_left = self._state.options.exchange_periods * max(live_count, SMALL_MESH) // SMALL_MESH
         if live_count:
             self.send_table(self._state.take_random(self._state.live_others()).claim)
@@ -54,10 +55,11 @@ class PushPulls:
         self._state.send(to, PushPull(self._table(), reply_wanted=True))
 
     def handle(self, sender: Claim, push_pull: PushPull) -> None:
-        if push_pull.members or not push_pull.reply_wanted:  # anything but a table request
+        is_table_request = push_pull.reply_wanted and not push_pull.members
+        if not is_table_request:
             for claim in push_pull.members:
                 self._merger.merge(claim)
-            self._local.finish_table()
+            self._local.finish_table()  # This node joins now, unless it has joined already or its name is taken.
         if not push_pull.reply_wanted:
             return
         if push_pull.members:

@@ -31,9 +31,8 @@ async def probe_until_cancelled(
 ) -> None:
     """Keep `health` up to date with the cluster and the certificate's expiry. This writes nothing to the Raft log."""
     while True:
-        failure = why_expired(None if certificate is None else certificate.first_expiry) or await find_failure(
-            client, note_token_needed
-        )
+        first_expiry = None if certificate is None else certificate.first_expiry
+        failure = why_expired(first_expiry) or await find_failure(client, note_token_needed)
         await health.set_serving(not failure, failure)
         await trio.sleep(PROBE_INTERVAL_S)
 

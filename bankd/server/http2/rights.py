@@ -20,7 +20,7 @@ class Standing(Enum):
     """The result of authenticating a caller."""
 
     HAS_RIGHTS = auto()  # its token is valid, or none is required
-    UNDECIDED = auto()  # an untrusted caller whose request may be large: its token is being checked
+    UNDECIDED = auto()  # its token is being checked; it is still untrusted, but may send a large request
     REFUSED = auto()  # its token is missing or invalid
 
 
@@ -45,13 +45,15 @@ class ConnectionRights:
         """Authenticate one call. A valid token also marks the whole connection as trusted."""
         standing = self._find_standing(authorization)
         if standing is Standing.HAS_RIGHTS:
-            self.has_rights, self.accepted, self._to_recheck = True, authorization, authorization
+            self.has_rights = True
+            self.accepted = self._to_recheck = authorization
         elif not self.has_rights:
             self._to_recheck = authorization
         return standing
 
     def check(self) -> None:
         """Look the caller up again, once a second: its token may have been accepted or revoked since."""
-        self.accepted, self.sent_bytes = None, 0
+        self.accepted = None
+        self.sent_bytes = 0
         if self.find(self._to_recheck) is Standing.REFUSED:
             self.has_rights = False

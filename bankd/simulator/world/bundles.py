@@ -34,9 +34,11 @@ def bundled(
         if (shape_and_part := read_part(call.method, call.body)) is None:
             yield call
         else:
-            bundles[call.method, shape_and_part[0], call.origin][call] = shape_and_part[1]
+            shape, part = shape_and_part
+            bundles[call.method, shape, call.origin][call] = part
     for bundle in bundles.values():
-        yield _join([*bundle], [*bundle.values()], replica, send_alone) if len(bundle) > 1 else next(iter(bundle))
+        group = [*bundle]
+        yield _join(group, [*bundle.values()], replica, send_alone) if len(group) > 1 else group[0]
 
 
 def _join(
@@ -65,7 +67,7 @@ def _outcomes(method: int, body: bytes, done: Result) -> Results:
     raise AssertionError(f"a bundle of writes was answered with {done}")
 
 
-def _balances(replica: Replica, accounts: Sequence[Part], _shared: Result) -> Results:
+def _balances(replica: Replica, accounts: Sequence[Part], _joined_result: Result) -> Results:
     """Read the balance of each call. This runs in the turn that answers the joined read, so it sees the same state."""
     index = replica.ledger.applied_index
     balances = replica.ledger.balances(accounts)

@@ -23,7 +23,7 @@ _REASONS: Final = frozenset(map(int, Reason))
 
 
 def check_block(block: HistoryBlock, rows: range) -> None:
-    """Check a block of transfers. `rows` are those that it has according to the directory."""
+    """Check a block of transfers. `rows` are the row numbers that the file's table of contents gives it."""
     _require_count(len(block), rows)
     _require_ascending(block.first_rows.values(), rows)
     _require_within(_U64, block.first_rows, block.indexes, block.times)
@@ -39,7 +39,7 @@ def check_block(block: HistoryBlock, rows: range) -> None:
 
 
 def check_requests(block: RequestsBlock, rows: range) -> None:
-    """Check a block of requests. `rows` are those that it has according to the directory."""
+    """Check a block of requests. `rows` are the row numbers that the file's table of contents gives it."""
     _require_count(len(block), rows)
     _require_within(_U64, block.indexes)
     _require_within(_I64, block.initial_balances)
@@ -58,7 +58,7 @@ def check_page(page: AccountPage, rows: range) -> None:
 def _check_column(column: Texts | Ids | Numbers | RepeatedTexts | Flags) -> None:
     match column:
         case Texts() if not column.data.isascii():
-            column.values()  # UnicodeDecodeError is a ValueError.
+            column.values()  # This decodes the texts. Invalid UTF-8 raises UnicodeDecodeError, which is a ValueError.
         case Ids():
             _require_ascending(column.text_places.values(), range(len(column)))
             _check_column(column.texts)
@@ -76,8 +76,8 @@ def _require_within(allowed: range, *columns: Numbers) -> None:
     for column in filter(len, columns):
         least, steps = column.least, column.steps
         # A column stores its least value, and each value's difference from it (`steps`, or None if all are 0). Usually
-        # even the largest difference that the width permits is in range, so no value has to be read.
-        fits = steps is None or least + 256**steps.itemsize - 1 in allowed or least + max(steps) in allowed
+        # even the largest difference that fits into `itemsize` bytes is in range, so no value has to be read.
+        fits = steps is None or (least + 256**steps.itemsize - 1) in allowed or (least + max(steps)) in allowed
         if least not in allowed or not fits:
             raise ValueError(f"a column with numbers outside the range from {allowed.start} to {allowed.stop - 1}")
 

@@ -32,10 +32,13 @@ def balances_before(reader: HistoryReader, goal: int, balances: array[int], row:
     """Return the balances before row `goal`, given those before `row`. The rows between them are in this file."""
     new_balances = balances[:]
     begin, end = sorted((row, goal))
+    sign = 1 if row < goal else -1
+    rows_per_step = BLOCKS_STEP * ROWS_MAX
     # Start at a block boundary, so that no block is read by two steps.
-    for first in range(begin - (begin - reader.first_row) % ROWS_MAX, end, BLOCKS_STEP * ROWS_MAX):
-        rows = range(max(first, begin), min(first + BLOCKS_STEP * ROWS_MAX, end))
-        yield from io_step(partial(_move, reader, rows, new_balances, 1 if row < goal else -1))
+    offset_in_block = (begin - reader.first_row) % ROWS_MAX
+    for first in range(begin - offset_in_block, end, rows_per_step):
+        rows = range(max(first, begin), min(first + rows_per_step, end))
+        yield from io_step(partial(_move, reader, rows, new_balances, sign))
     return new_balances
 
 
@@ -45,7 +48,8 @@ def _move(reader: HistoryReader, rows: range, balances: array[int], sign: int) -
     A balance may overflow 64 bits on the way. It wraps around, and is correct in the end.
     """
     first = reader.block_rows(rows.start).start
-    blocks = reader.bare_blocks(first, -(-(rows.stop - first) // ROWS_MAX))
+    block_count = (rows.stop - first + ROWS_MAX - 1) // ROWS_MAX
+    blocks = reader.bare_blocks(first, block_count)  # without the optional columns
     part = slice(rows.start - first, rows.stop - first)
     has_moved = np.frombuffer(b"".join([block.statuses for block in blocks]), np.uint8) == _OK
     amounts = (joined([block.amounts for block in blocks]) * has_moved * sign)[part]

@@ -21,7 +21,7 @@ LINES: Final = 100  # on one page
 async def statement(visit: Visit) -> Values:
     """Return the values for statement.html. Each page reads the whole statement, and shows LINES of its lines."""
     days = Days.of(visit)
-    offset = visit.whole("page") or 0
+    offset = visit.whole("page") or 0  # This query parameter counts lines, not pages.
     report = await _read(visit, days)
     return {
         "days": days,
@@ -63,7 +63,9 @@ def _records(report: Statement, days: Days) -> Iterator[tuple[object, ...]]:
         row = line.transfer
         time = local_rfc3339(line.time_ns, report.timezone)
         transfer_texts = ("", "", "") if row is None else (row.tx_id, row.memo, row.reference)
-        other_account, *texts = map(exactly_for_spreadsheet, (line.other_account, *transfer_texts))
-        figures = format_money(line.amount, report.exponent), format_money(line.balance, report.exponent)
-        yield line.day, time, line.entry, other_account, *figures, report.currency, *texts
+        other_account = exactly_for_spreadsheet(line.other_account)
+        tx_id, memo, reference = map(exactly_for_spreadsheet, transfer_texts)
+        amount = format_money(line.amount, report.exponent)
+        balance = format_money(line.balance, report.exponent)
+        yield line.day, time, line.entry, other_account, amount, balance, report.currency, tx_id, memo, reference
     yield balance_line(days.last if days.has_end else "", "closing balance", report.closing_balance)

@@ -40,6 +40,7 @@ def start_as_environment_says(service: str) -> str:
 
         export_spans(service, names)
     except Exception as error:  # OpenTelemetry reads some variables when it is imported, and raises errors of any kind.
+        # If our module has been imported, OpenTelemetry is installed, and an ImportError came from `export_spans`.
         if isinstance(error, ImportError) and "bankd.wire.tracing.exporters" not in sys.modules:
             return f"{EXPORTERS_VARIABLE} is set, and OpenTelemetry is not installed ({install_command('otel')})"
         return f"{EXPORTERS_VARIABLE} is set, and cannot be followed: {str(error) or repr(error)}"

@@ -36,10 +36,11 @@ def export_parquet(context: CommandContext, name: str, backup: str | None, node:
         from bankd.books.export.run import export
         from bankd.books.export.sources import BackupSource
 
-    def report_progress(done: int, total: int) -> None:
+    def report_progress(rows_done: int, rows_total: int) -> None:
+        # If the command is interrupted from now on, its error says how far it has come.
         context.reached = Reached("the export was cut short, and its files are whole", RESUME_HINT)
-        progress.reach(done, total, "rows")
-        context.left_s()  # ends the command when its time is up
+        progress.reach(rows_done, rows_total, "rows")
+        context.left_s()  # raises OutOfTime if --timeout has expired
 
     if backup is None:
         source = open_nodes(context, nodes_to_read(context, node), read, "a Parquet export", HINT_FOR_TENANT)

@@ -16,7 +16,7 @@ from bankd.core.ledger.state.accounts import Accounts
 from bankd.core.ledger.state.blocks import ROWS_MAX, StateHead
 from bankd.core.ledger.state.transfers import Transfers
 
-BLOCKS_MAX: Final = 4  # from memory, for one answer: about a millisecond, or several if all rows are legs
+BLOCKS_MAX: Final = 4  # for one answer; building them from memory takes about 1 ms, or several if all rows are legs
 
 
 def find_blocks(
@@ -28,16 +28,17 @@ def find_blocks(
     """
     if query.of_accounts:
         live_columns = (accounts.balances, accounts.settings, accounts.usages)
-        parts = tuple(
-            [(accounts.rows(begin, end, *live_columns),) for begin, end in _block_ranges(query.first, head.accounts)]
-        )
+        ranges = _block_ranges(query.first, head.accounts)
+        parts = tuple([(accounts.rows(begin, end, *live_columns),) for begin, end in ranges])
         return BlocksFound(head, query.first, parts)
     if query.first < transfers.first_row:
         return BlocksWanted(head, query.first)
     ranges = _block_ranges(query.first, head.transfers)
-    # Each block of rows comes with a block that has their log indexes and timestamps.
-    pairs = tuple([(transfers.runs.rows(begin, end, ROWS_MAX)[0], transfers.rows(begin, end)) for begin, end in ranges])
-    return BlocksFound(head, query.first, pairs)
+    pairs = []
+    for begin, end in ranges:
+        indexes_and_times, _ = transfers.runs.rows(begin, end, ROWS_MAX)
+        pairs.append((indexes_and_times, transfers.rows(begin, end)))
+    return BlocksFound(head, query.first, tuple(pairs))
 
 
 def _block_ranges(begin: int, end: int) -> list[tuple[int, int]]:

@@ -31,10 +31,12 @@ def find_rows(transfers: Transfers, query: GetRows) -> tuple[TransferRecord, ...
     """
     within = query.within
     end = len(transfers)
+    # `returned(...)[0]` is the sum that reversals have paid back. `find_with_sum` puts that sum into the record.
     unchanged = {id_ for id_ in query.listed if not transfers.returned(id_, transfers.read_back, end)[0]}
     if not within:
         return tuple(filter(None, [transfers.find_with_sum(id_) for id_ in query.ids if id_ not in unchanged]))
-    visible = _as_seen(within, filter(None, map(transfers.find_with_sum, dict.fromkeys(query.ids))))
+    found = filter(None, map(transfers.find_with_sum, dict.fromkeys(query.ids)))
+    visible = _as_seen(within, found)
     # Also resend the legs that store their requested amount in `asked`, such as the legs that pay one amount from
     # several accounts. A list hides some of their fields from a tenant, which may see them in the whole transaction.
     return tuple([row for row in visible if row.tx_id not in unchanged or "asked" in row.optional])
@@ -68,9 +70,11 @@ def _as_seen(within: Within, rows: Iterable[TransferRecord]) -> Iterator[Transfe
     """
     transactions = defaultdict[str, list[TransferRecord]](list)
     for row in rows:
-        transactions[row.tx_id.rpartition("#")[0] if "leg" in row.optional else row.tx_id].append(row)
+        transaction_id = row.tx_id.rpartition("#")[0] if "leg" in row.optional else row.tx_id
+        transactions[transaction_id].append(row)
     for transaction_rows in transactions.values():
-        if len(transaction_rows) > transaction_rows[0].optional.get("legs", 1):  # the header and all legs
+        leg_count = transaction_rows[0].optional.get("legs", 1)
+        if len(transaction_rows) > leg_count:  # These are all legs, plus the header.
             yield from rows_as_seen(within, sorted(transaction_rows, key=lambda row: row.optional.get("leg", 0)))
         else:
             yield from [row_as_seen(within, row) for row in transaction_rows if sees_row(within, row)]

@@ -38,7 +38,7 @@ class SparseColumn:
 
     def extend(self, first: int, values: Mapping[int, Any]) -> None:
         """Append values, whose keys are offsets from the row `first`."""
-        self.rows.fromlist([first + row for row in values])
+        self.rows.fromlist([first + offset for offset in values])
         self.values.extend(map(shared, values.values()) if self._repeats else values.values())
 
     def block(self, begin: int, end: int) -> dict[int, Any]:
@@ -51,9 +51,12 @@ class SparseColumn:
 
         The rows may ascend or descend. With a test from `operator`, no Python code runs for a row that fails it.
         """
-        ascending = rows[:: rows.step]  # The step is 1 or -1, so this reverses only a descending range.
+        direction = rows.step  # 1 or -1, so `[::direction]` reverses a sequence only if the rows descend
+        ascending = rows[::direction]
         span = slice(bisect_left(self.rows, ascending.start), bisect_left(self.rows, ascending.stop))
-        return compress(self.rows[span][:: rows.step], map(test, self.values[span][:: rows.step], repeat(value)))
+        candidates = self.rows[span][::direction]
+        passes_test = map(test, self.values[span][::direction], repeat(value))
+        return compress(candidates, passes_test)
 
     def forget(self, end: int) -> None:
         """Forget the values before row `end`."""
@@ -61,7 +64,7 @@ class SparseColumn:
         if isinstance(self.values, list):
             self.values[self._forgotten : stop] = [None] * (stop - self._forgotten)
         self._forgotten = stop
-        if 2 * stop >= len(self.rows):  # This is done seldom, because all values that follow must move.
+        if 2 * stop >= len(self.rows):  # Deleting moves all later values, so it waits until half are forgotten.
             del self.rows[:stop], self.values[:stop]
             self._forgotten = 0
 

@@ -15,7 +15,7 @@ AsSeen = Callable[[Frame], Frame]  # redacts a response for a caller that may se
 
 
 class Caller(Protocol):
-    """Receives the answer. It is the `Replies` of a caller, or this node itself (peer_status.py)."""
+    """Where the answer goes: to a client's queue of responses (`Replies`), or to this node itself (peer_status.py)."""
 
     caller: str  # the name under which the per-caller limits count the call
     calls: int  # how many client calls one request stands for; more than 1 if they were batched
@@ -31,8 +31,8 @@ class ForwardedCall:
     """A call that waits for the leader. It ends with exactly one call of `pass_answer` or `refuse`."""
 
     reply_to: Caller
-    caller: str
-    call_id: int  # This is the id on the caller's connection, not the one on the link.
+    caller: str  # the caller's name
+    call_id: int  # This is the id on the caller's connection, not the one on the connection to the leader.
     method: int
     deadline_s: float
     note: Note | None  # a callback that records the answer, as for the audit log or a trace

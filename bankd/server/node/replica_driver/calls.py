@@ -32,14 +32,15 @@ class PendingCall:
     request: Request
     answer_bytes: int
     note: Note | None = None  # a callback that records the answer in the audit log or a trace
-    rights: RightsLookup | None = None  # the caller's rights, if they must be checked again for the answer
+    rights: RightsLookup | None = None  # returns the caller's rights, if they must be checked again for the answer
     within: Within = ()  # the account prefixes that the caller could read when the call was admitted; () means all
 
     def check_rights(self) -> Refusal | None:
         """Return why the caller may not have the answer, or None. Its rights may have been revoked meanwhile."""
         if self.rights is None:
             return None
-        refusal = check_call(rights := self.rights(), self.method)
+        rights = self.rights()
+        refusal = check_call(rights, self.method)
         # The query was restricted to the old prefixes, so its result may show accounts that are now hidden.
         if refusal is None and rights is not None and rights.read_prefixes and rights.read_prefixes != self.within:
             return RIGHTS_CHANGED

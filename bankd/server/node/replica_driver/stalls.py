@@ -34,7 +34,8 @@ class Stalls:
 
     def __init__(self, raft: Raft, mesh: Mesh, tick_s: float) -> None:
         self._raft, self._mesh = raft, mesh
-        self._stall_ticks = max(2, round(STALL_S / tick_s))  # One tick may pass right after a write has begun.
+        # Wait for at least two ticks, because the first may come right after a write has begun.
+        self._stall_ticks = max(2, round(STALL_S / tick_s))
         # Samples are counted, not timed. So a node that was suspended does not blame others for its own pause.
         count = STALL_S // SAMPLE_INTERVAL_S + 1
         # Each sample is (term, commit index). The first is the oldest, and was taken about STALL_S ago.
@@ -74,9 +75,12 @@ class Stalls:
         if self.disk_hangs:
             return DISK_HANGS
         _, old_commit_index = self._samples[0]
-        votes = raft.node_id in raft.configuration.voters and not raft.is_refilling
-        # Entries beyond the commit index may be those of a former leader.
-        return FALLS_BEHIND if votes and min(raft.stable_index, raft.commit_index) < old_commit_index else None
+        # A voter that is refilling has lost entries, and counts in no quorum until it has them again.
+        if raft.node_id not in raft.configuration.voters or raft.is_refilling:
+            return None
+        # Stored entries beyond the commit index do not count, because they may be those of a former leader.
+        stored_index = min(raft.stable_index, raft.commit_index)
+        return FALLS_BEHIND if stored_index < old_commit_index else None
 
     def is_overdue(self, match_index: LogIndex) -> bool:
         """On the leader, return whether a follower with this match index is stalled."""

@@ -68,8 +68,8 @@ async def can_read(node: Node) -> bool:
     if node.replica.raft.leader_id is None:
         return False
     read = InternalCall(quiet=True)
-    node.submit(
-        [], (ReadCall(read, GetBalance(OPENING_ACCOUNT), LINEARIZABLE, monotonic_ns() + int(READ_S_MAX * 1e9)),)
-    )
+    deadline_ns = monotonic_ns() + int(READ_S_MAX * 1e9)
+    call = ReadCall(read, GetBalance(OPENING_ACCOUNT), LINEARIZABLE, deadline_ns)
+    node.submit(messages=[], calls=(call,))
     await read.wait_answered()
     return isinstance(read.result, ReadDone)

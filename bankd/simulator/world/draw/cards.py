@@ -25,7 +25,8 @@ from bankd.simulator.world.random import Stream
 from bankd.types import BALANCE_MAX, LegKind, TxId
 
 FIRST_SEED: Final = 70_000
-CARDS_PPM: Final = 600_000  # From FIRST_SEED on, this share of the runs with holds and no spending draws these calls.
+# This share of the eligible runs draws these calls. A run is eligible if it has holds, but no calls of spending.py.
+CARDS_PPM: Final = 600_000
 
 
 def has_cards(seed: int) -> bool:
@@ -47,6 +48,7 @@ class CardTeller(HoldTeller):
             return usual
         values = {"currency": usual.values.get("currency"), "hold": usual.values["hold"]}
         if self._one_in(2):
+            # An extension sets a new expiry, adds to the amount, or does both.
             lifetime = self._lifetime() if self._one_in(2) else {}
             amount = 0 if lifetime and self._one_in(2) else self._added(hold)
             return make_leg(LegKind.EXTEND, usual.source, usual.target, amount, **values, **lifetime)

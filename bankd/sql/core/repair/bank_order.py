@@ -47,11 +47,14 @@ class BankOrder:
             return None
         same_index = self._waiting[self._indexes[0]]
         if len(same_index) == 1:
-            return self._waiting.pop(heapq.heappop(self._indexes)).popitem()
+            index = heapq.heappop(self._indexes)
+            del self._waiting[index]
+            return same_index.popitem()
         for tx_id, transaction in same_index.items():
             if tx_id not in self._places:
                 await self._read_places(transaction)
-                self._places.setdefault(tx_id, 0)  # Only a refusal can be missing from every account's history.
+                # Only a refused transaction can be missing from every account's feed. It then sorts first.
+                self._places.setdefault(tx_id, 0)
         first = min(same_index, key=self._places.__getitem__)
         return first, same_index.pop(first)
 
@@ -66,8 +69,12 @@ class BankOrder:
             except AccountNotFound:
                 return
             for change in page.changes:
-                if change.transfer is not None and not isinstance(decoded := decode_position(change.position), Refusal):
-                    self._places.setdefault(transaction_id(change.transfer), decoded[0].place)
+                if change.transfer is None:
+                    continue
+                decoded = decode_position(change.position)
+                if not isinstance(decoded, Refusal):
+                    position, _ = decoded
+                    self._places.setdefault(transaction_id(change.transfer), position.place)
             if not page.more or (page.changes and page.changes[-1].index > transaction.index):
                 return
             after, limit = page.position, min(2 * limit, BATCH_ROWS)

@@ -38,7 +38,7 @@ class Logs:
             node.log.write(attrs.evolve(persist, base=None))
 
     def recovered(self, node: NodeRecord) -> None:
-        """A node started with `node.log`. Only the first entry can be new: every first member writes it itself."""
+        """Check the log of a node that starts. `written` has seen all but entry 1, which a node writes at bootstrap."""
         for entry in node.log.between(LogIndex(0), LogIndex(1)):
             self._check_match(node, entry, Term(0))
 
@@ -70,7 +70,7 @@ class Logs:
             raise node.violation("S4", f"rewrites {entry.index}@{replaced}, which is committed elsewhere")
         if node.leads and node.log.last_term == node.leads:
             raise node.violation("S4", f"leads term {node.leads} and rewrites entry {entry.index}")
-        # A term has one leader, which has the same entry there, so the entries after it must stay (paper 5.3).
+        # Within one term, only a conflict may truncate the log. An entry with the same term is no conflict (paper 5.3).
         if term_before_write == node.state.term and replaced == entry.term:
             raise node.violation("S4", f"cuts its log at {name(entry)}, to write that very entry again")
 
@@ -79,7 +79,7 @@ class Logs:
         if known_previous != previous_term:
             text = f"{name(entry)} follows term {previous_term} here and term {known_previous} elsewhere"
             raise node.violation("S4", text)
-        if known is entry:
+        if known is entry:  # This is the first entry that was seen with this index and term.
             if entry.term != previous_term and entry.type is not EntryType.NOOP and entry.index > 1:
                 raise node.violation("R1", f"{name(entry)} opens a term and is not a no-op")
         elif known.body != entry.body or known.type is not entry.type:
