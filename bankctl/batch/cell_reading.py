@@ -15,7 +15,8 @@ from bankd.core.ledger.validation import SYSTEM_PREFIX
 class Reading:
     """The rules by which the cells of one file are parsed.
 
-    Early builds of 0.2.0 normalized the accounts of every file, and kept the apostrophe of '@ann. Their rules are still
+    In CSV, a leading apostrophe stops a spreadsheet from reading a cell such as '@ann as a formula, and parsing removes
+    it. Early builds of 0.2.0 kept it before an @, and normalized the accounts of every file. Their rules are still
     needed to recognize the rows that they sent.
     """
 
@@ -32,9 +33,11 @@ class Reading:
         """Parse an account id. Raises ValueError as `value` does."""
         cell = cell if self.is_exact and not self.is_of_0_2_0 else tidy(cell)
         name = self._strip_text_marker(cell, formerly=self.is_of_0_2_0)
-        # Only system accounts begin with @, so the apostrophe of '@ann must be a part of the name. The old rule keeps
-        # it.
-        return self._strip_text_marker(cell, formerly=True) if name.startswith(SYSTEM_PREFIX) else name
+        if name.startswith(SYSTEM_PREFIX):
+            # Only system accounts begin with @, so the apostrophe of '@ann must be a part of the name. Parse the cell
+            # again by the rule of 0.2.0, which keeps it.
+            return self._strip_text_marker(cell, formerly=True)
+        return name
 
     def _strip_text_marker(self, cell: str, *, formerly: bool) -> str:
         """Remove the apostrophe that marks a CSV cell as text. `formerly` selects the rule of early builds of 0.2.0."""

@@ -51,5 +51,5 @@ def request_of(payment: Payment, accounts: tuple[str, str], tx_id: str, optional
 
 
 def written_values(holder: Transfer | TransferRequest) -> Values:
-    """Return the non-empty optional fields that are sent as a file has them, such as the memo, by column name."""
+    """Return the non-empty optional fields that are copied unchanged from a file, such as the memo, by column name."""
     return {column.name: value for column in AS_WRITTEN if (value := getattr(holder, column.name))}

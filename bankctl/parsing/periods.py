@@ -69,7 +69,9 @@ def nanoseconds(flag: str, moment: datetime | None, zone: tzinfo) -> int | None:
 
 def end_ns(end: datetime | str, zone: tzinfo = UTC) -> int:
     """Convert a result of `parse_end` to nanoseconds, or NO_END. Raises CommandFailed (usage) as `nanoseconds` does."""
-    return NO_END if isinstance(end, str) else min(nanoseconds("--spend-until", end, zone) or 0, NO_END)
+    if isinstance(end, str):  # The only text that `parse_end` returns is NO_BOUND.
+        return NO_END
+    return min(nanoseconds("--spend-until", end, zone) or 0, NO_END)
 
 
 def period(since: datetime | None, until: datetime | None, zone: tzinfo) -> tuple[int, int | None]:
@@ -77,7 +79,8 @@ def period(since: datetime | None, until: datetime | None, zone: tzinfo) -> tupl
 
     Without --since, the start is 0. The end is None without --until, and also for a far date such as 9999-12-31.
     """
-    since_ns, until_ns = nanoseconds("--since", since, zone) or 0, nanoseconds("--until", until, zone)
+    since_ns = nanoseconds("--since", since, zone) or 0
+    until_ns = nanoseconds("--until", until, zone)
     if until_ns is not None and until_ns < since_ns:
         raise usage("--until is before --since", "exchange them")
     return since_ns, end_or_none(until_ns)

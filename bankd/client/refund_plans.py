@@ -21,7 +21,7 @@ class BalanceChange:
 
     def to_dict(self) -> Json:
         """Return the fields ready for JSON."""
-        return {**fields_json(self), "exponent": self.exponent}
+        return {**fields_json(self), "exponent": self.exponent}  # `fields_json` would turn it into text.
 
 
 @json_result

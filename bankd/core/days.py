@@ -29,7 +29,7 @@ def day_number(day: str) -> int:
 
 
 def month_days(year: int, month: int) -> int:
-    """Return the length of a month, which is 1 to 12."""
+    """Return the number of days in a month. January is month 1."""
     is_leap = year % 4 == 0 and (year % 100 != 0 or year % 400 == 0)
     return _MONTH_DAYS[month - 1] + (is_leap and month == 2)
 

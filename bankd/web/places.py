@@ -44,7 +44,8 @@ class Places:
           Overloaded: the caller has its share already. With `wait`, it waits for a place instead.
         """
         if (use := self._uses.get(None)) is None:
-            self._uses.set(use := _Use())
+            use = _Use()
+            self._uses.set(use)
         while use.taken[caller] >= self.count - use.taken.total():
             if not wait:
                 raise self._refusal(use.taken[caller])
@@ -65,7 +66,8 @@ class Places:
         return Overloaded(Refusal(Code.RESOURCE_EXHAUSTED, "OVERLOADED", message, retryable=True))
 
 
-LONG_POLLS: Final = Places("long polls", 256)  # A client has room for 256 calls, so half of them remain for payments.
+# One caller gets at most 128 of these. Its client has room for 256 calls, so the other half remains for payments.
+LONG_POLLS: Final = Places("long polls", 256)
 STATEMENTS: Final = Places("statements", 8)  # Each is kept in memory as a whole.
 REPORTS: Final = Places("reports", 8)  # A trial balance is also kept in memory as a whole.
 

@@ -38,7 +38,10 @@ def without_extensions(rows: Iterable[TransferRecord]) -> tuple[TransferRecord, 
 
 
 def is_older_audit(request: ledger_pb2.ListChangesRequest) -> bool:
-    """Whether this is exactly the request of an older audit. A watch waits, and an export names more kinds."""
+    """Whether this is exactly the request of an older audit.
+
+    Watches and exports use the same call, but a watch sets `wait_ms`, and an export asks for more kinds of rows.
+    """
     return (
         request.kinds[:] == _KINDS_OF_OLDER_AUDIT
         and request.read.mode == bank_pb2.AT_LEAST

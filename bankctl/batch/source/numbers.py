@@ -25,7 +25,8 @@ def is_whole(text: str) -> bool:
 
 def integer_text(cell: object) -> str:
     """Return 2.0 as "2". pandas makes floats of all integers in a column that has an empty cell."""
-    match = _FLOAT_OF_INTEGER.fullmatch(text := str(cell))
+    text = str(cell)
+    match = _FLOAT_OF_INTEGER.fullmatch(text)
     return match[1] if match else text
 
 
@@ -41,7 +42,7 @@ def in_units(cell: object, *, is_minor: bool) -> object:
 
 
 def exact_text(number: int | float | Decimal) -> str:
-    """Return a text that has exactly this value, and only one meaning. Raises ValueError: a float is not exact."""
+    """Return an unambiguous text with exactly this value. Raises ValueError for a float that may have lost digits."""
     exact = Decimal(repr(number) if isinstance(number, float) else number)
     if isinstance(number, float) and not (abs(number) < FLOAT_MAX and len(exact.as_tuple().digits) <= FLOAT_DIGITS_MAX):
         raise ValueError(f"the float {number!r} may not be the amount that was meant (round it, or write it as text)")

@@ -25,8 +25,9 @@ class Totals:
         self._used_columns = used_columns
         quoted = sheet.title.replace("'", "''")
         self._sheet_names = {"", sheet.title.casefold(), f"'{quoted}'".casefold()}  # as a formula may write it
-        self._total_rows: dict[int, str] = {}  # the name of the table that marks a row as its total
-        self._table_columns: set[tuple[int, str]] = set()  # each column, with what a formula calls it
+        self._total_rows: dict[int, str] = {}  # by the number of a total row: the name of its table
+        # Each column's number, with each name that a formula may use for it, such as (3, "table1[amount]").
+        self._table_columns: set[tuple[int, str]] = set()
         for table in sheet.tables:
             if not any(column in table.area.columns for column in used_columns):  # The table is unrelated to the data.
                 continue

@@ -18,6 +18,7 @@ UPGRADE: Final = (Column("cluster_version", INT), Column("index", INT))
 
 def upgrade(context: CommandContext, *, dry_run: bool, confirm: bool | None, yes: bool) -> Exit:
     """Raise the cluster version. This is idempotent: a second run prints the current version."""
+    admin = context.bank.cluster
 
     def preview() -> Forecast:
         version = admin.upgrade(dry_run=True, timeout_s=context.left_s()).version
@@ -31,7 +32,6 @@ def upgrade(context: CommandContext, *, dry_run: bool, confirm: bool | None, yes
             "No node can then go back to a program that does not read this version."
         )
 
-    admin = context.bank.cluster
     if not should_proceed(context, preview, dry_run=dry_run, confirm=confirm, yes=yes):
         return Exit.OK
     stopwatch = Stopwatch()

@@ -34,9 +34,9 @@ def file_behind(path: Path) -> Path:
 def inherit_access(draft: Path, replaced: Path, *, is_secret: bool) -> None:
     """Copy the owner, group and mode of `replaced`, if it exists, to `draft`, as far as this user may.
 
-    Otherwise a command under sudo would leave a file that the node cannot read, and the node would keep the old
-    content. With `is_secret`, the draft keeps its own mode. It only becomes group-readable if the old file was
-    group-readable and closed to others.
+    Otherwise a command under sudo would leave a file that the node cannot read, and the node would go on using the
+    content that it loaded before. With `is_secret`, the draft keeps its own mode. It only becomes group-readable if the
+    old file was group-readable and closed to others.
     """
     try:
         old = replaced.stat()
@@ -49,9 +49,10 @@ def inherit_access(draft: Path, replaced: Path, *, is_secret: bool) -> None:
             os.chown(draft, -1, old.st_gid)
             os.chown(draft, old.st_uid, -1)
     new = draft.stat()
+    was_shared_with_group_only = old.st_mode & (stat.S_IRGRP | stat.S_IRWXO) == stat.S_IRGRP
     if not is_secret:
         draft.chmod(stat.S_IMODE(old.st_mode))
-    elif old.st_mode & (stat.S_IRGRP | stat.S_IRWXO) == stat.S_IRGRP and new.st_gid == old.st_gid:
+    elif was_shared_with_group_only and new.st_gid == old.st_gid:
         draft.chmod(stat.S_IMODE(new.st_mode) | stat.S_IRGRP)
 
 

@@ -28,7 +28,9 @@ _CODE: Final = "[A-Za-z][A-Za-z0-9]{1,11}"
 # An optional minus, a currency before the number, the number, and a currency after it. Both currencies are optional. A
 # code may touch the number without a space only if it has three letters, so that 12E5 is not 12 of a currency E5.
 _WITH_SIGNS: Final = re.compile(
-    rf"(?P<minus>[-−]?)(?:(?P<before>{_SIGN}|{_CODE}(?= )|[A-Za-z]{{3}}) *)?(?P<number>[-−]?[0-9](?:.*?[0-9])??)"
+    r"(?P<minus>[-−]?)"
+    rf"(?:(?P<before>{_SIGN}|{_CODE}(?= )|[A-Za-z]{{3}}) *)?"
+    r"(?P<number>[-−]?[0-9](?:.*?[0-9])??)"
     rf"(?: *(?P<after>{_SIGN}|[A-Za-z]{{3}}|(?<= ){_CODE}))?"
 )
 _FULL_WIDTH: Final = {0xFFE5: "¥", 0xFFE6: "₩", 0xFF04: "$"}  # as Japanese and Korean programs write these signs

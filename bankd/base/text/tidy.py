@@ -18,7 +18,8 @@ def tidy(text: str) -> str:
     cleaned = text if text.isascii() else normalize("NFC", text.translate(_REPLACEMENTS))
     cleaned = cleaned.strip()
     # A CSV parser unquotes a cell only if the quote is its first character, so these quotes are still there.
-    if cleaned[:1] == '"' == cleaned[-1:] and len(cleaned) > 1 and text[0].isspace():
+    is_quoted = cleaned[:1] == '"' and cleaned[-1:] == '"' and len(cleaned) > 1
+    if is_quoted and text[0].isspace():
         return cleaned[1:-1].replace('""', '"').strip()
     return cleaned
 

@@ -68,8 +68,10 @@ def differing_stretches(chain: Chain, records: Iterator[Record]) -> list[Stretch
     stretches: list[Stretch] = []
     for before, checkpoint in zip((START, *chain), chain, strict=False):
         if _extend(before, islice(records, checkpoint.count - before.count)) != checkpoint:
-            is_adjacent = stretches and stretches[-1].last == before
-            stretches.append(Stretch(stretches.pop().after if is_adjacent else before, checkpoint))
+            if stretches and stretches[-1].last == before:
+                stretches[-1] = Stretch(stretches[-1].after, checkpoint)
+            else:
+                stretches.append(Stretch(before, checkpoint))
     return stretches
 
 

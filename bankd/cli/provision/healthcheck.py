@@ -34,12 +34,13 @@ def check_health(config: Config, role: Role) -> Answer:
         if http_address:
             return _get_livez(http_address, with_tls=with_tls)
         # `gateway.listen` is a plaintext port, even if the gateway has a certificate.
-        return _probe_port(address, greeting, with_tls=with_tls and not (is_gateway and config.gateway.listen))
+        is_plaintext_port = is_gateway and bool(config.gateway.listen)
+        return _probe_port(address, greeting, with_tls=with_tls and not is_plaintext_port)
     except (OSError, HTTPException) as error:
         return False, f"{http_address or address} does not answer: {error}"
 
 
-def _get_livez(address: str, *, with_tls: bool) -> tuple[bool, str]:
+def _get_livez(address: str, *, with_tls: bool) -> Answer:
     """Request /livez. Return whether the process is healthy, and the text of the page."""
     host, port = _local_address(address)
     connection = (
@@ -53,7 +54,7 @@ def _get_livez(address: str, *, with_tls: bool) -> tuple[bool, str]:
         return response.status == 200, response.read().decode().rstrip("\n")
 
 
-def _probe_port(address: str, greeting: bytes, *, with_tls: bool) -> tuple[bool, str]:
+def _probe_port(address: str, greeting: bytes, *, with_tls: bool) -> Answer:
     """Connect as a client to a process that serves no HTTP. Return whether it answers, and a message for the user."""
     with create_connection(_local_address(address), TIMEOUT_S) as connection:
         if with_tls:

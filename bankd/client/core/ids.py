@@ -16,7 +16,7 @@ from typing import Final
 
 NS_PER_MS: Final = 1_000_000
 _MS_BYTES: Final = 6
-_START_BYTES: Final = 9  # random: 24 bits before the counter, 46 for its first value, and 2 beside the variant
+_RANDOM_BYTES: Final = 9  # 24 bits before the counter, 46 for its first value, and 2 beside the variant
 # The first random digit is split between the variant's digit (10xx in binary) and the counter's first digit. The top
 # two bits of the counter start at 0, so it cannot overflow within a millisecond.
 _VARIANT_AND_COUNTER_DIGIT: Final = {f"{digit:x}": ("89ab"[digit >> 2], "0123"[digit & 3]) for digit in range(16)}
@@ -37,8 +37,8 @@ class IdSource:
         # even if the clock shows a time before 1970.
         self._process = 0
         self._ms = -1  # the timestamp in the last id
-        self._prefix = ""  # all that precedes the counter in the ids of this millisecond
-        self._start = ""  # the counter of the first id, 12 digits
+        self._stem = ""  # all that precedes the counter in the ids of this millisecond
+        self._counter_start = ""  # the counter of the first id, 12 digits
         self._made = 0  # how many ids have followed the first
 
     def make(self) -> str:
@@ -46,31 +46,34 @@ class IdSource:
         if ms > self._ms or getpid() != self._process:
             return self._start_millisecond(ms)
         self._made = made = self._made + 1
-        return f"{self._prefix}{int(self._start, 16) + made:012x}"
+        return f"{self._stem}{int(self._counter_start, 16) + made:012x}"
 
     def make_many(self, count: int) -> list[str]:
         """Return `count` ids of the present moment, in rising order."""
         ms = self._clock_ns() // NS_PER_MS
         if ms > self._ms or getpid() != self._process:
             self._start_millisecond(ms)
-        made, self._made = self._made, self._made + count
-        prefix, first = self._prefix, int(self._start, 16) + made + 1
+        made_before, self._made = self._made, self._made + count
+        stem = self._stem
+        first_counter = int(self._counter_start, 16) + made_before + 1
         ids: list[str] = []
         # Up to 256 consecutive ids differ only in their last two digits, so their common head is formatted once.
         # Formatting each id on its own would take five times as long.
         while len(ids) < count:
-            high, low = divmod(first + len(ids), len(_LAST_DIGITS))
-            head = f"{prefix}{high:010x}"
+            high, low = divmod(first_counter + len(ids), len(_LAST_DIGITS))
+            head = f"{stem}{high:010x}"
             ids += [head + last for last in _LAST_DIGITS[low : low + count - len(ids)]]
         return ids
 
     def _start_millisecond(self, ms: int) -> str:
         """Start a new millisecond, and return its first id."""
-        process, ms = getpid(), max(ms, self._ms + 1)
-        digits = (ms.to_bytes(_MS_BYTES, "big") + self._random_bytes(_START_BYTES)).hex()
-        variant, top = _VARIANT_AND_COUNTER_DIGIT[digits[12]]
-        prefix = f"{self._id_prefix}{digits[:8]}-{digits[8:12]}-7{digits[13:16]}-{variant}{digits[16:19]}-"
-        start = f"{top}{digits[19:]}"
+        process = getpid()
+        ms = max(ms, self._ms + 1)
+        # The first 12 hex digits are the time, and the other 18 are random.
+        digits = (ms.to_bytes(_MS_BYTES, "big") + self._random_bytes(_RANDOM_BYTES)).hex()
+        variant, first_counter_digit = _VARIANT_AND_COUNTER_DIGIT[digits[12]]
+        stem = f"{self._id_prefix}{digits[:8]}-{digits[8:12]}-7{digits[13:16]}-{variant}{digits[16:19]}-"
+        counter = f"{first_counter_digit}{digits[19:]}"
         # A signal handler may make ids, too. Python runs no handler between the assignments of one statement.
-        self._process, self._ms, self._prefix, self._start, self._made = process, ms, prefix, start, 0
-        return prefix + start
+        self._process, self._ms, self._stem, self._counter_start, self._made = process, ms, stem, counter, 0
+        return stem + counter

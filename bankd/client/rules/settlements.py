@@ -27,8 +27,10 @@ def recorded_legs(reservation: Transaction, amount: int, force: bool, sent: Tran
     for hold, row in zip(holds, sent.legs, strict=True):
         if row.amount:
             rebuilt.append(_capture(hold, row.amount, force))
-        else:  # Clients up to 0.4.0 released the amount that was placed, instead of "all that is left" (`rest`).
-            rebuilt.append(_release(hold, None if row.rest else hold.held))
+        elif row.rest:  # The leg named no amount, and so released all that was left.
+            rebuilt.append(_release(hold, None))
+        else:  # Clients up to 0.4.0 named the hold's original amount in the release.
+            rebuilt.append(_release(hold, hold.held))
     return rebuilt
 
 

@@ -30,10 +30,16 @@ async def settling_legs(lookups: Lookups, reservation: Transaction, amount: int,
     for number, (row, original_amount) in enumerate(holds, 1):
         needs_read = uncovered > original_amount or (uncovered > 0 and number < len(holds))
         hold = await lookups.hold(row.tx_id) if needs_read else None
-        # A hold that has ended has `held == 0`. It still gets a capture, so that the ledger refuses the settlement.
-        captures.append(min(uncovered, (hold.held or hold.amount) if hold else original_amount))
-        uncovered -= captures[-1]
-        reserved += hold.amount if hold else original_amount
+        if hold:
+            # An ended hold has `held == 0`. It still gets a capture, so that the ledger refuses the settlement.
+            available = hold.held or hold.amount
+            reserved += hold.amount
+        else:
+            available = original_amount
+            reserved += original_amount
+        capture = min(uncovered, available)
+        captures.append(capture)
+        uncovered -= capture
     if amount > reserved:
         message = f"{reservation.tx_id} reserved {reserved}, and {amount} was to be settled (minor units)"
         raise InvalidArgument(refuse("MORE_THAN_RESERVED", message, reserved=str(reserved)))

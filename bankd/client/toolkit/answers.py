@@ -14,7 +14,8 @@ from bankd.errors import BankError, Code, Refusal
 from bankd.types import AtLeast, Bounded, ReadMode
 from bankd.values.json_result import Json
 
-NOT_SENT: Final = Refusal(Code.UNAVAILABLE, "NOT_SENT", "not sent", retryable=True)  # after an earlier failure
+# The outcome of a request that was skipped because an earlier one had failed.
+NOT_SENT: Final = Refusal(Code.UNAVAILABLE, "NOT_SENT", "not sent", retryable=True)
 NO_WILDCARD: Final = "unlike a pattern of a chart, a prefix takes no *"
 PREFIX_LOGGER: Final = "bankd.client.prefix"
 SEE_START: Final = 'see "Start your books" in docs/finance/books.md'
@@ -45,7 +46,8 @@ def warn_of_wildcard(prefix: object) -> None:
     if isinstance(prefix, str) and prefix.endswith("*"):
         import logging  # Programs that never get here start faster without it.
 
-        advice = f"write {start!r}" if (start := prefix.rstrip("*")) else "leave it out"
+        bare_prefix = prefix.rstrip("*")
+        advice = f"write {bare_prefix!r}" if bare_prefix else "leave it out"
         logging.getLogger(PREFIX_LOGGER).warning("the prefix %r selects nothing: %s (%s)", prefix, NO_WILDCARD, advice)
 
 

@@ -20,7 +20,7 @@ def with_token(client: BankClient, token: str | Callable[[], str] = "") -> BankC
     Raises:
       ValueError: the token is invalid, or would travel to another machine without TLS.
     """
-    token = hidden(token)
+    token = hidden(token)  # Wrap it first, so that a traceback cannot show the plain token.
     other = copy(client)
     other._set_up(attrs.evolve(client._options, token=token))
     return other

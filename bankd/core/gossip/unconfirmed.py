@@ -1,15 +1,16 @@
 """Unconfirmed members: nodes that other members mention, and that have not answered this node yet.
 
 Gossip messages carry *claims*, which state a node's incarnation, state and address. One message can name a thousand
-nodes that do not exist. If they entered the table, it would have no room for real members, and probes would find a dead
-member late. So this node pings each node that it only hears about, and adds it to the table when it answers. It does
-the same with a member that allegedly has an incarnation too high to believe from others: the member may have refuted a
-false claim, and this node may have a false address of it.
+nodes that do not exist. If they entered the member table, it would have no room for real members, and probes would find
+a dead member late. So this node pings each node that it only hears about, and adds it to the table when it answers.
 
-**The number of pings** follows the answers, as a TCP sender's window does. This node sends a few in each period. Each
-answer allows two more immediately, so a new node knows a large mesh after a few round trips. After a period without
-answers the number halves, so a thousand false names cost little more than a probe. The node that was mentioned last
-comes first.
+It also pings a known member for which others report an implausibly high incarnation. The report may be true: the member
+may have raised its incarnation to refute a false claim, and this node may have a false address for it.
+
+**The number of pings** follows the answers, as a TCP sender's window does. This node sends a few in each probe period.
+Each answer allows two more immediately, so a new node knows a large mesh after a few round trips. After a period
+without answers the number halves, so a thousand false names cost little more than a probe. The node that was mentioned
+last is pinged first.
 """
 
 from typing import Final
@@ -24,9 +25,9 @@ TRIES_MAX: Final = 3  # because messages may be lost
 
 
 class UnconfirmedMembers:
-    """Pings each node in three periods, or once while no node answers.
+    """Pings each node once per period, up to TRIES_MAX times, and then forgets it until a member mentions it again.
 
-    Then it forgets the node until a member mentions it again.
+    When the lack of answers has cut the rate to one ping per period, each node gets only one try.
     """
 
     __slots__ = ("_has_answer", "_pinged", "_pings_left", "_pings_per_period", "_queue", "_state")
@@ -49,7 +50,7 @@ class UnconfirmedMembers:
             return
         before = self._queue.pop(node_id, claim)
         if len(self._queue) >= MEMBERS_MAX:
-            del self._queue[next(iter(self._queue))]
+            del self._queue[next(iter(self._queue))]  # the oldest
         self._queue[node_id] = merge_claims(before, claim)
 
     def confirm(self, node_id: NodeId) -> None:

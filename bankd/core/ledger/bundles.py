@@ -52,7 +52,11 @@ def split_transfers(batch: SubmitTransfers, done: TransfersDone) -> list[Transfe
         return [TransfersDone(done.index, done.time_ns, done.outcomes[:1], done.details, done.currencies)] * rows
     return [
         TransfersDone(
-            part.index, part.time_ns, part.outcomes, part.details, _named(done.currencies, codes[row : row + 1])
+            part.index,
+            part.time_ns,
+            part.outcomes,
+            part.details,
+            _currencies_of_call(done.currencies, codes[row : row + 1]),
         )
         for row, part in enumerate(split_outcome(done, [1] * rows))
     ]
@@ -61,18 +65,19 @@ def split_transfers(batch: SubmitTransfers, done: TransfersDone) -> list[Transfe
 def split_transactions(command: SubmitTransactions, done: TransactionsDone) -> list[TransactionsDone]:
     """Return the outcome of each call, which has sent one transaction. Usually all calls get the same object."""
     sent = command.transactions
-    first_leg = 0
-    codes = [values.get("currency", "") for values in sent.values] if done.currencies else []
+    codes = [values.get("currency", "") for values in sent.values] if done.currencies else []  # one for each leg
     if done.outcomes.count(done.outcomes[0]) == len(sent.tx_ids) and len(set(codes)) <= 1:
         return [TransactionsDone(done.outcomes[:1], done.currencies)] * len(sent.tx_ids)
     parts = []
-    for outcome, legs in zip(done.outcomes, sent.leg_counts, strict=True):
-        parts.append(TransactionsDone([outcome], _named(done.currencies, codes[first_leg : first_leg + legs])))
-        first_leg += legs
+    first_leg = 0
+    for outcome, leg_count in zip(done.outcomes, sent.leg_counts, strict=True):
+        currencies = _currencies_of_call(done.currencies, codes[first_leg : first_leg + leg_count])
+        parts.append(TransactionsDone([outcome], currencies))
+        first_leg += leg_count
     return parts
 
 
-def _named(currencies: Sequence[Currency], codes: Sequence[str]) -> tuple[Currency, ...]:
+def _currencies_of_call(currencies: Sequence[Currency], codes: Sequence[str]) -> tuple[Currency, ...]:
     """Return those currencies of a bundle that one call has named, in the order of that call."""
     return tuple([currency for code in dict.fromkeys(codes) for currency in currencies if currency.code == code])
 

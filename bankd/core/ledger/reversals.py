@@ -17,7 +17,7 @@ from bankd.types import TxId
 
 @attrs.define(eq=False)
 class Reversals:
-    """A cache of the originals that new rows reverse. The ids of the new rows must be in the index already.
+    """A cache of the originals that new rows reverse. The ids of the new rows must be in the id index already.
 
     Each transfer is a numbered *row* of the history. `_new_original` returns the new row at an offset, or None if that
     row is not decided yet, or cannot be reversed.
@@ -31,7 +31,7 @@ class Reversals:
         """Return the transfer with this id, or None if there is none that can be reversed."""
         original = self._originals.get(tx_id)
         if original is None and (row := self._transfers.find_row(tx_id)) is not None:
-            offset = row - len(self._transfers)  # negative for a recorded row; otherwise its index among the new rows
+            offset = row - len(self._transfers)  # negative for a recorded row; otherwise counted from the first new row
             original = self._transfers.original(row) if offset < 0 else self._new_original(offset)
             if original is not None:
                 self._originals[tx_id] = original

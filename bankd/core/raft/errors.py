@@ -45,7 +45,7 @@ class ChangeRefused(Exception):
     def __init__(self, reason: str, nodes: Iterable[NodeId] = ()) -> None:
         self.reason = reason
         self.nodes = tuple(sorted(nodes))
-        super().__init__(": ".join([reason, *([", ".join(self.nodes)] if self.nodes else [])]))
+        super().__init__(f"{reason}: {', '.join(self.nodes)}" if self.nodes else reason)
 
 
 class InvalidTransferTarget(Exception):

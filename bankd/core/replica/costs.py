@@ -37,7 +37,7 @@ ANSWER_NS_MAX: Final = 10_000_000  # answering reads in one ready(), in addition
 
 ENTRY_NS: Final = 20_000  # an entry of a single transfer takes 26 us: 20 for the entry, 4 for the command, 2 by size
 COMMAND_NS: Final = 4_000
-SPILLED_ROW_NS: Final = 3_000  # a row from a history file that an entry needed: found again, and compared
+SPILLED_ROW_NS: Final = 3_000  # to find and compare a row that was read back from a history file for an entry
 BYTE_NS: Final = 25  # a row of 65 bytes takes about 1.6 us, decoding included
 REVERSAL_NS: Final = 5_000  # the extra cost of a reversal: the original and its earlier reversals are looked up
 LEG_NS: Final = 12_000  # to decode and decide one leg of a transaction, one of a leg's values, or one expiry
@@ -49,7 +49,7 @@ PAGE_TRANSFER_NS: Final = 10_000  # to find and encode a transfer of a history
 PAGE_ROW_NS: Final = 100  # for each row that is scanned to fill a page
 BLOCK_NS: Final = 500_000  # 512 accounts or rows are copied from memory, and encoded
 PAGE_ENTRY_NS: Final = 2_000  # an entry of the log and its digest; each of its bytes takes about 1 ns more
-PREPARE_NS: Final = 4_000_000  # a step of `Ledger.prepare`
+PREPARE_NS: Final = 4_000_000  # one step of `Ledger.prepare`, which does the slow work of a query in advance
 DIGEST_ACCOUNT_NS: Final = 5  # a digest's report sums up all balances
 
 
@@ -62,28 +62,32 @@ def answering_ns(result: Result, account_count: int) -> int:
     """Return the time to answer one read with `result`, with `account_count` accounts in the ledger."""
     if not isinstance(result, ReadDone):
         return READ_NS + (DIGEST_ACCOUNT_NS * account_count if isinstance(result, DigestReport) else 0)
-    page = result.answer
-    if isinstance(page, BalanceFound):  # the most frequent answer
+    answer = result.answer
+    if isinstance(answer, BalanceFound):  # the most frequent answer
         return READ_NS
-    if isinstance(page, AccountsPage):
+    if isinstance(answer, AccountsPage):
         runs = account_count // RUN_IDS_MAX + 1
-        return READ_NS + PAGE_RUN_NS * runs + PAGE_ACCOUNT_NS * len(page.records)
-    if isinstance(page, TransfersPage):
-        return READ_NS + PAGE_TRANSFER_NS * len(page.records) + PAGE_ROW_NS * page.rows_read
-    if isinstance(page, ChangesPage):
-        return READ_NS + PAGE_TRANSFER_NS * len(page.changes)
-    if isinstance(page, TransactionFound | HoldFound):
-        return READ_NS + PAGE_TRANSFER_NS * len(page.rows)
-    if isinstance(page, RowsFound):
-        return READ_NS + PAGE_TRANSFER_NS * (len(page.rows) + sum(len(hold.rows) for hold in page.holds))
-    if isinstance(page, HoldsPage):
-        return READ_NS + PAGE_TRANSFER_NS * len(page.records)
-    if isinstance(page, TurnoverPage):
-        return PREPARE_NS + PAGE_TRANSFER_NS * (len(page.lines) + len(page.totals))
-    if isinstance(page, BlocksFound):
-        return READ_NS + BLOCK_NS * (len(page.parts) or 1)
-    if isinstance(page, LogPage):
-        return READ_NS + PAGE_ENTRY_NS * len(page.bodies) + sum(map(len, page.bodies))
-    if isinstance(page, DryRunDone):
-        return PREPARE_NS + PAGE_TRANSFER_NS * (len(page.outcomes) + len(page.kept.accounts) + len(page.kept.rows))
-    return READ_NS + (PREPARE_NS if isinstance(page, SumsFound) else 0)  # the last step of a sum comes with its answer
+        return READ_NS + PAGE_RUN_NS * runs + PAGE_ACCOUNT_NS * len(answer.records)
+    if isinstance(answer, TransfersPage):
+        return READ_NS + PAGE_TRANSFER_NS * len(answer.records) + PAGE_ROW_NS * answer.rows_read
+    if isinstance(answer, ChangesPage):
+        return READ_NS + PAGE_TRANSFER_NS * len(answer.changes)
+    if isinstance(answer, TransactionFound | HoldFound):
+        return READ_NS + PAGE_TRANSFER_NS * len(answer.rows)
+    if isinstance(answer, RowsFound):
+        return READ_NS + PAGE_TRANSFER_NS * (len(answer.rows) + sum(len(hold.rows) for hold in answer.holds))
+    if isinstance(answer, HoldsPage):
+        return READ_NS + PAGE_TRANSFER_NS * len(answer.records)
+    if isinstance(answer, TurnoverPage):
+        return PREPARE_NS + PAGE_TRANSFER_NS * (len(answer.lines) + len(answer.totals))
+    if isinstance(answer, BlocksFound):
+        return READ_NS + BLOCK_NS * (len(answer.parts) or 1)
+    if isinstance(answer, LogPage):
+        return READ_NS + PAGE_ENTRY_NS * len(answer.bodies) + sum(map(len, answer.bodies))
+    if isinstance(answer, DryRunDone):
+        return PREPARE_NS + PAGE_TRANSFER_NS * (
+            len(answer.outcomes) + len(answer.kept.accounts) + len(answer.kept.rows)
+        )
+    if isinstance(answer, SumsFound):  # The read itself does the last step of the summing.
+        return READ_NS + PREPARE_NS
+    return READ_NS

@@ -24,7 +24,9 @@ def with_entries(done: ReadDone, after: LogIndex, raft: RaftStatus, digests: Dig
     page = done.answer
     assert isinstance(page, LogPage), f"{page} is no page of the log"
     # `write_index` is the last entry with a client's write, and `stamp` is that write's fingerprint, or None.
-    stamp = page.stamp and evolve(page.stamp, digest=digests.at(LogIndex(page.write_index)) or b"")
+    stamp = page.stamp
+    if stamp is not None:
+        stamp = evolve(stamp, digest=digests.at(LogIndex(page.write_index)) or b"")
     page = evolve(page, write_digest=digests.at_or_after(page.write_index), stamp=stamp)
     if raft.leads and raft.last_index == page.applied_index:
         # No entry is in flight, so the next one is dated `clock_ns` or later. Until then, this state is the newest.
@@ -38,7 +40,8 @@ def _add_entries(page: LogPage, after: LogIndex, raft: RaftStatus, digests: Dige
     digest_before = digests.at(after)
     if digest_before is None or after < raft.base_index:
         return evolve(page, digest_before=digest_before or b"", is_compacted=True)
-    entries = raft.entries_after(after, PAGE_BYTES_MAX)[: min(page.applied_index - after, PAGE_ENTRIES_MAX)]
+    count_max = min(page.applied_index - after, PAGE_ENTRIES_MAX)
+    entries = raft.entries_after(after, PAGE_BYTES_MAX)[:count_max]
     return evolve(
         page,
         digest_before=digest_before,

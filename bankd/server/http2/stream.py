@@ -28,7 +28,7 @@ class Stream:
         self.began_s = began_s  # the age of the connection when the stream began
         self.client_ended = False  # The client has half-closed the stream.
         self.closed = False  # nothing can be sent any more
-        self.credit = 0  # the send window, relative to the connection's initial window size
+        self.credit = 0  # The stream's send window is the client's initial window size plus this.
         self.missing_bytes: int | None = None  # the bytes still due by the content-length, if the request has one
         self.receive_window = STREAM_WINDOW_BYTES
         self.unsent = bytearray()  # response data that is blocked by flow control
@@ -59,7 +59,10 @@ class Stream:
         """Free the memory of a stream that has closed."""
 
     def check(self, age_s: int) -> None:
-        """End the stream if its time is over. Called once a second; `age_s` may be up to a second too high."""
+        """End the stream if it has timed out. Called once a second.
+
+        `age_s` is the stream's age, and may be up to a second too high.
+        """
         raise NotImplementedError
 
     @property

@@ -11,9 +11,9 @@ import attrs
 
 from bankd.errors import Exit, NodeError
 
-# The node itself needs about ten files for the runtime, the lock, log segments (three during a roll), listeners, four
-# snapshots that are being sent, and the files that a name lookup or a history read opens briefly. The reserve is twice
-# that, because running out stops the node.
+# The node itself needs files for the runtime (about ten), the lock, log segments (three during a roll), listeners, four
+# snapshots that are being sent, and whatever a name lookup or a history read opens briefly. The reserve is about twice
+# their sum, because running out stops the node.
 RESERVED_FILES: Final = 64
 FILES_PER_PEER: Final = 4  # one connection in each direction, and the old one that each may be replacing
 PEERS_MIN: Final = 4  # a cluster may grow to five while the process runs
@@ -44,7 +44,7 @@ class ConnectionLimits:
 
 
 def grpc_connections_max(open_files_max: int) -> int:
-    """Return how many gRPC clients may connect at each of the two addresses.
+    """Return how many gRPC clients may connect at each of the two gRPC addresses, plaintext and TLS.
 
     Together they get at most half of the files.
     """

@@ -1,6 +1,7 @@
 """Run the checkers for `bankd check-history`, and format their results as text, JSON and an exit code.
 
-The witness checks a history by its log indexes. The search looks for a linearization without trusting the indexes.
+A history records the calls of clients and their results. It has two checkers: the *witness* takes the order of the
+calls from the log indexes in their results, and the *search* looks for a linearization without trusting the indexes.
 """
 
 import json

@@ -36,7 +36,7 @@ class Stream:
     def below(self, bound: int) -> int:
         """Return a number n with 0 <= n < bound. All are equally likely."""
         assert bound > 0, f"nothing is below {bound}"
-        return self.u64() * bound >> 64  # This scales the range [0, 2**64) down to [0, bound).
+        return (self.u64() * bound) >> 64  # This scales the range [0, 2**64) down to [0, bound).
 
     def between(self, low: int, high: int) -> int:
         """Return a number n with low <= n <= high."""
@@ -44,7 +44,7 @@ class Stream:
 
     def chance(self, ppm: int) -> bool:
         """Return True in `ppm` of a million calls. This draws one number whatever the odds are."""
-        return self.u64() * PPM >> 64 < ppm
+        return ((self.u64() * PPM) >> 64) < ppm
 
     def pick(self, sequence: Sequence[T]) -> T:
         return sequence[self.below(len(sequence))]

@@ -5,9 +5,9 @@ reconciles the database with the bank after a restore (repair/). It must run han
 operator before it pays anything that may have been paid already.
 
 A *mark* is a row of `bankd_checkpoints`, so it needs no migration. Older releases ignore it. An entry with any mark but
-APPROVED is *in question*. A mark stops senders only while its entry is pending, but stays until the repair is ok. If
-the handler of a marked entry adds entries, they are marked in the same transaction, so no sender ever sees them
-unmarked.
+APPROVED is *in question*. A mark stops senders only while its entry is pending, but stays until a repair succeeds. If
+the handler of a marked entry adds entries (*follow-ups*), they are marked in the same transaction, so no sender ever
+sees them unmarked.
 """
 
 from collections.abc import Collection
@@ -19,8 +19,10 @@ from bankd.sql.core.database import BATCH_ROWS, Database, S, with_rows
 
 class Mark(StrEnum):
     DECIDED = "decided"  # The bank has paid or refused the id. Its handler must wait for those of earlier payments.
-    LOST = "lost"  # As DECIDED, but the database had lost the entry and its keys. A retry may have added it since.
-    ADDED = "added"  # A handler has added the entry again, or for the first time.
+    # As DECIDED, but the restored database lacked the entry, and with it the keys that order it among other entries.
+    # The application may have added the entry again since, in a retry.
+    LOST = "lost"
+    ADDED = "added"  # The entry is a follow-up. The same handler may already have added it before the restore.
     ASKED = "asked"  # The bank lacks the entry, and the repair has asked the operator whether to pay it.
     APPROVED = "approved"  # The operator wants it paid. Any sender may do that.
 
@@ -69,11 +71,12 @@ async def pass_on(database: Database[S], session: S, handled: str, added: Collec
 
 
 async def take_back(database: Database[S], session: S, tx_ids: Collection[str]) -> None:
-    """Remove the mark DECIDED."""
+    """Remove the mark DECIDED from these ids. A repair marks all pending entries before it asks the bank about them."""
     delete = "DELETE FROM bankd_checkpoints WHERE name = :name AND value = :mark"
     for tx_id in sorted(tx_ids):
         await database.execute(session, delete, name=_PREFIX + tx_id, mark=Mark.DECIDED.value)
 
 
 async def forget_ended(database: Database[S]) -> None:
+    """Delete the marks of all ids that have no pending entry."""
     await database.execute_alone(_FORGET_ENDED, names=f"{_PREFIX}%")

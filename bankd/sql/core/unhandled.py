@@ -39,14 +39,17 @@ async def dismiss(sender: Sender[S], tx_id: str) -> bool:
     """Give up the handler of an unhandled payment. Return False if the id is no such payment. Raises Pending."""
     with sender.as_pending(tx_id):
         entry = await sender.entries.find(tx_id)
-        payment = await sender.surviving_payment(entry) if entry is not None and entry.state == State.DONE else None
-        if entry is None or payment is None or not await _is_unhandled(sender.bank, entry, payment):
+        if entry is None or entry.state != State.DONE:
+            return False
+        payment = await sender.surviving_payment(entry)
+        if payment is None or not await _is_unhandled(sender.bank, entry, payment):
             return False
         async with sender.entries.limited_transaction() as session:
             return await sender.entries.set_content(session, entry, attrs.evolve(entry, handler=DISMISSED_HANDLER))
 
 
 async def _is_unhandled(bank: Bank, entry: Entry, payment: Transaction) -> bool:
+    """Whether the handler named in THEN_LABEL is still owed. It is not once any of the money has been given back."""
     if THEN_LABEL not in payment.labels or entry.handler == payment.labels[THEN_LABEL] or entry.is_handler_dismissed:
         return False
     return not any([await _is_given_back(bank, leg) for leg in payment.legs])
@@ -57,7 +60,8 @@ async def _is_given_back(bank: Bank, leg: Transfer) -> bool:
     if leg.kind is not LegKind.HOLD:
         return leg.reversed > 0
     for row in (await bank.hold(leg.tx_id)).rows:
-        if row.kind is LegKind.RELEASE and row.memo != REPEATED_EXPIRY_MEMO:  # A repair's release stands for an expiry.
+        # A repair repeats a lost expiry as a release with this memo, so such a release does not count either.
+        if row.kind is LegKind.RELEASE and row.memo != REPEATED_EXPIRY_MEMO:
             return True
         if row.kind is LegKind.CAPTURE:  # The rows of a hold do not show their refunds.
             capturing = await bank.transaction(row.tx_id)

@@ -32,6 +32,6 @@ def probe(catalog: Catalog) -> Work[None]:
         stored = yield from catalog.get(PROBE, len(_CONTENT) + 1)  # With KMS, reading needs its own permission.
     except ObjectMissing:
         stored = None
-    # S3 answers 403 instead of 404 for a missing name, if the key may not list that name.
+    # Also ask for a missing object: S3 answers 403 instead of 404 if the credentials may not list its name.
     if stored != _CONTENT or (yield from catalog.has(_NEVER_STORED)):
         raise ArchiveUnusable(f"{location} does not return what was stored (check AWS_ENDPOINT_URL, and any cache)")

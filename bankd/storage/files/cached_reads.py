@@ -42,7 +42,8 @@ class CachedReads:
             try:
                 if (descriptor := self._descriptors.get(path)) is None:
                     descriptor = self._descriptors[path] = os.open(path, os.O_RDONLY)
-                if os.preadv(descriptor, (data := bytearray(size),), offset, os.RWF_NOWAIT) == size:
+                data = bytearray(size)
+                if os.preadv(descriptor, (data,), offset, os.RWF_NOWAIT) == size:
                     return bytes(data)
             except OSError as error:
                 if error.errno in (errno.EOPNOTSUPP, errno.ENOSYS):  # The file system or the kernel lacks the flag.

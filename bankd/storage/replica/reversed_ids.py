@@ -36,7 +36,8 @@ class ReversedIds:
     def scan_next_blocks(self, file: HistoryFile, reader: HistoryReader, file_rows: int) -> int:
         """Read the next blocks of a file, and return how many. This blocks."""
         scanned_rows = self._rows_known.get(file.content_id, 0)
-        blocks = reader.transfer_blocks(reader.end_row - file_rows + scanned_rows, STEP_BLOCKS)
+        first_row = reader.end_row - file_rows
+        blocks = reader.transfer_blocks(first_row + scanned_rows, STEP_BLOCKS)
         for block in blocks:
             for original in block.values("reverses").values():
                 self._marks[crc32(original.encode()) % MARKS] = 1

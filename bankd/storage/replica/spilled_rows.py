@@ -24,15 +24,20 @@ class SpilledRows:
     def __init__(self, reader: HistoryReader, first: int, last: int) -> None:
         """Read the blocks that contain the rows from `first` to `last`, inclusive."""
         self._first = reader.block_rows(first).start
-        self.blocks = reader.transfer_blocks(first, (last - self._first) // ROWS_MAX + 1)
+        block_count = (last - self._first) // ROWS_MAX + 1  # A full block has ROWS_MAX rows.
+        self.blocks = reader.transfer_blocks(first, block_count)
 
     def amounts_and_statuses(self, rows: range) -> tuple[npt.NDArray[np.int64], bytes]:
-        part, blocks = self._slice_of(rows), self.blocks
-        return joined([block.amounts for block in blocks])[part], b"".join([block.statuses for block in blocks])[part]
+        part = self._slice_of(rows)
+        amounts = joined([block.amounts for block in self.blocks])
+        statuses = b"".join([block.statuses for block in self.blocks])
+        return amounts[part], statuses[part]
 
     def sources_and_targets(self, rows: range) -> tuple[npt.ArrayLike, npt.ArrayLike]:
-        part, blocks = self._slice_of(rows), self.blocks
-        return joined([block.sources for block in blocks])[part], joined([block.targets for block in blocks])[part]
+        part = self._slice_of(rows)
+        sources = joined([block.sources for block in self.blocks])
+        targets = joined([block.targets for block in self.blocks])
+        return sources[part], targets[part]
 
     def ids_of(self, rows: range) -> list[str]:
         return [id_ for block in self.blocks for id_ in block.ids.values()][self._slice_of(rows)]
@@ -51,8 +56,9 @@ class SpilledRows:
         bits = sum([cast("Bitmap", column.places).bits << offset for offset, column in columns.items()])
         packed = np.frombuffer(bits.to_bytes(bits.bit_length() // 8 + 1, "little"), np.uint8)
         rows_with_value = np.flatnonzero(np.unpackbits(packed, bitorder="little").view(bool)) + self._first
-        part = slice(*rows_with_value.searchsorted([rows.start, rows.stop]))
-        return rows_with_value[part], joined([cast("Numbers", column.values) for column in columns.values()])[part]
+        start, stop = rows_with_value.searchsorted([rows.start, rows.stop])
+        values = joined([cast("Numbers", column.values) for column in columns.values()])
+        return rows_with_value[start:stop], values[start:stop]
 
     def value(self, row: int, name: str) -> Any:
         return self.blocks[(row - self._first) // ROWS_MAX].value(row, name)

@@ -42,7 +42,8 @@ class Amount:
         number, signs = split_signs(plain.lstrip("+-−– "))
         candidates = [one for one in currencies if all(is_sign_of(sign, one.code) for sign in signs)]
         if not candidates and all(is_known_sign(sign) or is_known_sign(sign.upper()) for sign in signs):
-            candidates = [one for one in currencies if not one.code]  # Without a code, the default currency may be any.
+            # A default currency that has no code could be any real currency, so every well-known sign matches it.
+            candidates = [one for one in currencies if not one.code]
         meanings = {one.code: _minor_units(number.lstrip("-−"), one.exponent) for one in candidates}
         if not any(meanings.values()):
             advice = (
@@ -73,8 +74,9 @@ def _minor_units(number: str, exponent: int) -> set[int]:
     1,250 and 1.250 mean more than a thousand. In a currency with three decimals they also mean one and a quarter.
     """
     ambiguous = _THOUSANDS.fullmatch(number)
+    spellings = [f"{ambiguous[1]}{ambiguous[2]}", f"{ambiguous[1]}.{ambiguous[2]}"] if ambiguous else [number]
     amounts = set()
-    for spelling in (ambiguous.expand(r"\1\2"), ambiguous.expand(r"\1.\2")) if ambiguous else (number,):
+    for spelling in spellings:
         with suppress(ValueError):
             amounts.add(parse_money(spelling, exponent))
     return amounts

@@ -5,7 +5,7 @@ with the indexes and times of log entries followed by a block of their transfers
 *spilled* from memory to a history file, are instead sent as they are stored, in the field `filed`.
 """
 
-from itertools import accumulate, takewhile
+from itertools import accumulate
 from typing import Final
 
 from bankd.core.ledger.queries import BlocksFound
@@ -21,7 +21,7 @@ ANSWER_BYTES_MAX: Final = 1 << 20  # The first part is sent even if it is larger
 def encode_blocks_found(found: BlocksFound) -> bytes:
     """Encode the answer. It ends early if it would be too long."""
     parts = [b"".join(map(encode_block, part)) for part in found.parts]
-    fitting_count = len([*takewhile(lambda size: size <= ANSWER_BYTES_MAX, accumulate(map(len, parts)))])
+    fitting_count = sum(total_bytes <= ANSWER_BYTES_MAX for total_bytes in accumulate(map(len, parts)))
     state = b"".join([encode_block(found.head), *parts[: max(fitting_count, 1)]])
     return pb.ReadBlocksResponse(state=state, first=found.first, filed=found.spilled).SerializeToString()
 
@@ -39,11 +39,13 @@ def decode_blocks_found(body: bytes, of_accounts: bool, first: int) -> BlocksFou
     except StateInvalid as error:
         raise ProtocolError(f"an answer with {error}") from None
     kinds: tuple[type[Block], ...] = (AccountRows,) if of_accounts else (EntryRows, TransferRows)
-    if not isinstance(head, StateHead) or tuple(map(type, row_blocks)) != kinds * (len(row_blocks) // len(kinds)):
+    blocks_per_part = len(kinds)
+    part_count = len(row_blocks) // blocks_per_part
+    if not isinstance(head, StateHead) or tuple(map(type, row_blocks)) != kinds * part_count:
         raise ProtocolError("an answer with blocks of other kinds than were asked for")
     is_at_end = first >= (head.accounts if of_accounts else head.transfers)
     if message.first > first or not (row_blocks or message.filed or is_at_end):
         raise ProtocolError(f"an answer without a block for number {first}")
-    # Group consecutive blocks into parts of `len(kinds)` blocks.
-    parts = tuple(zip(*[iter(row_blocks)] * len(kinds), strict=True))
+    part_starts = range(0, len(row_blocks), blocks_per_part)
+    parts = tuple(tuple(row_blocks[start : start + blocks_per_part]) for start in part_starts)
     return BlocksFound(head, message.first, parts, tuple(message.filed))

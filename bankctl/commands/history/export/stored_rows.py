@@ -63,7 +63,8 @@ def open_nodes(
 
     try:
         index = context.last_index(read=read)
-        return NodeSource(context.bank, [*names], index, partial(context.at_most_s, NODE_S), note)
+        timeout_s = partial(context.at_most_s, NODE_S)
+        return NodeSource(context.bank, endpoints=list(names), index=index, timeout_s=timeout_s, on_failure=note)
     except BankError as error:
         if error.reason == "PROGRAM_TOO_OLD":
             hint = "upgrade a node, or save a backup with bankctl snapshot save, and read that with --backup"

@@ -1,9 +1,9 @@
 """Label a refund to a payer that could otherwise be mistaken for a waived fee.
 
 Suppose that one transaction tops up a wallet with 50, and pays a price of 30 from it. The wallet is a net payee, just
-like a shop that receives 50 and passes on a fee of 30. Reversing the 30 gives the same rows in both cases, so a
-`Payment` counts it as refunded only if the reversal has this label. The label names no account, because both sides of a
-leg can read it.
+like a shop that receives 50 and passes on a fee of 30. Reversing the 30 refunds the wallet's purchase in the first
+case, and waives the shop's fee in the second, but the rows are the same. So a `Payment` counts the 30 as refunded only
+if the reversal has this label. The label names no account, because both sides of a leg can read it.
 
 refunds/requests.py adds the label with `is_wanted` and `added_to`. payments/reader.py reads it with `legs_in_doubt` and
 `paid_to_payers`. A *tenant* is a caller that may read only the accounts with certain prefixes.
@@ -45,7 +45,8 @@ def is_wanted(part: Part, plan: Plan, recorded: Transaction | None) -> bool:
     if not has_all_legs(part.original):  # A tenant cannot see whether a hidden leg is a top-up.
         return True
     net_payees = _gains(add_up([*filter(is_charge, part.original.legs)]))
-    return any(account in net_payees and account in part.named_payers for account in _gains(sums_of_plan(plan)))
+    refunded_accounts = _gains(sums_of_plan(plan))
+    return any(account in net_payees and account in part.named_payers for account in refunded_accounts)
 
 
 def legs_in_doubt(legs: Sequence[Transfer]) -> list[Transfer]:

@@ -32,10 +32,13 @@ MANY_PARTS: Final = 8  # Only a page that passes over tens of thousands of rows 
 
 
 def rest_of(query: Query, part: Answer, index: LogIndex) -> Query | None:
-    """Return the query for the rest of a page, or None if this part ends it. The part was read at `index`."""
+    """Return the query for the rest of a page, or None if this part ends it. The part was read at `index`.
+
+    The new query drops the `mark`, which only serves to check that the client's cursor belongs to this bank's history.
+    """
     match query, part:
         # A query with hints (the optional prefilters of sieve.py) gets only one part. The rows that a prefilter drops
-        # may not count against the limit on scanned rows, so nothing would bound the work for a full page.
+        # might not count against the limit on scanned rows, so nothing would bound the work for a full page.
         case ListTransfers(has_hints=False), TransfersPage(is_unfinished=True):
             found = query.found + len(part.records)
             return evolve(query, position=part.next, mark=None, found=found, scanned=part.scanned)

@@ -4,9 +4,9 @@ A *row* is the sequence number of a recorded transfer. `Transfers` does not stor
 row, but once for each *run*: a range of rows that share both. An entry that opens accounts between its transfers has
 several runs. Old rows move to history files on disk, and their runs are then dropped.
 
-Invariant: the columns are equally long and ascend. They reach back at least to the first run of the entry that recorded
-the last row in history files, or to the bank's first transfer if there are no files. So every row in memory has all
-runs of its entry, and its position within the entry is known.
+Invariant: the columns are equally long and ascend. An entry's rows may be partly in a history file and partly in
+memory, so the entry of the last row in the files keeps all its runs, as every later entry does. Thus the position of
+each row in memory within its entry is known. Without history files, no run is dropped.
 """
 
 from array import array
@@ -44,11 +44,15 @@ class EntryRuns:
 
     def count(self, begin: int, end: int) -> int:
         """Return the number of runs that overlap `range(begin, end)`."""
-        return bisect_left(self._first_rows, end) - bisect_right(self._first_rows, begin) + 1 if begin < end else 0
+        if begin >= end:
+            return 0
+        first_run = bisect_right(self._first_rows, begin) - 1
+        return bisect_left(self._first_rows, end) - first_run
 
     def first_row_of_entry(self, row: int) -> int:
         """Return the first row of the entry that recorded this one."""
-        return self._first_rows[bisect_left(self._indexes, self.moment(row)[0])]
+        index, _ = self.moment(row)
+        return self._first_rows[bisect_left(self._indexes, index)]
 
     def rows(self, begin: int, end: int, limit: int) -> tuple[EntryRows, int]:
         """Return at most `limit` runs that overlap `range(begin, end)`, and the first row that they do not cover.
@@ -77,9 +81,10 @@ class EntryRuns:
     def forget(self, end: int) -> None:
         """Forget the entries before the one that recorded row `end - 1`.
 
-        This happens only if they are at least half of all entries, because the others must be moved in memory.
+        This happens only if they have at least half of all runs, because the remaining runs must be moved in memory.
         """
-        forgotten = bisect_left(self._indexes, self.moment(end - 1)[0])
+        first_kept_index, _ = self.moment(end - 1)
+        forgotten = bisect_left(self._indexes, first_kept_index)
         if 2 * forgotten >= len(self._first_rows):
             for column in (self._first_rows, self._indexes, self._times):
                 del column[:forgotten]

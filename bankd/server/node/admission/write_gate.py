@@ -36,8 +36,8 @@ class WriteGate:
     def __init__(self, environment: Environment, folder: Path, post: Callable[[RoomForWrites], None]) -> None:
         self.replaced: Refusal | None = None  # the error for all writes while the bank is replaced
         self._folder = folder if isinstance(environment.disk, OsDisk) else None  # None for an in-memory disk
-        # A program that embeds the node gets the error from its own call.
-        self._level = logging.WARNING if environment.owns_process else logging.INFO
+        # A program that embeds the node needs no warning in the log, because its own write raises the error.
+        self._log_level = logging.WARNING if environment.owns_process else logging.INFO
         self._post = post
         # The latest verdict on disk and memory, and the last event sent to the replica. Both begin without a refusal.
         self._room = self._posted = RoomForWrites(None)
@@ -61,9 +61,10 @@ class WriteGate:
         else:
             error = note.error_of_folder(self._folder)
             if self.replaced is None:
-                log.log(self._level, "writes_refused reason=%s why=%r", error.reason, note.why)
+                log.log(self._log_level, "writes_refused reason=%s why=%r", error.reason, note.why)
+            message = str(error).encode(errors="replace").decode()  # A path in it may not be valid UTF-8.
             # The ledger does not record this refusal, so the same write and id can be sent to the real bank.
-            self.replaced = Refusal(Code.UNAVAILABLE, error.reason, str(error).encode(errors="replace").decode())
+            self.replaced = Refusal(Code.UNAVAILABLE, error.reason, message)
         self._tell_replica()
 
     def _tell_replica(self) -> None:

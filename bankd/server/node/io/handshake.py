@@ -20,10 +20,11 @@ async def receive_first_frames(stream: trio.abc.Stream, decoder: FrameDecoder, d
     Raises:
       ProtocolError: the bytes are not frames.
     """
-    while data := data or bytes(await stream.receive_some(HELLO_BYTES_MAX)):
+    if data and (frames := decoder.feed(data)):
+        return frames
+    while data := bytes(await stream.receive_some(HELLO_BYTES_MAX)):
         if frames := decoder.feed(data):
             return frames
-        data = b""
     return []
 
 

@@ -43,14 +43,17 @@ class InlineReads:
         """Do some of the reads inline, and return those left for the thread. `last_index` is the Raft log's."""
         began_s = self._now_s()
         if last_index != self._last_index:
-            self._last_index, self._writing_until_s = last_index, began_s + WRITING_S
+            self._last_index = last_index
+            self._writing_until_s = began_s + WRITING_S
         self._jobs.is_writing = is_writing = began_s < self._writing_until_s
         if is_writing and self._share_used_until_s > began_s + BURST_S:
             return tuple(wanted)
-        others = [read for read in wanted if not self._try_inline(read, lambda: self._now_s() < began_s + TURN_S_MAX)]
+        deadline_s = began_s + TURN_S_MAX
+        for_thread = [read for read in wanted if not self._try_inline(read, lambda: self._now_s() < deadline_s)]
         if is_writing:
-            self._share_used_until_s = max(self._share_used_until_s, began_s) + (self._now_s() - began_s) / SHARE_MAX
-        return tuple(others)
+            spent_s = self._now_s() - began_s
+            self._share_used_until_s = max(self._share_used_until_s, began_s) + spent_s / SHARE_MAX
+        return tuple(for_thread)
 
     def _try_inline(self, wanted: Wanted, has_time: Callable[[], bool]) -> bool:
         if not (self._jobs.can_read_now(wanted) and has_time()):

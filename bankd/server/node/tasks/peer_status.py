@@ -18,11 +18,13 @@ from bankd.wire.operator_calls import decode_node_status
 
 ANSWER_S_MAX: Final = 0.5  # a running node answers immediately
 
-REQUEST: Final = Frame(FrameKind.REQUEST, 0, Method.GET_NODE_STATUS, int(ANSWER_S_MAX * 1000), 0, b"")
+REQUEST: Final = Frame(
+    FrameKind.REQUEST, flags=0, method=Method.GET_NODE_STATUS, deadline_ms=int(ANSWER_S_MAX * 1000), call_id=0, body=b""
+)
 
 
 class ThisNode:
-    """Stands in for a client's connection in calls that this node makes itself.
+    """Stands in for a client's connection (the protocol `Caller`) in calls that this node makes itself.
 
     It discards the answer. The node gets that through the callback that it passes to `PeerLink.forward` as `note`.
     """
@@ -54,7 +56,8 @@ async def peer_statuses(node: Node) -> list[NodeStatus]:
 
     deadline_s = trio.current_time() + ANSWER_S_MAX
     for link in node.links.values():
-        if link.forward(REQUEST, ThisNode(), deadline_s, take) is None:  # None means that the request was queued.
+        refusal = link.forward(REQUEST, ThisNode(), deadline_s, note=take)
+        if refusal is None:
             asked.append(link)
     for link in asked:
         link.flush()

@@ -44,6 +44,7 @@ async def watch_resources(config: Config, environment: Environment, node: Node) 
     async with aclosing(periodic(CHECK_INTERVAL_S)) as checks:
         async for _ in checks:
             free_bytes, memory = await environment.read_resources(config.node.data_dir, config.limits.memory_bytes)
+            # Each `update_` method returns whether there is a change to report.
             if resources.update_disk(free_bytes, _due_history_bytes(node)):
                 log.warning(
                     "disk_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_log_arguments(resources.disk)
@@ -54,19 +55,20 @@ async def watch_resources(config: Config, environment: Environment, node: Node) 
                     "memory_space enough=%s min_free_bytes=%d free_bytes=%d why=%r", *_log_arguments(resources.memory)
                 )
                 _add_to_timeline(node, resources.memory)
-            short_of = members_short_of(node)
+            shortages = members_short_of(node)
             connected = {peer for peer, link in node.links.items() if link.connected}
             if node.replica.is_stuck:
                 refusal: Refusal | None = refusals.history_damaged(node_id)
             else:
-                refusal = refusal_of_writes(node_id, raft.configuration, connected, short_of)
+                refusal = refusal_of_writes(node_id, raft.configuration, connected, shortages)
             node.write_gate.set_room(RoomForWrites(refusal, resources.takes_writes, resources.catches_up))
-            candidates = sorted((raft.configuration.voters & connected) - short_of.keys())
+            candidates = sorted((raft.configuration.voters & connected) - shortages.keys())
             now_s = trio.current_time()
             is_due = now_s - last_transfer_s >= TRANSFER_INTERVAL_S
-            if (resources.short_of or node.replica.is_stuck) and node.replica.leads and candidates and is_due:
+            cannot_write = bool(resources.short_of) or node.replica.is_stuck
+            if cannot_write and node.replica.leads and candidates and is_due:
                 last_transfer_s = now_s
-                # The next voter by name, so that each one is tried instead of two that alternate.
+                # Go round the candidates in the order of their names, so that each one gets its turn.
                 successor = next((peer for peer in candidates if peer > successor), candidates[0])
                 await node.transfer_leadership(config.raft.election_timeout_s, successor)
 

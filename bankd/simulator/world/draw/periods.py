@@ -45,14 +45,14 @@ def with_periods(plan: Plan, traits: Sequence[NodeTraits]) -> Plan:
     """Return the plan with calls that close periods. `traits` are those of its nodes before any clock was set."""
     stream = Stream(plan.seed, "periods")
     safety_ns = plan.safety_ns
-    over_at_ns = stream.between(safety_ns // 3, safety_ns * 2 // 3)
-    # Shift all wall clocks, so that the second day ends at the simulated time `over_at_ns`.
-    shift_ns = day_over_ns(DAYS[1]) - EPOCH_NS - over_at_ns
+    day_end_ns = stream.between(safety_ns // 3, safety_ns * 2 // 3)
+    # Shift all wall clocks, so that the second day ends at the simulated time `day_end_ns`.
+    shift_ns = day_over_ns(DAYS[1]) - EPOCH_NS - day_end_ns
     operations = list(plan.operations)
     for number in range(CALLS):
         near_ns = min(stream.pick(NEAR_NS), safety_ns // 4)
         is_near = stream.chance(PPM // 3)
-        at_ns = over_at_ns + stream.between(-near_ns, near_ns) if is_near else stream.below(safety_ns)
+        at_ns = day_end_ns + stream.between(-near_ns, near_ns) if is_near else stream.below(safety_ns)
         request = _request(stream, TxId(f"p{number}"))
         client = plan.clients + stream.below(CLIENTS)
         operations.append(Operation(at_ns, client, request))
@@ -71,8 +71,8 @@ def _request(stream: Stream, tx_id: TxId) -> Request:
         mode = stream.pick(tuple(READ_MODES.values()))
         return stream.pick((Ask("periods", mode), Ask("periods", mode), Ask("rows", mode, {"kinds": "close_period"})))
     day = stream.pick((*DAYS, DAYS[1], DAYS[1], stream.pick(EARLIER_DAYS)))
-    shared = given(value_date=stream.chance(PPM // 4) and day)  # `given` drops the value False.
-    return Submit((Transaction(tx_id, tuple(closing_legs(stream, day)), shared),))
+    shared_values = given(value_date=day) if stream.chance(PPM // 4) else {}
+    return Submit((Transaction(tx_id, tuple(closing_legs(stream, day)), shared_values),))
 
 
 def closing_legs(stream: Stream, day: str) -> Iterator[Leg]:

@@ -45,8 +45,11 @@ class Run:
         self.steps.append(RepairStep(action, tx_id, detail))
 
     def ask(self, question: Question) -> None:
-        # The operator must not act on a dry run. An answer such as `adopt` runs a handler, which may add entries. Only
-        # the marks of a real run keep senders from paying those entries.
+        """Add a question to the report. In a dry run, tell the operator not to act on it yet.
+
+        An answer such as `Outbox.adopt` runs an application's handler, which may add payments to the outbox. Only a
+        real run stores the marks (marks.py) that keep senders from paying those.
+        """
         when = "wait until the real run asks, too; then: " if self.is_dry and not question.is_about_plan else ""
         self.note("ask", question.tx_id, f"{question} ({when}{question.answer})")
 

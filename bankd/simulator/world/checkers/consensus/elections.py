@@ -26,21 +26,21 @@ class Elections:
         self._cluster = cluster
         self.leaders: dict[Term, NodeId] = {}
         self._votes: dict[Term, dict[NodeId, NodeId]] = {}  # by term and voter: the chosen candidate
-        self._campaigns: dict[tuple[Term, NodeId], tuple[Term, LogIndex]] = {}  # where each candidate's log ends
+        self._log_ends: dict[tuple[Term, NodeId], tuple[Term, LogIndex]] = {}  # by term and candidate
 
     def voted(self, voter: NodeRecord, state: HardState) -> None:
         """Record the vote in a hard state that has become durable."""
         if state.voted_for is None:
             return
-        first = self._votes.setdefault(state.term, {}).setdefault(voter.name, state.voted_for)
-        if first != state.voted_for:
-            raise voter.violation("S2", f"voted for {first} in term {state.term}, and now for {state.voted_for}")
+        first_vote = self._votes.setdefault(state.term, {}).setdefault(voter.name, state.voted_for)
+        if first_vote != state.voted_for:
+            raise voter.violation("S2", f"voted for {first_vote} in term {state.term}, and now for {state.voted_for}")
 
     def role_changed(self, node: NodeRecord, event: RoleChanged) -> None:
         if event.role is not Role.LEADER:
             node.leads = Term(0)
             if event.reason == "leader_ended":
-                self._check_ended(node, event.term)
+                self._check_leader_ended(node, event.term)
             return
         term = event.term
         if term in self.leaders:
@@ -49,16 +49,17 @@ class Elections:
         if not is_quorum(node.log.newest.members, voters):
             raise node.violation("S2", f"leads term {term} by the durable votes of {voters or 'no node'} alone")
         self.leaders[term] = node.name
-        node.leads = node.led = term
+        node.leads = term
+        node.led = term  # Unlike `leads`, this stays when the node steps down.
         node.configuration_index = node.log.newest.index
 
-    def _check_ended(self, node: NodeRecord, term: Term) -> None:
+    def _check_leader_ended(self, node: NodeRecord, term: Term) -> None:
         leader = self._cluster.nodes[self.leaders[term]]
         if leader.running and leader.led == term:
             raise node.violation("V1", f"gives up {leader.name}, the leader of term {term}, whose process runs")
 
     def campaigned(self, request: VoteRequest) -> None:
-        self._campaigns[request.term, request.sender] = (request.last_term, request.last_index)
+        self._log_ends[request.term, request.sender] = (request.last_term, request.last_index)
 
     def check_votes(self, node: NodeRecord, persists: Iterable[Persist]) -> None:
         """Compare the logs of the candidates with the log of the voter.
@@ -70,7 +71,7 @@ class Elections:
         own_end = (node.log.last_term, node.log.last_index)
         for message in (message for persist in persists for message in persist.then_send):
             if type(message) is VoteResponse and message.granted:
-                their_end = self._campaigns.get((message.term, message.to), own_end)
+                their_end = self._log_ends.get((message.term, message.to), own_end)
                 if their_end < own_end:
                     ends = f"whose log ends at {their_end[1]}@{their_end[0]}, with {own_end[1]}@{own_end[0]} here"
                     raise node.violation("S4", f"votes for {message.to}, {ends}")

@@ -3,12 +3,12 @@
 These changes are allowed:
 
     C -> C'                    with the same voters: only learners join or leave
-    C_old -> C_old,new         when C_old is committed, and the outgoing voters are its voters
+    C_old -> C_old,new         when C_old is committed, and the old half has exactly its voters
     C_old,new -> C_new         when C_old,new is committed
     C_old,new -> C_old         when the change is given up, before C_old,new is committed anywhere
 
 The check runs when a leader appends a configuration. That is enough, because the entry has the same predecessors in
-every log (`logs`).
+every log (logs.py checks that).
 
 Liveness (V1): after the simulator has ended all faults (the *repair*), a node that is not a voter in any possible
 configuration stops campaigning.
@@ -54,7 +54,7 @@ class MembershipChanges:
         node.configuration_index = before.index
 
     def _forget_losses(self, old: Configuration, new: Configuration) -> None:
-        """Treat a node that is added under a known name, but with a new directory, as having lost nothing."""
+        """Forget the earlier disk losses of a name that rejoins with a new data directory: it counts as a new node."""
         for name in new.members - old.members:
             if (name, self._cluster.nodes[name].directory_id) in new.directory_ids:
                 self._cluster.nodes[name].lost = ()
@@ -78,14 +78,15 @@ def _wrong_change(
     the turn began.
     """
     old, new = before.members, after.members
-    if new.voters_outgoing:
+    if new.voters_outgoing:  # C_old -> C_old,new; only a joint configuration has outgoing voters
         if old.voters_outgoing or new.voters_outgoing != old.voters:
             return "both could decide alone: the outgoing voters are not those of a plain configuration before"
         return None if before.index <= commit_index else "they are not committed yet"
-    if not old.voters_outgoing:
+    if not old.voters_outgoing:  # C -> C'
         return None if new.voters == old.voters else "both could decide alone: no joint configuration is between"
-    if new.voters == old.voters:
+    if new.voters == old.voters:  # C_old,new -> C_new
         return None if before.index <= commit_index else "they are not committed yet"
     if new.voters != old.voters_outgoing:
         return "both could decide alone: the voters are neither half of the joint configuration"
+    # C_old,new -> C_old
     return "it returns to the old voters, although the joint configuration is committed" if is_committed else None

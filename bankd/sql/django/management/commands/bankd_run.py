@@ -38,8 +38,8 @@ class Command(BankCommand):
 
         with ExitStack() as handlers, ThreadPoolExecutor() as threads:
             for number in (signal.SIGINT, signal.SIGTERM):
-                # Install our signal handler now, and restore the previous one on exit.
-                handlers.callback(signal.signal, number, signal.signal(number, on_signal))
+                previous_handler = signal.signal(number, on_signal)
+                handlers.callback(signal.signal, number, previous_handler)
             futures = [threads.submit(_run, job, stop) for job in jobs]
             while wait(futures, timeout=1).not_done:  # Poll, because on Windows a signal does not interrupt a wait.
                 pass
