@@ -1,9 +1,9 @@
-"""Handle workbook cells with a locale-specific format, such as Japanese dates, that 0.3.0 and 0.4.0 read as numbers.
+"""Decide whether to send a workbook that has cells with a locale-specific format, such as Japanese dates.
 
-Such a cell is now an error. But if an older bankctl has sent its row, correcting the cell could pay the row again. For
-example, a date in the column tx_id was sent as the id "46357". So the conversion to CSV keeps the plain number, which
-keeps all ids the same. If every affected row is already recorded, the file is sent as before, and those rows move
-nothing. Otherwise the file is refused.
+bankctl 0.3.0 and 0.4.0 read such a cell as a plain number: a date in the column tx_id was sent as the id "46357". The
+cell is now an error. But if an older bankctl has sent its row, correcting the cell could pay the row again under a new
+id. So the cell is still read as the plain number, which keeps all ids the same. If every affected row is already
+recorded, the file is sent as before, and those rows move nothing. Otherwise the file is refused.
 
 In the functions below, `faults` has one error for each line with such a cell.
 """
@@ -32,19 +32,23 @@ def check_payment_formats(
     recorded = recorded_by_position(own_ids, ledger)
     was_started = False
     if needs_ids(payments):
-        records = EitherPrefix(ledger, id_prefix)
-        computed = find_spelling(payments, payments_in_0_2_0(payments), run, records).ids
-        computed_ids = {position: computed.of_row(position) for position in positions if position not in own_ids}
+        records = EitherPrefix(ledger, id_prefix)  # finds an id with or without the prefix
+        # Computed ids depend on how the rows are spelled, so look for the spelling in which the file was sent.
+        hashed_rows = payments_in_0_2_0(payments)
+        file_ids = find_spelling(payments, hashed_rows, run, records).ids
+        computed_ids = {position: file_ids.of_row(position) for position in positions if position not in own_ids}
         recorded |= recorded_by_position(computed_ids, records)
-        was_started = computed.was_started(records)
-    _refuse_unsent(faults, {payments[position].line for position in recorded}, SENT_BEFORE if was_started else "", warn)
+        was_started = file_ids.was_started(records)
+    sent_lines = {payments[position].line for position in recorded}
+    _refuse_unsent(faults, sent_lines, caution=SENT_BEFORE if was_started else "", warn=warn)
 
 
 def check_account_formats(faults: Sequence[Fault], rows: Sequence[AccountRow], ledger: Lookups, warn: Warn) -> None:
     """Raise BatchInvalid, unless all accounts with these faults exist."""
     lines = {fault.line for fault in faults}
     existing = ledger.accounts({row.account for row in rows if row.line in lines})
-    _refuse_unsent(faults, {row.line for row in rows if row.account in existing}, "", warn)
+    sent_lines = {row.line for row in rows if row.account in existing}
+    _refuse_unsent(faults, sent_lines, caution="", warn=warn)
 
 
 def _refuse_unsent(faults: Sequence[Fault], sent_lines: Collection[int], caution: str, warn: Warn) -> None:

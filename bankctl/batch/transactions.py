@@ -37,7 +37,7 @@ def number_legs(payments: list[Payment]) -> list[Fault]:
         rows = [payments[position] for position in positions]
         if len(rows) == 1 or rows[0].is_recorded:  # a single transfer, or exported legs, which are numbered already
             continue
-        labels: dict[str, str] = {}
+        labels: dict[str, str] = {}  # filled by `merge_labels`
         faults += [*size_faults(rows), *id_faults(rows), *merge_labels(rows, labels)]
         packed = pack_labels(labels)
         for leg, position in enumerate(positions, 1):
@@ -60,7 +60,8 @@ def id_faults(rows: Sequence[Payment]) -> Iterator[Fault]:
             f"tx_id: transaction {first.transaction!r} has another in line {first.line} (write one id in all its rows, "
             "or in none; if they were sent before with these ids, add --ignore transaction)",
         )
-    if len(first.tx_id.encode(errors="replace")) > (limit := ID_BYTES_MAX - LEG_SUFFIX_BYTES):
+    limit = ID_BYTES_MAX - LEG_SUFFIX_BYTES
+    if len(first.tx_id.encode(errors="replace")) > limit:
         yield Fault(first.line, f"tx_id: the id of a transaction of several rows has at most {limit} bytes")
 
 

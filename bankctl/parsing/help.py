@@ -1,4 +1,7 @@
-"""Make the text of --help from the table of commands."""
+"""Make the text of --help from the table of commands.
+
+The attribute `typed` of a command, an argument or a flag is its form on the command line, such as "backup prune".
+"""
 
 from collections.abc import Iterable, Iterator
 from functools import partial
@@ -43,7 +46,8 @@ def group_parts(grammar: Grammar, group: Group) -> Iterator[str]:
     else:
         members = grammar.members(group)
         for task, names in grammar.tasks.items():
-            yield section(task, ((name, overview(grammar, members[name])) for name in names), max(map(len, members)))
+            lines = ((name, overview(grammar, members[name])) for name in names)
+            yield section(task, lines, left_max=max(map(len, members)))
     yield f"`bankctl help {command}` explains a command.\n{SEE_FLAGS}"
 
 

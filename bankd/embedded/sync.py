@@ -18,8 +18,8 @@ class SyncEmbeddedBank(SyncBankClient):
         super().__init__(node.address, local_node=node, **options)
         self._node = node
         node.wants_inbox = True  # Blocking calls can use an in-process queue instead of a socket (inbox.py).
-        self._backup = backup
-        self.backup = SyncBackup(self._options, backup)
+        self._backup = backup  # runs the continuous backup, if there is one
+        self.backup = SyncBackup(self._options, backup)  # the application's interface to it
         if backup is not None:
             weakref.finalize(self.backup, backup.note_dropped)
 
@@ -30,7 +30,7 @@ class SyncEmbeddedBank(SyncBankClient):
             self._node.open()
             if self._backup is not None:
                 self._backup.start()
-                self._backup.wait_checked()
+                self._backup.wait_checked()  # The first check of the archive may forbid opening the bank.
             return super().__enter__()
         except BaseException:
             self._close_backup_and_node()
@@ -40,7 +40,7 @@ class SyncEmbeddedBank(SyncBankClient):
         """Close the bank and release its folder, once no other thread is in a call.
 
         This waits for a snapshot that is being written, at most for `limits.drain_timeout`. With a backup, it first
-        waits up to 5 seconds until the last writes are in the archive, or up to 30 if the store is slow and works.
+        waits up to 5 seconds until the last writes are in the archive, or up to 30 if the store is slow but working.
 
         Closing a closed bank does nothing. A `with` block opens it again; a bank in memory is then empty. After
         Ctrl-C this still waits until the folder is free. A second Ctrl-C ends the wait, and the bank closes by itself.
@@ -48,7 +48,8 @@ class SyncEmbeddedBank(SyncBankClient):
         try:
             super().close()
             self._close_backup_and_node()
-        except BaseException:  # With `finally`, Ctrl-C could interrupt the only attempt to close the node.
+        except BaseException:
+            # Ctrl-C may have interrupted either call above. A `finally` would try only once to close the node.
             self._close_backup_and_node()
             raise
 

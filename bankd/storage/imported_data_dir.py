@@ -33,11 +33,12 @@ def importing_into(disk: Disk, path: Path) -> Iterator[Path]:
     The block must have closed that bank. `disk` must be a real one.
 
     Raises:
-      DataDirUnusable: `path` is neither missing, nor empty, nor left by an import that did not end.
+      DataDirUnusable: `path` holds something other than the remains of an unfinished import.
       DataDirLocked: another process uses it.
       DiskFailed, DiskFull: correct the cause, and import again.
     """
-    if os.path.isdir(path):  # Taking the lock would leave a file in a folder that is then refused.
+    if os.path.isdir(path):
+        # This raises if the folder is unusable. Check that before locking, which would leave a lock file there.
         _leftovers_in(disk, path)
     with closing(disk.lock(path)):
         draft = path / IMPORTING
@@ -45,7 +46,7 @@ def importing_into(disk: Disk, path: Path) -> Iterator[Path]:
         disk.mkdir(draft)
         disk.fsync_dir(path)
         disk.fsync_dir(path.parent)
-        _delete([draft / name for name in disk.listdir(draft)])
+        _delete([draft / name for name in disk.listdir(draft)])  # A failed import may have left its draft.
         yield draft
         _sync_files(disk, draft)
         move_data_dir(disk, draft, path)
@@ -80,7 +81,10 @@ def _leftovers_in(disk: Disk, path: Path) -> list[Path]:
 def _delete(paths: list[Path]) -> None:
     for path in paths:
         try:
-            shutil.rmtree(path) if path.is_dir() else path.unlink()
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
         except OSError as error:
             raise disk_failure(error, "unlink", path) from error
 

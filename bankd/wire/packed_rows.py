@@ -4,7 +4,7 @@ A protobuf message for each row costs several times as much. A row in the array 
 
     [id, source, target, amount, index, time_ns, balance or null, currency, exponent, {column: value, ...}]
 
-A row that was refused, or has a rare column, is `null` in the array, and travels as a message.
+A row that was refused, or has a column outside _COLUMNS, is `null` in the array, and travels as a protobuf message.
 """
 
 import json
@@ -19,7 +19,7 @@ from bankd.types import DEFAULT_CURRENCY, Currency, Reason
 
 Row = tuple[TransferRecord, int | None]  # with the account's balance after it
 
-PACKED_BYTES_MAX: Final = 1 << 20  # JSON escapes some characters, so the largest page would not fit into a frame.
+PACKED_BYTES_MAX: Final = 1 << 20  # Without a limit, JSON's escapes could make a page too large for a frame.
 
 # The columns that a packed row may have, with their types. Never add one: released clients would refuse the page.
 _COLUMNS: Final = frozenset(
@@ -71,6 +71,7 @@ def _unpack_row(row: Any) -> Row:
     if type(row) is not list or [*map(type, row)] not in _SHAPES:
         raise ProtocolError("a malformed packed row")
     tx_id, source, target, amount, index, time_ns, balance, code, exponent, values = row
+    # Each (name, type of its value) must be one of _COLUMNS.
     if values and not _COLUMNS.issuperset(zip(values, map(type, values.values()))):  # noqa: B905 - equally long
         raise ProtocolError("a packed row with a value that this program does not know")
     currency = _currency(code, exponent) if code else DEFAULT_CURRENCY

@@ -19,8 +19,8 @@ from bankd.base.text.tidy import tidy
 
 LINE_BREAK: Final = re.compile(r"\r\n|\r|\n")
 
-# The first pattern matches the suspicious amounts, such as 1,250.00 and 2,000. The second also matches 1,250.
-_THOUSANDS: Final = re.compile(r"[-−]?[1-9][0-9]{0,2},(?:[0-9]{3}\.[0-9]{2,}|000(?:\.[0-9])?)")
+# The first pattern matches amounts such as 1,250.00 and 2,000. The second also matches 1,250.
+_SUSPECT_THOUSANDS: Final = re.compile(r"[-−]?[1-9][0-9]{0,2},(?:[0-9]{3}\.[0-9]{2,}|000(?:\.[0-9])?)")
 _ANY_THOUSANDS: Final = re.compile(r"[-−]?[1-9][0-9]{0,2},[0-9]{3}(?:\.[0-9]+)?")
 _DECIMAL: Final = re.compile(r"[-−]?[0-9,]+\.[0-9]+")
 _NUMBER: Final = re.compile(r"[-−]?[0-9][0-9.,' ]*")
@@ -46,7 +46,8 @@ def find_cut_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: boo
 
     `rows` is a function because the file is read twice. `is_next_money` says that the next column holds amounts, too.
     """
-    if not (suspects := [row for row in rows() if row.may_be_one(_THOUSANDS)]):
+    suspects = [row for row in rows() if row.may_be_one(_SUSPECT_THOUSANDS)]
+    if not suspects:
         return []
     has_decimals = is_next_money  # The next column has decimal numbers of its own.
     counts_from_000 = False  # The next column has serial numbers, so 000 may be one of them.
@@ -57,11 +58,12 @@ def find_cut_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: boo
             has_decimals |= _DECIMAL.fullmatch(number_in(row.following)) is not None
             has_zero_cents |= number_in(row.amount).endswith(".00")
 
-    def is_own_value(rest: str) -> bool:
+    def is_own_value(following: str) -> bool:
         """Return whether the cell after the amount is a plausible value of its own column."""
-        if rest.startswith("000"):
+        if following.startswith("000"):
             return counts_from_000
-        return has_decimals and not has_zero_cents  # A file with zero cents would have 1.00 in place of 1.
+        # If 1,250.00 were two cells, a file that writes zero cents would have 1.00,250.00.
+        return has_decimals and not has_zero_cents
 
     return [row for row in suspects if not is_own_value(row.following)]
 
@@ -80,14 +82,23 @@ def number_in(cell: str) -> str:
 
 
 def has_ditto_marks(cells: Sequence[str], separator: str) -> bool:
-    """Whether the quotes of a cell stand alone, in the same column of two lines. Either row may be short."""
+    """Return whether the two quotes of a cell are ditto marks: each stands alone, in the same column of its line.
+
+    In this example, the second cell runs from one quote to the other. Its lines are `,10` and `bob,`.
+
+        ann,",10
+        bob,",20
+    """
     for column, cell in enumerate(cells):
-        # With ditto marks, the cell holds the end of one row and the start of another. Split it into their cells. A
-        # quote stood alone if the piece next to it is blank, and the number of pieces in the last line gives the column
-        # of the closing quote.
-        first, *later = (line.split(separator) for line in LINE_BREAK.split(cell))
-        stand_alone = later and not first[0].strip() and not later[-1][-1].strip()
-        # A text in the first column may begin and end with a line break. A row has further cells after its quote.
-        if stand_alone and len(later[-1]) == column + 1 and (column > 0 or len(first) > 1):
+        first_line, *later_lines = (line.split(separator) for line in LINE_BREAK.split(cell))
+        if not later_lines:
+            continue
+        last_line = later_lines[-1]
+        quotes_stand_alone = not first_line[0].strip() and not last_line[-1].strip()
+        closes_in_same_column = len(last_line) == column + 1
+        # In the first column, a text that begins and ends with a line break meets both conditions, too. Unlike a ditto
+        # mark, its opening quote has no further cells after it.
+        is_ordinary_text = column == 0 and len(first_line) == 1
+        if quotes_stand_alone and closes_in_same_column and not is_ordinary_text:
             return True
     return False

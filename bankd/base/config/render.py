@@ -19,13 +19,13 @@ def annotated_file(values: Mapping[str, object] | None = None) -> str:
     It configures the first of three nodes on loopback, except where `values` overrides that.
     """
     given = values or {}
-    blocks = [
-        "\n".join([f"[{name}]", *(line for key in fields for line in annotated_key(key, given.get(key)))])
-        for name, _, fields in sections()
-    ]
-    return (
-        "\n\n".join(["# bank-cluster: one node, or its gateway. Commented keys show their defaults.", *blocks]) + "\n"
-    )
+    blocks = ["# bank-cluster: one node, or its gateway. Commented keys show their defaults."]
+    for name, _, keys in sections():
+        lines = [f"[{name}]"]
+        for key in keys:
+            lines.extend(annotated_key(key, given.get(key)))
+        blocks.append("\n".join(lines))
+    return "\n\n".join(blocks) + "\n"
 
 
 def annotated_key(key: str, value: object) -> Iterator[str]:
@@ -38,7 +38,7 @@ def annotated_key(key: str, value: object) -> Iterator[str]:
 
 def reference_page() -> str:
     """Return the content of docs/reference/configuration.md."""
-    return PAGE_HEAD + "".join(section_of_page(name, cls, fields) for name, cls, fields in sections())
+    return PAGE_HEAD + "".join(section_of_page(name, section, keys) for name, section, keys in sections())
 
 
 def section_of_page(name: str, section: type, keys: Iterable[str]) -> str:

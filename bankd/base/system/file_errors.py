@@ -26,7 +26,7 @@ def remedy(error: OSError, if_missing: str = CHECK_PATH) -> str:
         return _REMEDIES.get(error.errno or 0, "check the disk")
     try:
         if not os.path.isabs(str(error.filename or "")):
-            os.getcwd()
+            os.getcwd()  # called only to see whether it raises
     except FileNotFoundError:
         return "the working directory was deleted: change to another one"
     return if_missing

@@ -19,15 +19,16 @@ _FORMULA_START_FORMERLY: Final = rf"(?:{_SIGNS}|[@\uFF20][^(\uFF08]*[(\uFF08])"
 _FORMULA: Final = re.compile(rf"'*{_FORMULA_START}")
 _FORMULA_FORMERLY: Final = re.compile(rf"'*{_FORMULA_START_FORMERLY}")
 # A spreadsheet that splits cells at `;` starts a new cell there, even within our quotes.
+# So a;=A1 is written as a;'=A1. _NEXT_CELL finds the `;` of the first form, and _ESCAPED_CELL the `;'` of the second.
 _NEXT_CELL: Final = re.compile(rf";(?=['\"]*{_FORMULA_START})")
 _ESCAPED_CELL: Final = re.compile(rf";'(?=['\"]*{_FORMULA_START})")
 _ESCAPED_CELL_FORMERLY: Final = re.compile(rf";'(?=['\"]*{_FORMULA_START_FORMERLY})")
 
 _SHORTENED: Final = re.compile(r"[0-9](?:[.,][0-9]+)?E\+[0-9]{2,3}", re.ASCII)
-# What spreadsheets take for a number, a date or a time, and then write in another way: 007, 1E5, 2026-11, 3/4,
-# 12:30, MAR1, true. Whole numbers of up to 11 digits stay as they are.
 _MONTH: Final = "(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6}"
 _FIRST_OF_CONVERTED: Final = "0123456789.,adfjmnostADFJMNOST"  # each first character that the next pattern allows
+# What spreadsheets take for a number, a date or a time, and then write in another way: 007, 1E5, 2026-11, 3/4,
+# 12:30, MAR1, true. Whole numbers of up to 11 digits stay as they are.
 _CONVERTED: Final = re.compile(
     r"0[0-9]+|[0-9]{12,}|[0-9]*[.,][0-9]+(?:e[+-]?[0-9]+)?|[0-9]+e[+-]?[0-9]+"
     r"|[0-9]{1,4}(?:[-/.:, ]{1,2}[0-9]{1,4}){1,3}(?: ?[ap]m)?"
@@ -44,6 +45,7 @@ def for_spreadsheet(text: str) -> str:
     """
     if text[:1].isalnum() and ";" not in text and "E+" not in text:  # the fast path for nearly all texts
         return text
+    # `from_spreadsheet` removes the apostrophe of '007, so a text that really is '007 needs a second one.
     needs_apostrophe = is_shortened(text) or (text.startswith("'") and _is_converted(text))
     text = _NEXT_CELL.sub(";'", text)
     return f"'{text}" if needs_apostrophe or _FORMULA.match(text) else text

@@ -38,7 +38,10 @@ def declare_config(parser: Parser, *, or_folder: bool = False) -> None:
 
 
 def load(options: argparse.Namespace, role: Role | None) -> LoadedConfig:
-    """Load the file CONFIG, with overrides from the environment and --set. The role None is inferred from the keys."""
+    """Load the file CONFIG, with overrides from the environment and --set.
+
+    `role` says whether it configures a node or a gateway. With None, that is inferred from the keys.
+    """
     loaded = load_config(options.config, overrides=options.overrides, environ=os.environ, role=role)
     return attrs.evolve(loaded, config=with_full_data_dir(loaded.config))
 
@@ -69,11 +72,12 @@ def _looks_like_config_file(name: str) -> bool:
 def warn_of_unused_overrides(options: argparse.Namespace, unused: tuple[str, ...] = ()) -> None:
     """Warn of each `--set` that a later one replaces, or whose key begins with one of `unused`."""
     keys = [override.partition("=")[0].strip() for override in options.overrides]
-    for number, (key, override) in enumerate(zip(keys, options.overrides, strict=True), start=1):
+    for position, (key, override) in enumerate(zip(keys, options.overrides, strict=True)):
+        is_set_later = key in keys[position + 1 :]
+        is_repeated_exactly = override in options.overrides[position + 1 :]
         if key.startswith(unused):
             warn_ignored(f"--set {override}", "this command does not use that key")
-        # `number` counts from 1, so these slices have the later flags. An exact repetition needs no warning.
-        elif key in keys[number:] and override not in options.overrides[number:]:
+        elif is_set_later and not is_repeated_exactly:
             warn_ignored(f"--set {override}", f"a later --set gives {key} another value")
 
 

@@ -17,7 +17,7 @@ from anyio.abc import ByteStream, SocketAttribute
 from bankd.client.core.connection import Connection
 from bankd.client.drivers.name_lookup import NameLookup
 
-ADDRESS_S_MAX: Final = 0.25  # to connect to one address while there are others (RFC 8305, 8)
+ADDRESS_S_MAX: Final = 0.25  # the connect timeout for each IP address of a host but the last (RFC 8305, section 8)
 
 
 @attrs.frozen
@@ -46,9 +46,10 @@ async def connect_to_first(lookup: NameLookup, connection: Connection) -> ByteSt
     The untried addresses stay in `lookup` for the next connection. Raises OSError or ValueError.
     """
     while lookup.addresses:
-        _family, (host, port, *rest) = lookup.take_address(connection)
-        if rest and rest[1]:  # For IPv6, `rest` is the flow info and the scope id.
-            host = f"{host}%{rest[1]}"  # an IPv6 address that is valid on one interface only
+        _family, (host, port, *ipv6_fields) = lookup.take_address(connection)
+        scope_id = ipv6_fields[1] if ipv6_fields else 0
+        if scope_id:
+            host = f"{host}%{scope_id}"  # an IPv6 address that is valid on one interface only
         with anyio.move_on_after(ADDRESS_S_MAX if lookup.addresses else inf):
             try:
                 return await connect_tcp(host, port)

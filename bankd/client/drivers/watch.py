@@ -24,19 +24,14 @@ OnError = Callable[[BankError], object]
 
 @attrs.define(eq=False)
 class Watch:
-    """One watch in progress.
-
-    The next page begins after `after`, which is a position in the feed or a log index. None means the current end of
-    the feed. An `_account` of None means all accounts. A node may take `timeout_s` to answer. The watch ends at the
-    time `ends_at` of the driver's clock.
-    """
+    """One watch in progress."""
 
     _driver: Driver
-    after: str | int | None
-    _account: str | None
+    after: str | int | None  # The next page begins after this position or log index. None means the feed's current end.
+    _account: str | None  # None means all accounts.
     _read: ReadMode
-    _timeout_s: float
-    _ends_at: float
+    _timeout_s: float  # how long a node may take to answer, on top of its wait for changes
+    _ends_at: float  # when the watch ends, by the driver's clock
     _on_error: OnError | None
     _kinds: tuple[LegKind, ...] = ()
     _has_first_page: bool = False
@@ -65,7 +60,7 @@ class Watch:
                 if not (self._has_first_page and error.retryable):
                     raise
                 left_s = self._ends_at - self._driver.now()
-                if left_s > 0.0:  # otherwise this call ended with the watch
+                if left_s > 0.0:  # The last call may time out just because the watch ends. That is not reported.
                     if self._on_error is not None:
                         self._on_error(error)
                     await self._driver.sleep(min(RETRY_S, left_s))

@@ -52,8 +52,8 @@ class Cursor:
     """Where a list continues. That may be in the middle of a node's page."""
 
     stage: Stage = Stage.SCAN
-    until_index: int = 0  # 0: no limit. The node's page token is valid only with the same `until_index`.
-    since_ns: int = 0  # If `until_ns` is set, a scan covers only this period.
+    until_index: int = 0  # the highest log index to list, or 0 for no limit; `token` is valid only with this value
+    since_ns: int = 0  # If `until_ns` is set, a scan covers only the time from `since_ns` to `until_ns`.
     until_ns: int = 0
     rows_done: int = 0  # how many rows to skip after `token`
     payments_done: int = 0  # only in tokens of release 0.5.0; search.py converts it to `lines_done`
@@ -81,12 +81,20 @@ class Cursor:
             message = "this page token is incomplete, or belongs to other conditions: repeat them, or begin without it"
             raise InvalidArgument(Refusal(Code.INVALID_ARGUMENT, "PAGE_TOKEN_INVALID", message))
         stage, until_index, since_ns, until_ns, rows_done, payments_done = map(int, parts["numbers"].split("_"))
-        cursor = cls(Stage(stage), until_index, since_ns, until_ns, rows_done, payments_done, parts["token"])
-        cursor.last_id = bytes.fromhex(parts["last_id"]).decode(errors="replace")
-        cursor.rival_token = parts["rival_token"] or ""
-        cursor.lines_done = int(parts["lines_done"] or 0)
-        return cursor
+        return cls(
+            stage=Stage(stage),
+            until_index=until_index,
+            since_ns=since_ns,
+            until_ns=until_ns,
+            rows_done=rows_done,
+            payments_done=payments_done,
+            token=parts["token"],
+            last_id=bytes.fromhex(parts["last_id"]).decode(errors="replace"),
+            rival_token=parts["rival_token"] or "",
+            lines_done=int(parts["lines_done"] or 0),
+        )
 
 
 def _checksum(body: str, selection: Selection) -> str:
-    return f"{crc32(f'{body}{selection!a}'.encode()):08x}"
+    covered = body + ascii(selection)
+    return f"{crc32(covered.encode()):08x}"

@@ -28,7 +28,8 @@ class Sum(NamedTuple):
 
         If all money returns to where it came from, this is the most that one account paid.
         """
-        return sum([max(-self.change(account), 0) for account in self.paid]) or max(self.paid.values())
+        net_paid = sum([max(-self.change(account), 0) for account in self.paid])
+        return net_paid or max(self.paid.values())
 
     def change(self, account: str) -> int:
         """Return the net change of an account, which is negative if it paid more than it received."""
@@ -68,15 +69,18 @@ def figure(row: Transfer) -> int:
 
 
 def add_up(legs: Sequence[Transfer], amount_of: Callable[[Transfer], int] = figure) -> list[Sum]:
-    """Add up each currency by itself. What is only reserved is not added to what is paid, and comes last."""
+    """Return a `Sum` for each currency. Reserved money gets sums of its own, which follow those of paid money."""
     sums: dict[tuple[str, bool], Sum] = {}
-    numbers = {leg.leg for leg in legs}
+    leg_numbers = {leg.leg for leg in legs}
     for leg in legs:
-        if leg.continues and not leg.ok and leg.leg - 1 in numbers:
-            continue  # Refused legs that share one amount (`continues`) each record all of it. Count it once.
-        key = leg.currency, is_reserving(leg)
+        # A payment from several sources has a leg for each, and all but the first have `continues`. If it is refused,
+        # each leg records the whole amount. So skip a leg if the one before it is here, too.
+        if leg.continues and not leg.ok and leg.leg - 1 in leg_numbers:
+            continue
+        is_reserved = is_reserving(leg)
+        key = leg.currency, is_reserved
         if key not in sums:
-            sums[key] = Sum(leg.currency, leg.exponent, key[1], {}, {})
+            sums[key] = Sum(leg.currency, leg.exponent, is_reserved, {}, {})
         paid, got, amount = sums[key].paid, sums[key].got, amount_of(leg)
         paid[leg.source] = paid.get(leg.source, 0) + amount
         got[leg.target] = got.get(leg.target, 0) + amount
@@ -85,7 +89,7 @@ def add_up(legs: Sequence[Transfer], amount_of: Callable[[Transfer], int] = figu
 
 
 def totals_of(sums: Iterable[Sum]) -> dict[str, int]:
-    """Return a total for each code of a currency: what was paid, or else what was reserved."""
+    """Return each currency's first total. In the order of `add_up`, that is what was paid, or else reserved."""
     totals: dict[str, int] = {}
     for of_currency in sums:
         totals.setdefault(of_currency.currency, of_currency.total)

@@ -22,11 +22,12 @@ class Prefix:
     accounts, and accounts whose `spend_until` has passed by the bank's clock.
 
     If more than 100 accounts remain, the last empty ones are dropped until 100 are left. If more than 100 have money,
-    the payment names as many as cover 1,000 times its amount, because concurrent payments empty the same accounts. It
-    never names more than 1,000. If it is refused while other accounts have money, the error says so, and
-    `metadata["sources_left_out"]` has their number.
+    the payment names enough of them to cover 1,000 times its amount. This margin allows for concurrent payments, which
+    empty the same accounts. A payment never names more than 1,000 accounts. If it is refused while other accounts have
+    money, the error says so, and `metadata["sources_left_out"]` has their number.
 
-    A forced `settle` with `beyond_hold` puts its debt into the last of these accounts. To choose that one, pass a list.
+    A forced `settle` with `beyond_hold` may take more than the accounts have. The last account then carries the debt.
+    To choose that account, pass a list of accounts instead of a `Prefix`.
 
     Raises:
       ValueError: the prefix is empty.

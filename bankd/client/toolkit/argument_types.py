@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
     TextLike: TypeAlias = str | UUID
 
-    # These functions are the converters of a request's fields, so a type checker lets its constructor take more types.
-    # The fields keep their plain types, so code that adds up the amounts of requests still passes a type check.
+    # Requests name these functions as attrs converters, which exist only for the type checker. With `takes_int`, it
+    # lets the constructor take any IntLike as the amount, and still treats `request.amount` as an int.
     def takes_text(value: TextLike) -> str: ...
     def takes_id(value: TextLike | None) -> str | None: ...
     def takes_int(value: IntLike) -> int: ...
@@ -47,5 +47,5 @@ class Conditions(TypedDict, total=False):
     value_date_max: date | str | None  # with a value date on this day or earlier
     kinds: Collection[LegKind | str]  # only rows of one of these kinds; if empty, transfers and captures
     newest_first: bool
-    read: ReadMode | None
-    at_least: IntLike | None
+    read: ReadMode | None  # how fresh the response must be
+    at_least: IntLike | None  # overrides `read`: any node that has applied this log index may respond

@@ -40,12 +40,13 @@ def decide_locally(
         (DEFAULT_CURRENCY,),
         # The fields are the balance, currency, bounds, labels, held and incoming amounts, and velocity limits.
         {AccountId(account): (balance, "", DEFAULT_BOUNDS, "", 0, 0, ()) for account, balance in balances.items()},
-        {TxId(one.tx_id): _row(one, refunds.get(one.tx_id, ())) for one in recorded},
+        {TxId(transfer.tx_id): _row(transfer, refunds.get(transfer.tx_id, ())) for transfer in recorded},
     )
     # Every request has its id, so no ids need to be generated.
     batches = list(calls.batches(requests, BATCH_TRANSFERS_MAX, lambda _count: []))
     commands = [batch.command for batch in batches]
-    outcomes, _ = finish(decide(Ledger, excerpt, LogIndex(index), commands, Names()))
+    steps = decide(Ledger, excerpt, LogIndex(index), commands, keep=Names())  # Keep none of the resulting state.
+    outcomes, _ = finish(steps)
     results: list[Transfer] = []
     for batch, done in zip(batches, outcomes, strict=True):
         assert isinstance(batch, TransferBatch), "such a bank has neither value dates nor labels"

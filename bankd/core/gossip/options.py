@@ -1,7 +1,8 @@
 """The options of the SWIM gossip protocol (the *mesh*), and its source of randomness.
 
 Times are in nanoseconds. The period is the basic unit: in each period, a member probes one other member. If no ack
-arrives, it asks other members, the *helpers*, to ping the target.
+arrives, it asks other members, the *helpers*, to ping the target. If that fails too, the target is suspected, and is
+declared dead after the suspicion timeout. In a *push/pull*, two members exchange their whole tables of members.
 """
 
 from typing import Final, Protocol
@@ -28,15 +29,15 @@ class MeshOptions:
     """
 
     period_ns: int = 500 * MS
-    probe_timeout_ns: int = 150 * MS  # for a direct ack, and then again for the helpers'
-    indirect_probes: int = 3  # ping-reqs for each probe that gets no direct ack
+    probe_timeout_ns: int = 150 * MS  # the wait for a direct ack; the helpers then get the same time
+    indirect_probes: int = 3  # how many helpers are asked
     suspicion_mult: int = 5  # shortest suspicion timeout: this many periods, times log10 of the members (Lifeguard)
     suspicion_max_mult: int = 6  # the longest timeout is this many times the shortest
-    confirmations: int = 3  # by other members, that reduce the timeout to the shortest
+    confirmations: int = 3  # once this many other members confirm a suspicion, it has the shortest timeout
     retransmit_mult: int = 2  # a member sends each broadcast this many times, times log2 of the members
-    letter_bytes_max: int = 16384  # for the broadcasts in one message; tables of a push/pull do not count
+    letter_bytes_max: int = 16384  # limits the broadcasts in one message (a letter), but not the table of a push/pull
     exchange_periods: int = 60  # between two push/pulls that a member begins, in a mesh of up to 32 members
-    seek_periods: int = 10  # between two pings to a seed and to a dead member
+    seek_periods: int = 10  # once in this many periods, a member pings a seed and a dead member
     dead_memory_ns: int = 3600 * SECOND  # how long the table keeps a dead member
     lifeguard: bool = True  # False: plain SWIM, for comparison
 

@@ -39,14 +39,15 @@ def signed_nonce(random: int, version_max: int) -> int:
 def past_of(starts: Starts, version_max: int) -> Past:
     """Classify the starts of a node whose current release reads cluster versions up to `version_max`."""
 
-    def is_signed(nonce: int) -> bool:
+    def has_current_mark(nonce: int) -> bool:
         return nonce % (1 << MARK_BITS) == _mark(version_max)
 
     earlier = [nonce for nonce in starts.nonces[1:] if nonce != TOOL_NONCE]  # Index 0 is the current start.
-    if not all(map(is_signed, earlier)):
+    if not all(map(has_current_mark, earlier)):
         return Past.OTHER_PROGRAM
     remembers_all = 0 < starts.boots == len(starts.nonces)  # `boots` counts all starts, but old nonces are dropped.
-    return Past.SAME_PROGRAM if remembers_all and all(map(is_signed, starts.nonces)) else Past.UNKNOWN
+    # Unlike the check above, this one includes the current start and any TOOL_NONCE.
+    return Past.SAME_PROGRAM if remembers_all and all(map(has_current_mark, starts.nonces)) else Past.UNKNOWN
 
 
 def _mark(version_max: int) -> int:

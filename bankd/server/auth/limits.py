@@ -33,7 +33,8 @@ class CallLimiter:
         """Return a refusal unless the caller can get a slot for each of `calls` more calls."""
         # Check only the last of the calls, as if the `calls - 1` before it already had their slots.
         free = self._free_slots - calls + 1
-        if self._taken.get(caller, 0) + calls - 1 < FREE_SLOTS_FACTOR * free:
+        taken = self._taken.get(caller, 0) + calls - 1
+        if taken < FREE_SLOTS_FACTOR * free:
             return None
         return TOO_MANY_OF_ONE if free > 0 else refusals.overloaded()
 
@@ -70,7 +71,7 @@ class Rates:
         self._due_s: dict[str, float] = {}  # by caller: the earliest time of its next call
 
     def count(self, caller: str, now_s: float, calls: int = 1) -> bool:
-        """Count calls, and return True. Return False if the first one is not allowed: it must get `refusal`."""
+        """Return whether the caller may call now, and if so count all `calls`. If not, respond with `self.refusal`."""
         due_s = self._due_s.get(caller, -inf)
         earliest_s = now_s - BURST_S
         if due_s > now_s:

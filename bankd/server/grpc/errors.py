@@ -2,8 +2,10 @@
 
 Every error carries an ErrorInfo, so that programs can branch on its reason and find the ids in its metadata. It carries
 a RetryInfo exactly when the same request may be sent again: if it certainly had no effect, or if it is a write with an
-id whose outcome is unknown. The client's errors are first reworded for gRPC callers, by the table at the end of this
-file.
+id whose outcome is unknown.
+
+The gateway passes gRPC calls on to the nodes through the Python client. `to_refusal` rewords that client's errors for
+gRPC callers. A node that serves gRPC itself builds the same errors.
 
 Sources: docs/reference/rules.md K11, K13 and K18; google.rpc error_details.proto; AIP-193.
 """
@@ -33,7 +35,7 @@ RETRY_AFTER_MS_DEFAULT: Final = 100
 
 
 def to_refusal(error: BankError) -> Refusal:
-    """Return what a gRPC caller is told about an error of the client."""
+    """Return what a gRPC caller is told about an error of the Python client."""
     rephrase = _REWORDED.get(type(error))
     return error.refusal if rephrase is None else rephrase(error.refusal)
 
@@ -76,7 +78,7 @@ def _not_done(refusal: Refusal) -> Refusal:
 
 
 def _not_allowed(refusal: Refusal) -> Refusal:
-    """Return the refusal without details, unless it is about a leg or a prefix.
+    """Replace the refusal with a generic one, unless it names the leg or the prefix that the caller's rights fail on.
 
     Other refusals may contain the address of the node, which the caller must not learn (K17).
     """

@@ -3,8 +3,8 @@
 A velocity limit caps the amount or the number of an account's payments in a day, week or month. This module belongs to
 the reference bank, the simple model that the ledger is compared with.
 
-The calendar is that of Python's `datetime`, so it shares nothing with the ledger's. A history may have invalid limits
-and days in calls that got no answer, so the calendar accepts these, too.
+The calendar is that of Python's `datetime`, so it shares nothing with the ledger's. It also accepts invalid limits and
+days, because a call that got no answer may contain them, and the model still has to evaluate that call.
 """
 
 from collections.abc import Iterable
@@ -18,15 +18,17 @@ MINUTE_NS: Final = 60 * 10**9
 DAY_NS: Final = 24 * 60 * MINUTE_NS
 FIRST_DAY: Final = date(1970, 1, 1)
 
-# identifies one counter in one period, so that a release credits only the counters that counted the hold
+# Identifies one counter in one period (`Counter.tally`). When a hold is released, its amount is given back only to the
+# counters that counted it, and not, for example, to those of the next day.
 Tally = tuple[str, str, str, int]
 
 
 def period_end_ns(limit: Limit, time_ns: int) -> int:
     """Return the first midnight after this time at which a new period of the limit begins."""
     offset_ns = limit.utc_offset_minutes * MINUTE_NS
-    # Start at the next local midnight. The clamp keeps an invalid offset or time within the range of `date`.
-    end = FIRST_DAY + timedelta(days=min(max(time_ns + offset_ns, -DAY_NS), TIME_NS_MAX) // DAY_NS + 1)
+    # The clamp keeps an invalid offset or time within the range of `date`.
+    local_ns = min(max(time_ns + offset_ns, -DAY_NS), TIME_NS_MAX)
+    end = FIRST_DAY + timedelta(days=local_ns // DAY_NS + 1)  # the next local midnight
     while (limit.period == "week" and end.isoweekday() != 1) or (limit.period == "month" and end.day != 1):
         end += timedelta(days=1)
     return (end - FIRST_DAY).days * DAY_NS - offset_ns
@@ -85,8 +87,12 @@ class Counter(NamedTuple):
 def with_limits(counters: Iterable[Counter], limits: Iterable[Limit], leg_id: str, time_ns: int) -> tuple[Counter, ...]:
     """Return the counters of an account after this leg has set its limits."""
     before = {key_of(counter.limit): counter for counter in counters}
-    fresh = [Counter(limit, leg_id, period_end_ns(limit, time_ns)) for limit in limits]
-    return tuple(before.get(key_of(new.limit), new)._replace(limit=new.limit) for new in fresh)
+    after = []
+    for limit in limits:
+        fresh = Counter(limit, leg_id, period_end_ns(limit, time_ns))
+        counter = before.get(key_of(limit), fresh)
+        after.append(counter._replace(limit=limit))
+    return tuple(after)
 
 
 def key_of(limit: Limit) -> tuple[str, str, int]:

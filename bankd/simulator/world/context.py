@@ -38,17 +38,16 @@ class StartupState:
 
 
 def startup_state_of(opened: Opened, disk: SimDisk) -> StartupState:
+    restored = opened.restored
     return StartupState(
-        opened.recovered,
-        opened.store.snapshots,
-        None if opened.restored is None else opened.restored.snapshot,
-        tuple(first_index_of(name) for name in segment_names(disk, opened.data_dir.wal_dir)),
+        recovered=opened.recovered,
+        snapshots=opened.store.snapshots,
+        restored=None if restored is None else restored.snapshot,
+        segments=tuple(first_index_of(name) for name in segment_names(disk, opened.data_dir.wal_dir)),
         refilling=opened.refill is not None,
         copied=opened.copied,
         directory_id=opened.identity.directory_id,
-        restored_version=CLUSTER_VERSION_FIRST
-        if opened.restored is None
-        else opened.restored.state.header.cluster_version,
+        restored_version=CLUSTER_VERSION_FIRST if restored is None else restored.state.header.cluster_version,
         read_history_file=lambda name: disk.durable_content(opened.data_dir.path / HISTORY / name),
     )
 

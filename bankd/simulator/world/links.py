@@ -1,7 +1,7 @@
 """Decide which messages from one machine to another are lost or duplicated, and when they arrive.
 
-The typical delay of a link is drawn once in a run. A message takes that long, or, rarely, up to ten times as long. It
-waits for the message before it, unless it is drawn to be overtaken.
+The typical delay of a link is drawn once in a run. A message takes that long, or, rarely, up to ten times as long.
+Messages arrive in order, except for those chosen for reordering: these get an extra delay, and others may pass them.
 """
 
 from typing import Final
@@ -19,8 +19,8 @@ TAIL: Final = tuple(TAIL_FACTOR * draw**8 >> 60 for draw in range(1024))
 
 def drawn_delay_ns(typical_ns: int, stream: Stream) -> int:
     """Draw a delay. Most are near `typical_ns`, about a quarter exceed twice that, and none reaches ten times that."""
-    # The top 10 bits of the random number index TAIL.
-    return typical_ns + (typical_ns * TAIL[stream.u64() >> 54] >> 20)
+    extra = TAIL[stream.u64() >> 54]  # The top 10 of the 64 random bits choose among the 1,024 values.
+    return typical_ns + (typical_ns * extra >> 20)
 
 
 @attrs.define(eq=False)

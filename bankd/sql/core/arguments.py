@@ -13,13 +13,14 @@ from bankd.errors import InvalidArgument
 from bankd.sql.core.database import to_json
 from bankd.types import ID_BYTES_MAX
 
-KEYS_MAX: Final = 100  # of one entry; each costs three statements
-DATA_BYTES_MAX: Final = 65_536  # A worker reads a batch of entries at once.
+KEYS_MAX: Final = 100  # for one entry, because each key costs three SQL statements
+DATA_BYTES_MAX: Final = 65_536  # for one entry, because a worker reads a whole batch of entries into memory
 
 
 def identifier(name: str, value: object) -> str:
     """Return an id, a key or a name. All follow the bank's rule for ids. Raises TypeError or InvalidArgument."""
-    if not ids_well_formed((checked := text(name, value),)):
+    checked = text(name, value)
+    if not ids_well_formed((checked,)):
         message = f"{name} must be 1 to {ID_BYTES_MAX} bytes of UTF-8 without control characters"
         raise InvalidArgument(refuse("ENTRY_INVALID", message, limit=str(ID_BYTES_MAX)))
     return checked

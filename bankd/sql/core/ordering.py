@@ -15,9 +15,9 @@ added. If the two share a key, they would deadlock: the refund waits for the cap
 In that case the named entry jumps the queue. If entries name each other in a cycle, the reference that closes the cycle
 is ignored. The bank then refuses the entry with that reference, and the others can be sent.
 
-A refund without a handler does not wait for a named entry whose handler has just failed. The bank has decided that
-entry, and an order that cannot be delivered is the very one to refund. A refund with a handler still waits, because
-its handler may undo what the failing one has yet to do.
+A refund without a handler does not wait for a named entry whose handler has just failed. Suppose that an order is
+paid, but the handler that delivers it keeps failing. The bank has recorded the payment, and such an order is the very
+one to refund. A refund with a handler still waits, because its handler may undo what the failing one has yet to do.
 """
 
 from collections.abc import Set
@@ -30,7 +30,8 @@ from bankd.sql.core.entries import Entries, Entry, Situation, State
 async def next_to_send(entries: Entries[S], session: S, tx_id: str, failed: Set[str]) -> Situation:
     """Return the entry that must end next before this one can, which may be the entry itself.
 
-    `failed` has the ids of the entries whose handlers have failed in this call.
+    The result is a `Situation`: the entry, and in `ahead` the ids of the other entries that head its keys' queues.
+    `failed` has the ids of the entries whose handlers have failed during the sender's current call.
     """
     waiting: set[str] = set()  # the entries on the path so far, each of which waits for the next
     situation = await _follow_names(entries, session, tx_id, waiting, failed)
@@ -50,8 +51,11 @@ async def _first_ahead(
 ) -> Situation | None:
     """Return what an entry waits for because of its keys. Skip each entry that in turn waits for one of `waiting`."""
     for tx_id in situation.ahead:
-        if tx_id not in waiting and (ahead := await _follow_names(entries, session, tx_id, waiting, failed)):
-            return ahead
+        if tx_id in waiting:
+            continue
+        end_of_chain = await _follow_names(entries, session, tx_id, waiting, failed)
+        if end_of_chain is not None:
+            return end_of_chain
     return None
 
 

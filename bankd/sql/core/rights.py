@@ -12,7 +12,8 @@ _UNDEFINED_TABLE: Final = "42P01"  # PostgreSQL's search path skips a schema wit
 _SCHEMA_ADVICE: Final = "create the tables, or if they exist, run GRANT USAGE ON SCHEMA <schema> TO <role>"
 
 # Error messages may be localized, so this matches only the name of one of our relations. It skips quoted names: those
-# come from row-level security, which has the same SQLSTATE, and which no GRANT fixes.
+# come from row-level security, which has the same SQLSTATE, and which no GRANT fixes. So the name must begin the
+# message or follow a space, but not the space of a French opening quote.
 _OWN_RELATION: Final = re.compile(r"(?<![^ ])(?<!« )bankd_[a-z_]+")
 _ANY_RELATION: Final = re.compile(r"permission denied for (table|view|sequence) (\w+)$", re.MULTILINE)
 

@@ -39,8 +39,10 @@ class SegmentDraft:
     ) -> Work["SegmentDraft"]:
         """Start writing a segment under the temporary `name`."""
         file = yield from io_step(lambda: store.create(name))
-        parts = encode_segment(contents, sources, 0 if contents.of_references else filter_bits(contents.files))
-        return cls(contents, store, file, parts, parts_of(contents.records))
+        # A segment indexes either ids or references. Only a segment of ids has a Bloom filter.
+        filter_bits_per_record = 0 if contents.of_references else filter_bits(contents.files)
+        parts = encode_segment(contents, sources, filter_bits_per_record)
+        return cls(contents, store, file, parts, parts_left=parts_of(contents.records))
 
     @property
     def is_whole(self) -> bool:
@@ -51,8 +53,9 @@ class SegmentDraft:
 
         All nodes merge at the same time. Without pauses, that would raise the latency of calls.
         """
-        # The same fraction of all parts as `files` is of all files, rounded up.
-        parts = -(-parts_of(self.contents.records) * files // len(self.contents.files))
+        total_parts = parts_of(self.contents.records)
+        total_files = len(self.contents.files)
+        parts = (total_parts * files + total_files - 1) // total_files  # rounded up
         for _ in range(min(parts, self._parts_left)):
             yield from self._write_part()
             yield long_pause

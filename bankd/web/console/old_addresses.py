@@ -33,21 +33,23 @@ async def index_of_saved(bank: BankClient, account: str | None, wanted: PaymentC
     """
     until_index = int(saved["index"] or wanted.get("until_index", 0))
     skipped = int(saved["skipped"] or 0)
+    is_0_3_url = bool(saved["lone_token"])
     # Two cases restart at the first page. The amount filter of 0.3.0 ignored the totals of transactions, so its later
     # pages would skip matches. And `until_index` cannot resume a list that shows the oldest first.
-    if (saved["lone_token"] and wanted.get("amount")) or not wanted.get("newest_first", True):
+    if (is_0_3_url and wanted.get("amount")) or not wanted.get("newest_first", True):
         return until_index
-    conditions = _saved_conditions(account, wanted, is_0_3_url=bool(saved["lone_token"])) | {"until_index": until_index}
+    conditions = _saved_conditions(account, wanted, is_0_3_url=is_0_3_url) | {"until_index": until_index}
     token = saved["lone_token"] or saved["token"]
+    # Read the skipped rows and one more. That last row is where the saved page began.
     read = partial(
         bank.list_transfers, account, limit=min(skipped + 1, SCAN_BATCH_ROWS), page_token=token, timeout_s=HISTORY_S
     )
     page = None
     # For an account with few rows, 0.4.0 did not send the search text to the node, and filtered the rows itself. A
     # token does not show which way it was made, so try without the text first.
-    may_lack_words = conditions["text"] and not saved["lone_token"]
-    if account and may_lack_words and (token or await _has_few_rows(bank, account, conditions)):
-        with suppress(InvalidArgument):  # The node refuses a token that was made with the words.
+    is_0_4_text_search = conditions["text"] and not is_0_3_url
+    if account and is_0_4_text_search and (token or await _has_few_rows(bank, account, conditions)):
+        with suppress(InvalidArgument):  # The node refuses a token that was made with the text.
             page = await read(**conditions | {"text": ""})
     if page is None:
         page = await read(**conditions)

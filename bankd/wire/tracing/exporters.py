@@ -44,10 +44,12 @@ def _send_last_spans(provider: TracerProvider) -> None:
 
 def _exporter(name: str) -> SpanExporter:
     if name == "otlp":
-        protocol = next(filter(None, map(os.environ.get, PROTOCOL_VARIABLES)), "http/protobuf")
+        configured = [os.environ[variable] for variable in PROTOCOL_VARIABLES if os.environ.get(variable)]
+        protocol = configured[0] if configured else "http/protobuf"
         name = OTLP_EXPORTERS.get(protocol, protocol)
     found = entry_points(group="opentelemetry_traces_exporter", name=name)
     if not found:
         raise ValueError(f"the exporter {name!r} is not installed")
-    exporter: SpanExporter = next(iter(found)).load()()
+    exporter_class = next(iter(found)).load()
+    exporter: SpanExporter = exporter_class()
     return exporter

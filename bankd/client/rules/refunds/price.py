@@ -1,5 +1,8 @@
 """Separate the price that a refund's `payer` paid from the money that it received in the same transaction.
 
+Suppose that one transaction tops up Ann's wallet with 50, and pays a shop 30 from it. A refund must return the 30, and
+leave the top-up alone. There are three kinds of legs to the payer:
+
 | a leg to the payer | example | in a refund |
 |---|---|---|
 | returns money that the payer has paid in this transaction | a cashback | It lowers the price. |
@@ -36,23 +39,24 @@ def incomes_of(payers: Collection[str], charges: Sequence[Transfer]) -> list[Tra
     third_party_legs = set[tuple[str, int]]()  # (target, amount) of the legs that carry none of the payer's money
     incomes = []
     for leg in charges:
-        giver = leg.source
+        source = leg.source
         currency_sum = sums[leg.currency]
-        if giver in payers:
+        if source in payers:
             received[leg.target] += leg.amount
-        elif leg.target not in payers:
-            received[leg.target] += min(leg.amount, received[giver])
-            if not received[giver]:
+        elif leg.target not in payers:  # a leg between two other accounts, which may pass the payer's money on
+            received[leg.target] += min(leg.amount, received[source])
+            if not received[source]:
                 third_party_legs.add((leg.target, leg.amount))
         else:
-            # The source may be forwarding a top-up, if it received exactly this amount from a third party, or if it
-            # kept less than third parties gave it.
-            third_party_total = currency_sum.got.get(giver, 0) - received[giver]
-            may_pass_on = (giver, leg.amount) in third_party_legs or 0 <= currency_sum.change(giver) < third_party_total
-            if may_pass_on or returned[giver] + leg.amount > received[giver]:
+            # This leg goes to the payer. Its source may be forwarding a top-up, if it received exactly this amount from
+            # a third party, or if it kept less than third parties gave it.
+            from_third_parties = currency_sum.got.get(source, 0) - received[source]
+            got_same_amount = (source, leg.amount) in third_party_legs
+            may_be_forwarding = got_same_amount or 0 <= currency_sum.change(source) < from_third_parties
+            if may_be_forwarding or returned[source] + leg.amount > received[source]:
                 incomes.append(leg)
             else:
-                returned[giver] += leg.amount
+                returned[source] += leg.amount
     return incomes
 
 
@@ -64,11 +68,14 @@ def doubt_about(payers: Collection[str], incomes: Sequence[Transfer], selected: 
     for leg in selected:
         if income := income_by_source.get(leg.target):
             return _doubt(income, f"leg {leg.leg} may have paid for it")
-        # A leg to a payee of the payer is a subsidy. A leg to any other account may be the fee of a top-up.
-        if (income := income_by_source.get(leg.source)) and leg.target not in payees:
+        # The source of an income may pay others, too. If it pays an account that the payer also pays, that is a subsidy
+        # of the price, and safe to reverse. Otherwise the leg may be the fee of a top-up.
+        income = income_by_source.get(leg.source)
+        if income and leg.target not in payees:
             return _doubt(income, f"leg {leg.leg} may belong to it")
-        if income := next((one for code, one in income_by_currency.items() if code != leg.currency), None):
-            return _doubt(income, f"leg {leg.leg}, in another currency, may have been exchanged for it")
+        for currency, income in income_by_currency.items():
+            if currency != leg.currency:
+                return _doubt(income, f"leg {leg.leg}, in another currency, may have been exchanged for it")
     return ""
 
 

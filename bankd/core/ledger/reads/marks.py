@@ -57,8 +57,11 @@ class Marks:
     @property
     def bank(self) -> int:
         """The number that stands for this bank, or BANK_UNKNOWN while it has no account."""
-        if self._bank != BANK_UNKNOWN or (first := self.first_account) is None:
+        if self._bank != BANK_UNKNOWN:
             return self._bank
+        first = self.first_account
+        if first is None:
+            return BANK_UNKNOWN
         hashed = blake2b(f"{first.index} {first.time_ns} {first.account}".encode(), digest_size=8)
         self._bank = int.from_bytes(hashed.digest(), "little") % BANK_MAX + 1
         return self._bank
@@ -78,11 +81,18 @@ class Marks:
         if query.after is None:
             return 0
         # `place` counts the changes of its entry that the client has seen. With 0, it has seen only earlier entries.
-        index = LogIndex(query.after.index if query.after.place else max(query.after.index - 1, 0))
-        _, opened_ns = self._accounts.created(self._accounts.first_opened_at(index + 1) - 1)
-        return max(opened_ns, self._time_before_row_ns(self._transfers.first_row_behind(index)))
+        seen_index = LogIndex(query.after.index if query.after.place else max(query.after.index - 1, 0))
+        # A change is the opening of an account or a row of the history. Find the newest of each up to that index.
+        newest_account = self._accounts.first_opened_at(seen_index + 1) - 1
+        _, opened_ns = self._accounts.created(newest_account)
+        first_later_row = self._transfers.first_row_behind(seen_index)
+        return max(opened_ns, self._time_before_row_ns(first_later_row))
 
     def _time_before_row_ns(self, row: int) -> int:
+        """Return the time of the last row before `row`, or 0 if memory has no such row."""
         transfers = self._transfers
         row = min(row, len(transfers))
-        return transfers.runs.moment(row - 1)[1] if row > transfers.first_row else 0
+        if row <= transfers.first_row:
+            return 0
+        _, time_ns = transfers.runs.moment(row - 1)
+        return time_ns

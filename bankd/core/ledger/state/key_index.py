@@ -36,13 +36,16 @@ class KeyIndex:
         Return whether a search should begin: no chunk is left, or writes add them as fast as they are indexed.
         """
         # Only complete chunks are indexed, so round the start up to a multiple of CHUNK.
-        chunk_starts = range(numbers.start + -numbers.start % CHUNK, numbers.stop - CHUNK + 1, CHUNK)
+        first_start = (numbers.start + CHUNK - 1) // CHUNK * CHUNK
+        chunk_starts = range(first_start, numbers.stop - CHUNK + 1, CHUNK)
         missing = [start for start in chunk_starts if start not in self._hashes]
         for start in missing[:STEP_CHUNKS]:
-            hashes = self._hashes[start] = array("q", sorted(_hashes_of(texts_of(start, start + CHUNK))))
+            hashes = array("q", sorted(_hashes_of(texts_of(start, start + CHUNK))))
+            self._hashes[start] = hashes
             self._sizes_max[start] = len(hashes) * 3 // 2
         # Continue only while chunks remain and the backlog shrinks. Otherwise steady writes could starve the search.
-        needs_another_step = STEP_CHUNKS < len(missing) < self._missing_before
+        chunks_remain = len(missing) > STEP_CHUNKS
+        needs_another_step = chunks_remain and len(missing) < self._missing_before
         self._missing_before = len(missing) if needs_another_step else inf
         return not needs_another_step
 

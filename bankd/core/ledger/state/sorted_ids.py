@@ -53,4 +53,6 @@ class SortedIds:
         """
         # Only the stricter bound matters. `least` is inclusive, and `id_` is exclusive.
         find, bound = (bisect_left, least) if id_ < least else (bisect_right, id_)
-        return merge(*[map(run.__getitem__, range(find(run, bound), len(run))) for run in self._runs])
+        # Each tail is a lazy `run[start:]`. A slice would copy far more ids than a page needs.
+        tails = [map(run.__getitem__, range(find(run, bound), len(run))) for run in self._runs]
+        return merge(*tails)

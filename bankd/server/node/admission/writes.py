@@ -24,8 +24,10 @@ def authorize_write(
 ) -> tuple[Request | Refusal | None, bytes]:
     """Return (result, origin). The result is a refusal, the decoded request, or None if allowed without decoding."""
     origin = origin_of(rights.caller)
-    # The role alone decides for callers that may not write at all, and for an admin without prefixes.
-    if rights.role not in (TELLERS if rights.is_tenant else WITH_ACCOUNTS):
+    # A tenant is a caller that is confined to some prefixes. WITH_ACCOUNTS has the roles teller and manager, and
+    # TELLERS also has admin.
+    restricted_writers = TELLERS if rights.is_tenant else WITH_ACCOUNTS
+    if rights.role not in restricted_writers:  # The caller is an unrestricted admin, or may not write at all.
         return check_call(rights, method) or _check_size(len(body)), origin
     request = decode_request(method, body, versions, origin)
     if not isinstance(request, Write):
@@ -57,5 +59,8 @@ def authorize_dry_run(request: Request, rights: Rights | None) -> Request:
 
 
 def _check_size(size_bytes: int) -> Refusal | None:
-    """A request and its origin must fit into one frame. The limit leaves room for a name, but not for many accounts."""
+    """Refuse a request that would not fit into one frame together with its origin.
+
+    The limit leaves room for an origin with only the caller's name. If it lists accounts, add its size to `size_bytes`.
+    """
     return too_large(size_bytes) if size_bytes > REQUEST_BYTES_MAX else None

@@ -34,13 +34,16 @@ def must_refuse(running: Hello, theirs: Hello, known: Start) -> bool:
 
 
 def has_majority(other: RunningCopy, voters: int) -> bool:
-    """Whether the other copy belongs to a majority: it knows a leader, or it and the reporting peer form one."""
+    """Whether the other copy knows a leader, or forms a majority together with the peer that told this node of it."""
     other_and_peer = 2
     return bool(other.leader_id) or other_and_peer > voters / 2
 
 
 def must_exit(ours: Hello, other: RunningCopy, voters: int, *, is_newcomer: bool) -> bool:
-    """Whether a refused node is surely not the original. A newcomer has moved, and no peer has accepted it yet."""
+    """Whether this node, which a peer has refused in favour of `other`, is surely not the original.
+
+    `is_newcomer` says that this node runs at a new address, and that no peer has accepted it there yet.
+    """
     # `nonces[1:]` are the earlier starts of this directory. If one of them still runs, the directory is its clone.
     was_copied_from_other = other.nonce in ours.nonces[1:]
     return (was_copied_from_other or is_newcomer) and has_majority(other, voters)
@@ -50,9 +53,13 @@ def must_pause(other: RunningCopy, member: Hello, known: Start | None, *, is_tru
     """Whether this node must pause, because `member` refuses it in favour of the running copy `other`.
 
     `known` is the last start of that member that the node has met. `is_trusted` says that the node would accept the
-    member as a peer, at the address where it responded. Each condition keeps discarded machines from halting the bank.
+    member as a peer, at the address where it responded.
+
+    Retired machines that are switched on again may refuse this node, too. Each condition below keeps them from halting
+    the bank.
     """
     if not other.leader_id:
-        return False  # The other group cannot commit, so pausing would leave no working cluster.
-    is_older_copy = member.copied or (known is not None and not is_later_start(member, known))
-    return is_trusted and not is_older_copy
+        return False  # The other copy and its peers cannot commit, so pausing would leave no working cluster.
+    # With `copied`, the member itself reports that its data directory is an older copy.
+    member_is_outdated = member.copied or (known is not None and not is_later_start(member, known))
+    return is_trusted and not member_is_outdated

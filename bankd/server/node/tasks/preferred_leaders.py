@@ -24,13 +24,14 @@ async def keep_preferred_leader(settings: RaftSection, node: Node) -> None:
     preferred = settings.preferred_leaders
     # A node that is preferred itself gets no candidates, and so never hands over.
     preference = LeaderPreference(raft, () if raft.node_id in preferred else preferred)
-    unknown: set[NodeId] = set()
+    warned: set[NodeId] = set()
     while not node.draining:
         if node.has_caught_up:  # Until then, its list of members may be old.
-            warned, unknown = unknown, set(preferred) - raft.configuration.members
+            unknown = set(preferred) - raft.configuration.members
             for name in sorted(unknown - warned):
                 why = "raft.preferred_leaders names a node that is no member (unless it is rejoining, correct the list)"
                 log.warning("preferred_leader_unknown node=%s name=%s why=%r", raft.node_id, name, why)
+            warned = unknown
         failures_before = preference.failures
         target = preference.check(trio.current_time(), _unfit_nodes(node))
         if preference.failures > failures_before:

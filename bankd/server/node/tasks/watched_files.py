@@ -13,7 +13,8 @@ from bankd.server.process.logging_setup import RateLimitedLog
 
 log = logging.getLogger("bankd.node.watched_files")
 
-# A new file of callers applies at the second check after the change, and the manual promises 5 seconds.
+# A change to the file of callers takes effect at the second check after it. The manual promises that within 5 seconds,
+# so two intervals must be shorter than that.
 CHECK_INTERVAL_S: Final = 2.0
 
 
@@ -24,7 +25,9 @@ async def watch_files(refresh: Mapping[str, Callable[[], None]], worker: WorkerT
     with the function's key in `refresh`.
     """
     failures = {name: RateLimitedLog(log, trio.current_time, lines_max=1) for name in refresh}
-    while refresh:
+    if not refresh:
+        return
+    while True:
         with trio.move_on_after(CHECK_INTERVAL_S):
             await reload.wait()
         for name, load in refresh.items():

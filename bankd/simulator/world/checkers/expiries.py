@@ -1,7 +1,7 @@
 """Check that a hold expires neither too early nor too late by the true clocks (K40).
 
 A hold is *due* from its expiry time on, and the next log entry then expires it. The reference bank, a model of the
-ledger, says which holds an entry expires, given the entry's timestamp. `times` says which timestamps a leader may use:
+ledger, says which holds an entry expires, given the entry's timestamp. times.py says which timestamps a leader may use:
 those near the clocks of a majority (K15). This module checks when a leader writes such entries:
 
 - A leader writes no entry that expires a hold, until the latest time that K15 allows has reached the hold's expiry.
@@ -31,13 +31,13 @@ class Expiries:
         self._bank = bank
         self._commits = commits
         self._times = times
-        self._repaired_ns = plan.safety_ns
-        self._limit_ns = ELECTION_TIMEOUTS_MAX * plan.product.election_timeout_ns
+        self._repaired_ns = plan.safety_ns  # when the phase with faults ends
+        self._limit_ns = ELECTION_TIMEOUTS_MAX * plan.product.election_timeout_ns  # how long a hold may stay due
         drift_ppm = max(abs(plan.traits_of(node).drift_ppm) for node in plan.nodes)
         self._wall_limit_ns = self._limit_ns + self._limit_ns * drift_ppm // PPM  # the same on the fastest clock
 
     def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
-        """A leader wrote these entries. `Times` has not seen them yet."""
+        """Check that a leader's new entries expire no hold too early. Call this before `Times` sees them."""
         if not entries or not self._bank.books.holds:
             return
         allowed_ns = self._times.latest_allowed_ns(node, entries[0])
@@ -50,15 +50,18 @@ class Expiries:
                 raise node.violation("K40", f"makes {hold_id} due with entry {entries[0].index}, {early}")
 
     def finish(self) -> None:
-        """The run is over, and a quorum is healthy."""
+        """Check that no hold is overdue. Call this at the end of a run, if a quorum is healthy."""
         # This is the time since the faults ended or the last entry was committed, whichever is later.
         quiet_ns = self._cluster.now_ns - max(self._repaired_ns, *self._commits.seen_ns[-1:])
         leaders = [node for node in self._cluster.running if node.leads]
         if quiet_ns < self._limit_ns or not leaders:
             return
         leader = max(leaders, key=lambda node: node.leads)  # `leads` is the term that the node leads.
-        time_ns = max(self._bank.time_ns, self._times.earliest_allowed_ns(leader) - self._wall_limit_ns)
+        # A hold is overdue if it is due by the log's time, which has stood still for at least the limit, or if it was
+        # due by the clocks that long ago.
+        one_limit_ago_ns = self._times.earliest_allowed_ns(leader) - self._wall_limit_ns
+        cutoff_ns = max(self._bank.time_ns, one_limit_ago_ns)
         for hold_id, hold in self._bank.books.holds.items():
-            if hold.is_due(time_ns):
+            if hold.is_due(cutoff_ns):
                 timeouts = f"{ELECTION_TIMEOUTS_MAX} election timeouts"
                 raise leader.violation("K40", f"makes no entry, although {hold_id} has been due for {timeouts}")

@@ -1,4 +1,8 @@
-"""Repair after a restore of either store: `manage.py bankd_repair`."""
+"""`manage.py bankd_repair` makes the database and the bank agree after either was restored from a backup.
+
+If the repair cannot tell whether an entry of the outbox should be paid, it prints a question and fails. The operator
+dismisses the entry or approves it with --send-new.
+"""
 
 import sys
 import time
@@ -32,12 +36,13 @@ class Command(BankCommand):
         )
 
     def handle(self, *args: Any, others: list[str], prefix: list[str], verbosity: int, **options: Any) -> None:
-        outbox, outboxes = from_setting("BANKD_OUTBOX", Outbox), other_outboxes(others)
+        outbox = from_setting("BANKD_OUTBOX", Outbox)
+        more_outboxes = other_outboxes(others)
         flags = {name: options[name] for name in ("dry_run", "send_new", "from_start")}
         with Progress(sys.stderr) as bar:
             report = bar.report if self.stderr.isatty() else self._progress_lines()
             try:
-                result = outbox.repair(*outboxes, prefixes=prefix, report=report if verbosity else None, **flags)
+                result = outbox.repair(*more_outboxes, prefixes=prefix, report=report if verbosity else None, **flags)
             except ValueError as error:
                 raise CommandError(error) from error
         self.stdout.write(str(result))
@@ -51,7 +56,8 @@ class Command(BankCommand):
 
         def report(stage: str, done: int, total: int) -> None:
             nonlocal due_s
-            if 0 < done == total or time.monotonic() >= due_s:
+            is_stage_done = total > 0 and done == total
+            if is_stage_done or time.monotonic() >= due_s:
                 self.stderr.write(f"{stage}: {done} of {total}")
                 due_s = time.monotonic() + LINE_INTERVAL_S
 
