@@ -339,7 +339,7 @@ class TransactionDone:
     differs: tuple[str, ...] = ()
     repeated: bool = False
     # The `effective_amount` of each leg, if the transaction took effect and the ledger chose an amount. It does so for
-    # a leg with `up_to` or `rest`.
+    # a leg with `up_to`, `to_ceiling` or `rest`.
     amounts: tuple[int, ...] = ()
     exceeded: LimitUse | None = None  # as in RowDetail
     beyond: tuple[int, ...] = ()  # what each leg captured in excess of its hold (K62); empty if all are 0

@@ -79,7 +79,7 @@ def _as_list(name: str, given: Any) -> list[Any] | None:
 
 
 def _in_microseconds(given: Any) -> Any:
-    """Convert numpy's datetime64 to microseconds, which `tolist` turns into datetimes. Nanoseconds become integers."""
+    """Convert numpy's datetime64 to microseconds: `tolist` turns those into datetimes, but nanoseconds into ints."""
     is_of_numpy = type(given).__module__ == "numpy" and given.dtype.kind == "M"
     return given.astype("datetime64[us]") if is_of_numpy else given
 

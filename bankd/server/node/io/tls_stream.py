@@ -92,7 +92,7 @@ class TlsStream(trio.abc.Stream):
 
 
 async def do_now(work: Callable[[], None]) -> None:
-    """Do the work of a handshake at once. This is for the few connections that this node dials itself."""
+    """Do the work of a handshake at once. This is for connections that need not take turns with client calls."""
     work()
 
 
