@@ -12,7 +12,7 @@ The ids refer to docs/reference/guarantees.md, and "paper" is the Raft paper. A 
 event loop. A `Persist` is a log write, with the messages to send once it is durable.
 """
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from bankd.core.raft.messages import HardState, VoteRequest, VoteResponse
 from bankd.core.raft.ready import Persist, Role, RoleChanged
@@ -61,7 +61,7 @@ class Elections:
     def campaigned(self, request: VoteRequest) -> None:
         self._log_ends[request.term, request.sender] = (request.last_term, request.last_index)
 
-    def check_votes(self, node: NodeRecord, persists: Iterable[Persist]) -> None:
+    def check_votes(self, node: NodeRecord, persists: Sequence[Persist]) -> None:
         """Compare the logs of the candidates with the log of the voter.
 
         A turn that also wrote entries is not checked: it is not known whether the log grew before or after the vote.
