@@ -88,7 +88,6 @@ async def test_copy_that_advertises_its_original_does_not_start(cluster, is_mark
 
 @pytest.mark.world(nodes=1)
 @pytest.mark.parametrize("is_of_running_node", [True, False])
-@pytest.mark.slow
 async def test_copy_behind_a_firewall_names_no_original_and_exits_when_it_opens(
     cluster, client, faults, is_of_running_node
 ):

@@ -64,7 +64,6 @@ async def failed_checks(client):
     return {check.name: check.detail for check in checks if not check.good}
 
 
-@pytest.mark.slow
 async def test_old_machines_pause_and_health_fails_until_they_stop(cluster, client):
     await open_two(client)
     old = await move(cluster, ["n1", "n2"])
