@@ -258,6 +258,6 @@ def test_typo_is_corrected_in_place_if_no_duplicate_can_be_still_paid(
 ):
     bank.reverse(bank.transfer("club", "ann", 10_00).tx_id, refunded)
     if not is_search_complete:
-        monkeypatch.setattr(Recent, "search", lambda recent, _: recent._list_page("ann"))
+        monkeypatch.setattr(Recent, "search", lambda recent, patience_s: recent._list_page("ann"))
     ran = send(PLAIN.replace("ben", "bne"), "--batch-id b")
     assert (ran.exit, advice in ran.err.splitlines()[-1]) == (Exit.USAGE, True)
