@@ -42,6 +42,7 @@ def every_error():
 
 @pytest.mark.parametrize("error", list(every_error()), ids=lambda error: type(error).__name__)
 @pytest.mark.parametrize("duplicate", [copy.copy, copy.deepcopy, lambda error: pickle.loads(pickle.dumps(error))])
+@pytest.mark.slow
 def test_copy_of_an_error_says_all_that_the_error_says(error, duplicate):
     error.add_note("while paying the rent")
     other = duplicate(error)

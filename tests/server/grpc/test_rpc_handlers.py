@@ -129,6 +129,7 @@ def test_token_that_others_could_read_on_its_way_is_refused(bank):
     assert make(handlers, Method.TRANSFER, token="bank_secret").got is None
 
 
+@pytest.mark.slow
 def test_bug_costs_its_own_call_and_is_logged_with_its_stack(bank, caplog):
     handlers = RpcHandlers(bank, in_flight_max=1)
     with caplog.at_level(logging.ERROR, "bankd.gateway"):
