@@ -50,7 +50,7 @@ from bankctl.batch.recorded import (
     record_of,
     unpaid_rows,
 )
-from bankctl.batch.source.csv_file import find_split_thousands
+from bankctl.batch.source.csv_file import find_column_split_at_thousands
 from bankctl.batch.source.table import Source, Table
 from bankctl.batch.transactions import number_legs
 from bankd.base.text.currency_signs import ZERO_DASHES, is_known_sign
@@ -151,7 +151,7 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
     # In the row `firm,ann,1,630`, an unquoted comma may have split the amount 1,630 into two cells. Whether that is a
     # fault depends on the currency, so the message is stored in `Payment.doubt` for currencies.py.
     if source.is_csv and not source.expected_totals:
-        doubts = find_split_thousands(table.text, layout, source.naming)
+        doubts = find_column_split_at_thousands(table.text, layout, source.naming)
         if doubts:
             return [attrs.evolve(row, doubt=doubts[row.line]) if row.line in doubts else row for row in payments]
     return payments

@@ -54,7 +54,7 @@ FIRST_COLUMNS: Final = (
 # The columns of later releases. They come last, because scripts read CSV columns by position. A `rare` column is left
 # out of results that have no value for it.
 LATER_COLUMNS: Final = (
-    *optional_columns(TEXT, later=True),
+    *optional_columns(TEXT, newer_fields=True),
     *(one for one in leg_columns(TEXT) if one.key in ("reason", "transaction", "leg", "legs", "value_date", "labels")),
     Column("group", TEXT, rare=True),  # the value in the file's column `transaction`
     Column("cause_row", INT, rare=True),  # of a refused transaction: the row that has the cause

@@ -239,23 +239,23 @@ def subsets_of(columns: Sequence[str]) -> Iterator[tuple[str, ...]]:
 
 def refuse_ignored_columns(
     payments: Sequence[Payment],
-    with_ignored: Mapping[tuple[str, ...], Sequence[Payment]],
+    payments_by_ignored_columns: Mapping[tuple[str, ...], Sequence[Payment]],
     run: str | None,
     ledger: Records,
 ) -> None:
     """Refuse a file that was sent before with columns that `--ignore` names now. It would be paid again.
 
-    `with_ignored` maps the names of some ignored columns to the file's payments when those columns are read, too. All
-    payments are given as they are hashed.
+    `payments_by_ignored_columns` maps the names of some ignored columns to the file's payments when those columns are
+    read, too. All payments are given as they are hashed.
 
     Raises:
       BatchInvalid: it is such a file.
       BankError: the ledger could not be asked.
     """
-    if not with_ignored or not needs_ids(payments):
+    if not payments_by_ignored_columns or not needs_ids(payments):
         return
     own = Ids(payments, run)
-    for columns, rows in with_ignored.items():
+    for columns, rows in payments_by_ignored_columns.items():
         earlier = Ids(rows, run)
         if earlier.first_row_ids() == own.first_row_ids():  # The columns are empty.
             continue

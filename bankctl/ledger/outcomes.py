@@ -126,19 +126,21 @@ def named_values(wanted: Sequence[Column], row: Row) -> list[str]:
     return [f"{one.heading.lower()} {cell}" for one, cell in zip(filled, to_cells(filled, row), strict=True)]
 
 
-def optional_columns(text: Kind, *, later: bool = False, aside: bool = False) -> list[Column]:
+def optional_columns(text: Kind, *, newer_fields: bool = False, below_if_narrow: bool = False) -> list[Column]:
     """Return the output columns for a transfer's optional fields.
 
-    `text` formats the fields that are not numbers. With `aside`, a narrow table prints the values below their row.
+    `text` formats the fields that are not numbers.
 
-    Memo, reference and reverses have their place in the middle of most results. `later` selects the newer columns
-    instead. They go at the end, so that no released column moves.
+    Memo, reference and reverses have their place in the middle of most results. `newer_fields` selects the newer
+    columns instead. They go at the end, so that no released column moves.
     """
     selected: list[Column] = []
     for field in columns.OPTIONAL:
         is_newer = field.since > REVERSALS_SINCE  # Both are the cluster versions that introduced a field.
-        if is_newer == later:
-            column = Column(field.name, INT if field.kind.is_number else text, aside=aside, rare=later)
+        if is_newer == newer_fields:
+            column = Column(
+                field.name, INT if field.kind.is_number else text, below_if_narrow=below_if_narrow, rare=newer_fields
+            )
             selected.extend(CURRENCY if field.kind is columns.Kind.CODE else [column])
     return selected
 

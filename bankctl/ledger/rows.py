@@ -4,7 +4,7 @@
 format shows a value. The client represents every row of the history as a `Transfer`, whatever its kind.
 
 All these columns are `rare`: they are left out of results that have no value for them, so the output of a bank without
-these features does not change. An `aside` column moves below its row in a narrow terminal.
+these features does not change.
 
 Most columns show the field of `Transfer` with the same name, which is documented there. A `Row` is a line of output:
 it maps the keys of columns to values.
@@ -81,52 +81,52 @@ BALANCE: Final = attrs.evolve(
 )
 # The arguments of the legs that are not payments, as they were sent.
 SETTINGS: Final = (
-    Column("floor", BOUND, aside=True, rare=True),
-    Column("ceiling", BOUND, aside=True, rare=True),
-    Column("state", WORD, aside=True, rare=True),
-    Column("account_labels", USER_LABELS, aside=True, rare=True),
-    Column("exist_ok", YES_NO, aside=True, rare=True),
-    Column("balance_min", MONEY, aside=True, rare=True),
-    Column("balance_max", MONEY, aside=True, rare=True),
-    Column("available_min", MONEY, aside=True, rare=True),
-    Column("available_max", MONEY, aside=True, rare=True),
-    Column("is_default", YES_NO, aside=True, rare=True),
-    Column("velocity", LIMITS, aside=True, rare=True),
-    Column("last_day", WORD, aside=True, rare=True),
+    Column("floor", BOUND, below_if_narrow=True, rare=True),
+    Column("ceiling", BOUND, below_if_narrow=True, rare=True),
+    Column("state", WORD, below_if_narrow=True, rare=True),
+    Column("account_labels", USER_LABELS, below_if_narrow=True, rare=True),
+    Column("exist_ok", YES_NO, below_if_narrow=True, rare=True),
+    Column("balance_min", MONEY, below_if_narrow=True, rare=True),
+    Column("balance_max", MONEY, below_if_narrow=True, rare=True),
+    Column("available_min", MONEY, below_if_narrow=True, rare=True),
+    Column("available_max", MONEY, below_if_narrow=True, rare=True),
+    Column("is_default", YES_NO, below_if_narrow=True, rare=True),
+    Column("velocity", LIMITS, below_if_narrow=True, rare=True),
+    Column("last_day", WORD, below_if_narrow=True, rare=True),
 )
-HOLD: Final = Column("hold", EXACT_TEXT, aside=True, rare=True)  # of a capture, a release or an expiry
-EXCEEDED: Final = Column("exceeded", USE, aside=True, rare=True)  # the velocity limit that refused the row
+HOLD: Final = Column("hold", EXACT_TEXT, below_if_narrow=True, rare=True)  # of a capture, a release or an expiry
+EXCEEDED: Final = Column("exceeded", USE, below_if_narrow=True, rare=True)  # the velocity limit that refused the row
 HOLD_COLUMNS: Final = (
     HOLD,
-    Column("held", MONEY, aside=True, rare=True),  # what the hold still reserves after this row
-    Column("released", MONEY, aside=True, rare=True),
+    Column("held", MONEY, below_if_narrow=True, rare=True),  # what the hold still reserves after this row
+    Column("released", MONEY, below_if_narrow=True, rare=True),
     Column("rest", YES_NO, in_table=False, rare=True),
     Column("keep_open", YES_NO, in_table=False, rare=True),
-    Column("expires_at", TIME, "EXPIRES", aside=True, rare=True),
+    Column("expires_at", TIME, "EXPIRES", below_if_narrow=True, rare=True),
 )
 END: Final = Kind(json=bound(rfc3339), cell=bound(to_the_millisecond), csv=bound(rfc3339))  # a time, or "none"
-SPEND_UNTIL: Final = Column("spend_until", END, aside=True, rare=True)
+SPEND_UNTIL: Final = Column("spend_until", END, below_if_narrow=True, rare=True)
 # Set if the leg covered only the part of the amount that the preceding legs had left.
 CONTINUES: Final = Column("continues", YES_NO, in_table=False, rare=True)
 SPENDING_COLUMNS: Final = (CONTINUES, SPEND_UNTIL)
 # A waterfall pays several accounts in order, each up to its ceiling.
 WATERFALL_COLUMNS: Final = (
     Column("to_ceiling", YES_NO, in_table=False, rare=True),
-    Column("at_most", MONEY, aside=True, rare=True),
-    Column("left_over", MONEY, aside=True, rare=True),
+    Column("at_most", MONEY, below_if_narrow=True, rare=True),
+    Column("left_over", MONEY, below_if_narrow=True, rare=True),
 )
 # Card payments can extend a hold, and capture more than it holds. `beyond` is the excess, such as a tip.
 CARD_COLUMNS: Final = (  # the newest columns, which come after all others
     Column("beyond_hold", YES_NO, in_table=False, rare=True),
-    Column("beyond", MONEY, aside=True, rare=True),
+    Column("beyond", MONEY, below_if_narrow=True, rare=True),
     Column("named_hold", EXACT_TEXT, in_table=False, rare=True),
     # This is set only for an extension. A hold that is placed without an expiry just has no `expires_at`.
-    Column("never_expires", YES_NO, aside=True, rare=True),
+    Column("never_expires", YES_NO, below_if_narrow=True, rare=True),
 )
 # The columns for legs other than transfers, such as holds and updates of accounts. "Kind" means `LegKind` here.
 OTHER_KINDS: Final = (
     Column("kind", WORD, rare=True),
-    Column("account", EXACT_TEXT, aside=True, rare=True),
+    Column("account", EXACT_TEXT, below_if_narrow=True, rare=True),
     *SETTINGS,
     *HOLD_COLUMNS,
     EXCEEDED,
@@ -152,7 +152,7 @@ def leg_columns(text: Kind) -> list[Column]:
         Column("sweep", YES_NO),
         Column("force", YES_NO),
     ]
-    return [attrs.evolve(column, aside=True, rare=True) for column in columns]
+    return [attrs.evolve(column, below_if_narrow=True, rare=True) for column in columns]
 
 
 def needs_wide(context: CommandContext, columns: Sequence[Column], first_rows: Iterable[Row], *, more: bool) -> bool:

@@ -46,7 +46,7 @@ class Kind:
 class Column:
     """One column of a result.
 
-    `in_table` is false for columns that only programs need. A column that is `aside` moves below its row if the
+    `in_table` is false for columns that only programs need. A column with `below_if_narrow` moves below its row if the
     terminal is too narrow for the table. A `rare` column is for something that many banks do not use, and results that
     have no value for it are printed without it.
     """
@@ -55,7 +55,7 @@ class Column:
     kind: Kind
     title: str = ""  # the heading in a table; "" derives it from `key`
     in_table: bool = True
-    aside: bool = False
+    below_if_narrow: bool = False
     rare: bool = False
 
     @property

@@ -96,9 +96,9 @@ def table_lines(
 def arranged(columns: Sequence[Column], block: Sequence[FormattedRow], width_max: float) -> Arrangement:
     """Return the first arrangement that fits.
 
-    Columns marked `rare` are left out if they have no value. If the table is too wide, those marked `aside` move below
-    their rows first. Then cells and times are shortened. After that, one column at a time moves below: empty columns,
-    then the widest texts, then the widest numbers, and the first column last.
+    Columns marked `rare` are left out if they have no value. If the table is too wide, those marked `below_if_narrow`
+    move below their rows first. Then cells and times are shortened. After that, one column at a time moves below: empty
+    columns, then the widest texts, then the widest numbers, and the first column last.
     """
 
     def with_only(indexes: Iterable[int], *, is_brief: bool = False, omitted: str = "") -> Arrangement:
@@ -115,7 +115,7 @@ def arranged(columns: Sequence[Column], block: Sequence[FormattedRow], width_max
 
     table = with_only(index for index, column in enumerate(columns) if not (column.rare and is_empty(index)))
     if table.total_width > width_max:
-        table = with_only(index for index in table.widths if not columns[index].aside)
+        table = with_only(index for index in table.widths if not columns[index].below_if_narrow)
     for is_brief, omitted in ((False, FRACTION), (True, ""), (True, FRACTION), (True, SECONDS)):
         if table.total_width > width_max:
             table = with_only(table.widths, is_brief=is_brief, omitted=omitted)

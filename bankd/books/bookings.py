@@ -162,10 +162,10 @@ class NearestBookings:
         while pages_left > 0:
             page = await node.list_rows(self._books.account, conditions, token)
             reader = PaymentReader(node, page.transfers)
-            # A lookup by reference misses the captures and refunds of these rows (their "followers"), because those
-            # only inherit the reference. A scan, which has no conditions, lists them anyway.
+            # A lookup by reference misses the captures and refunds of these rows, because those only inherit the
+            # reference. A scan, which has no conditions, lists them anyway.
             if conditions and page.transfers:
-                await reader.read_with_followers(page.transfers)
+                await reader.read_with_follow_ups(page.transfers)
             await self._keep(reader.rows.values())
             if not (token := page.next_page_token):
                 return True
@@ -178,7 +178,7 @@ class NearestBookings:
         paid = [(row, self._day_of(row)) for row in moved if self._books.account in (row.source, row.target)]
         for booking in await self._books.bookings_of(paid):
             # A refund counts under its own reference if the file has that, and otherwise under that of its payment.
-            reference = booking.reference_among(self._in_file)
+            reference = booking.reference_to_match(self._in_file)
             kept = self._nearest.get(reference)
             if kept is not None and booking not in kept:
                 kept[:] = nsmallest(NEAREST_MAX, [*kept, booking], key=self._rank)

@@ -67,7 +67,7 @@ class Booking:
     amount: int  # below 0 if the account paid
     own_reference: str  # the reference on the payment itself, never an inherited one; "" if it has none
 
-    def reference_among(self, in_file: Collection[str]) -> str:
+    def reference_to_match(self, in_file: Collection[str]) -> str:
         """Return the reference under which this booking is matched with the file.
 
         Some processors list a refund under a reference of its own, and others under that of the payment.
@@ -148,7 +148,7 @@ def to_items(rows: Iterable[ForeignRow], bookings: Iterable[Booking], in_file: C
         key = row.reference if row.reference in in_file else position
         items.setdefault(key, ReconciledItem(row.reference)).rows.append(row)
     for booking in bookings:
-        reference = booking.reference_among(in_file)
+        reference = booking.reference_to_match(in_file)
         # Without a usable reference, group a payment only with its reversals. A tuple cannot collide with a reference.
         key = reference if is_usable(reference) else (booking.original,)
         if key not in items:
@@ -175,7 +175,7 @@ def explain(
     wanted = {item.reference for item in items}
     for side, bookings in enumerate((before, after)):
         for booking in bookings:
-            if (reference := booking.reference_among(in_file)) in wanted:
+            if (reference := booking.reference_to_match(in_file)) in wanted:
                 nearby[reference][side].append(booking)
     for item in [item for item in items if item.reference in nearby]:
         earlier, later = nearby[item.reference]

@@ -78,7 +78,7 @@ def identity_json(identity: Identity) -> Json:
     }
 
 
-def holdings(accounts: int, transfers: int, other_rows: int) -> str:
+def describe_contents(accounts: int, transfers: int, other_rows: int) -> str:
     """Describe the contents of a ledger in a few words."""
     others = f", {counted(other_rows, 'other row')}" if other_rows else ""
     return f"{counted(accounts, 'account')}, {counted(transfers, 'transfer')}{others}"

@@ -37,7 +37,7 @@ from bankd.core.ledger.core import Ledger
 from bankd.core.raft.messages import Configuration
 from bankd.core.raft.quorum import has_quorum
 from bankd.errors import DataDirForeign, Exit, FileUnusable, NodeError
-from bankd.recovery.findings import holdings
+from bankd.recovery.findings import describe_contents
 from bankd.recovery.replay import LedgerSummary
 from bankd.recovery.start_forecast import Outcome
 from bankd.recovery.verify import examine, require_data_dir
@@ -268,7 +268,7 @@ def _warnings(survivor: Survivor, path: Path) -> Iterator[str]:
     yield f"last           entry {survivor.last_index} of term {survivor.last_term}; the last write was at {rfc3339(ledger.last_time_ns)}"  # noqa: E501
     if survivor.set_aside:
         yield f"set aside      {survivor.set_aside}"
-    yield f"ledger         {holdings(summary.accounts, summary.transfers, summary.other_rows)}"
+    yield f"ledger         {describe_contents(summary.accounts, summary.transfers, summary.other_rows)}"
     if summary.totals.holds:
         yield f"holds          {summary.totals.holds_text}"
     yield f"voters         {' '.join(voters)}, of which too few answer for a majority"

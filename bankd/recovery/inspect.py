@@ -31,7 +31,7 @@ from bankd.recovery.findings import (
     numbers_json,
 )
 from bankd.recovery.history_check import with_ids_checked
-from bankd.recovery.rows import LogFileRow, damage_row, held_configuration, segment_rows
+from bankd.recovery.rows import LogFileRow, damage_row, describe_configuration, segment_rows
 from bankd.recovery.snapshot_check import SnapshotCheck, check_own_snapshot, check_snapshot
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import META, SEGMENT_SUFFIX, SNAPSHOT_SUFFIXES, SNAPSHOTS, WAL
@@ -271,7 +271,7 @@ def _snapshot_fields(snapshot: SnapshotCheck) -> Json:
         fields["damage"] = snapshot.damage.message
         fields["damage_offset"] = number_json(snapshot.damage.offset)
     if (header := snapshot.header) is not None:
-        _, configuration_fields = held_configuration(header.configuration)
+        _, configuration_fields = describe_configuration(header.configuration)
         fields |= {
             "cluster_id": f"{header.cluster_id:016x}",
             "index": str(header.index),

@@ -21,7 +21,7 @@ from bankd.recovery.findings import (
     Json,
     currency_json,
     currency_text,
-    holdings,
+    describe_contents,
     holds_json,
     identity_json,
     number_json,
@@ -143,7 +143,7 @@ def _facts(report: Report) -> Iterator[tuple[str, str]]:
         f"{counted(log.entries, 'entry', 'entries')}{after}, {log.replaced} of them replaced; {_describe_log_end(log)}",
     )
     yield "vote", f"in term {log.hard_state.term} for {log.hard_state.voted_for or 'no node'}"
-    yield "ledger", f"{holdings(ledger.accounts, ledger.transfers, ledger.other_rows)}; {ledger.totals}"
+    yield "ledger", f"{describe_contents(ledger.accounts, ledger.transfers, ledger.other_rows)}; {ledger.totals}"
     for total in ledger.totals.currencies if ledger.totals.has_currencies else ():
         yield "currency", currency_text(total)
     if ledger.totals.holds:
@@ -173,7 +173,9 @@ def _describe_snapshot(line: SnapshotLine) -> str:
         if line.equal_from is None
         else f"; replaying the log gives the same state, from {line.equal_from or 'the first entry'}"
     )
-    contents = holdings(snapshot.content.accounts, snapshot.content.transfers, snapshot.content.other_rows.total())
+    contents = describe_contents(
+        snapshot.content.accounts, snapshot.content.transfers, snapshot.content.other_rows.total()
+    )
     return f"{snapshot.index} of term {snapshot.term}: {contents}{agrees}"
 
 

@@ -147,7 +147,7 @@ def _describe_entry(entry: Entry) -> tuple[str, Json]:
         case EntryType.COMMANDS:
             return _describe_commands(entry.body)
         case EntryType.CONFIG:
-            return held_configuration(entry.body)
+            return describe_configuration(entry.body)
         case EntryType.NOOP:
             return "", {}
         case _:
@@ -202,7 +202,7 @@ def _describe_transactions(commands: Sequence[Command]) -> tuple[list[str], Json
     return [words], {"transactions": len(transactions), "legs": legs}
 
 
-def held_configuration(body: bytes) -> tuple[str, Json]:
+def describe_configuration(body: bytes) -> tuple[str, Json]:
     """Return a summary and JSON fields for an encoded configuration, from a CONFIG entry or a snapshot."""
     try:
         configuration, addresses = decode_configuration(body)

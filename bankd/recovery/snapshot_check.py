@@ -22,7 +22,7 @@ from bankd.core.ledger.state.blocks import ROWS_MAX, Block
 from bankd.core.raft.messages import Configuration
 from bankd.core.versions import CLUSTER_VERSION_FIRST
 from bankd.recovery.findings import Finding
-from bankd.recovery.rows import held_configuration
+from bankd.recovery.rows import describe_configuration
 from bankd.storage.files.damage import SnapshotDamaged
 from bankd.storage.files.disk import OsDisk
 from bankd.storage.files.file_names import HISTORY, IDS_SUFFIX
@@ -167,8 +167,8 @@ def difference(snapshot: SnapshotCheck, ledger: Ledger, configuration: bytes | N
     if snapshot.header.commands_bytes != commands_bytes:
         return f"{commands_bytes} bytes of commands in the log up to there, not {snapshot.header.commands_bytes}"
     if configuration is not None and _members(snapshot.header.configuration) != _members(configuration):
-        members, _ = held_configuration(configuration)
-        stored_members, _ = held_configuration(snapshot.header.configuration)
+        members, _ = describe_configuration(configuration)
+        stored_members, _ = describe_configuration(snapshot.header.configuration)
         return f"the configuration that the log has there, {members}, not {stored_members}"
     state = ledger.freeze()
     with closing(open_snapshot(snapshot.path)) as reader, closing(BackupHistory(reader)) as history:

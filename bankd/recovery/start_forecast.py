@@ -65,7 +65,7 @@ class Evidence:
     log: LogCheck
     state: FileCheck[StateFound]  # the file `wal/STATE`, a copy of the term and vote
     snapshots: Sequence[SnapshotCheck]  # oldest first, including damaged ones
-    met: frozenset[NodeId]  # the nodes in the file PEERS
+    known_peers: frozenset[NodeId]  # the nodes in the file PEERS
     history_damaged: bool = False  # a history file is damaged or missing
     original_address: str | None = None  # if the file COPY marks this as a copy: where the original node was running
 
@@ -74,7 +74,7 @@ class Evidence:
         return newest_sound(self.snapshots)
 
     @property
-    def unfinished(self) -> RefillMarker | None:
+    def unfinished_refill(self) -> RefillMarker | None:
         """The REFILL marker, if the log has not been replaced yet."""
         marker = self.marker.content
         return None if marker is None or marker.has_new_log(self.log.last_sequence) else marker
@@ -82,7 +82,7 @@ class Evidence:
     @property
     def snapshots_obstacle(self) -> str | None:
         """Why the snapshots prevent a start, or None. A node does not read snapshots that it is about to discard."""
-        if self.unfinished is not None and self.unfinished.state_is_void:
+        if self.unfinished_refill is not None and self.unfinished_refill.state_is_void:
             return None
         return next(
             (f"{snapshot.file} belongs to another cluster" for snapshot in self.snapshots if snapshot.is_foreign), None
@@ -91,7 +91,7 @@ class Evidence:
     @property
     def log_obstacle(self) -> str | None:
         """Why the log prevents a start, or None. A node does not read a log that REFILL marks for replacement."""
-        return self.log.stops if self.unfinished is None else None
+        return self.log.stops if self.unfinished_refill is None else None
 
     @property
     def state_obstacle(self) -> str | None:
@@ -157,8 +157,8 @@ def _start_facts(evidence: Evidence, node_id: NodeId) -> StartFacts:
     newest = evidence.newest
     return StartFacts(
         node_id=node_id,
-        voters=_voters(evidence) | evidence.met,
-        unfinished=evidence.unfinished,
+        voters=_voters(evidence) | evidence.known_peers,
+        unfinished=evidence.unfinished_refill,
         snapshot=None if newest is None else (newest.index, newest.term),
         log=log.recovered if log.is_readable and not begins_too_late(log, newest) else None,
     )
@@ -174,7 +174,7 @@ def _history_repair(facts: StartFacts, newest: SnapshotCheck | None) -> str:
 
 
 def _with_advice(evidence: Evidence, refusal: str) -> str:
-    if evidence.unfinished is None:
+    if evidence.unfinished_refill is None:
         # If the log is intact, the node may lack only a history file of its snapshot. Copying that file loses nothing,
         # whereas restoring a whole backup would lose the writes since then.
         if evidence.history_damaged and evidence.log.is_readable:

@@ -126,7 +126,7 @@ def examine(data_dir: Path) -> tuple[Report, Replay]:
         log=log,
         state=state,
         snapshots=snapshots,
-        met=peers.content or frozenset(),
+        known_peers=peers.content or frozenset(),
         history_damaged=bool(history_damages),
         original_address=copy.content,
     )

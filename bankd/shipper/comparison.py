@@ -78,12 +78,13 @@ class ArchiveComparison:
     # The state at `left_at`, or the restored state if the bank has not shipped yet. None if there is neither, or if the
     # bank's log or the archive is an older copy that does not match the notes.
     checkpoint: Point | None
-    restore: RestoreNote | None  # set if the bank was restored from this archive
-    restored: Point | None  # the state that the bank was restored to, also from a file or another archive (see `Notes`)
+    restore_note: RestoreNote | None  # set if the bank was restored from this archive
+    # The state that the bank was restored to, also from a file or another archive (see `Notes`).
+    restored_point: Point | None
     now: Point  # the bank's newest state, after the archive was read
     archive: str  # its path or URL
     folder: str  # of the bank; empty for a server
-    restored_from: Timeline | None  # the source of `restore`, if it was read; only `is_archived` uses this
+    restored_from: Timeline | None  # the source of `restore_note`, if it was read; only `is_archived` uses this
 
     # The verdict, and its facts
 
@@ -112,7 +113,9 @@ class ArchiveComparison:
         of them. If that bank has died, the base never arrives. Counting the timeline as a head would then make every
         restored folder look outdated.
         """
-        return self.restore is not None and self.own_or_former is None and self.restore.could_not_give(timeline)
+        return (
+            self.restore_note is not None and self.own_or_former is None and self.restore_note.could_not_give(timeline)
+        )
 
     def has_all(self, head: Timeline) -> bool:
         """Return whether the bank counts as having all writes of a head. Inconclusive evidence counts as yes."""
@@ -131,8 +134,8 @@ class ArchiveComparison:
         # no timeline yet, and a generation above 0.
         if self.own_or_former is not None or not self.generation:
             row = Row.LACKS_STAMP if lacks_stamp else Row.OTHER_HISTORY
-        elif self.restore is not None:
-            is_accounted_for = self.restore.accounts_for(head, self.next_number, lacks_write=lacks_stamp)
+        elif self.restore_note is not None:
+            is_accounted_for = self.restore_note.accounts_for(head, self.next_number, lacks_write=lacks_stamp)
             row = Row.RESTORED if is_accounted_for and not self.has_keep_since_restore else Row.SINCE_RESTORE
         else:
             row = self._row_by_time(head)
@@ -165,9 +168,9 @@ class ArchiveComparison:
     def _row_by_time(self, head: Timeline) -> Row:
         """Return the rule for a bank that has never seen this archive, as after a restore from a file.
 
-        Such a restore gives up the writes that were archived before it (`restored.seen_ns`), but no later ones.
+        Such a restore gives up the writes that were archived before it (`restored_point.seen_ns`), but no later ones.
         """
-        restored = self.restored
+        restored = self.restored_point
         end = head.end
         has_other_restore = head.generation >= self.generation
         has_later_keep = restored is not None and self.marks.choice.time_ns > restored.seen_ns
@@ -203,16 +206,16 @@ class ArchiveComparison:
 
         A rewind counts as a write, because it changes the history, and the archive must record that.
         """
-        # After a restore from a file, `restored` has only a plain digest, which may differ from the archive's
+        # After a restore from a file, `restored_point` has only a plain digest, which may differ from the archive's
         # `last_write` for the same writes. So the writes that were matched by their stamps count, too.
-        archived = [self._newest_archived, *(self.stamped if self.restored else ())]
+        archived = [self._newest_archived, *(self.stamped if self.restored_point else ())]
         archived_writes = [point.last_write for point in archived if point]
         return self.now.last_write not in archived_writes or self._is_unshipped_rewind
 
     @property
     def _is_unshipped_rewind(self) -> bool:
         has_never_shipped = self.left_at is None and self.own is None
-        return has_never_shipped and self.restore is not None and not self.restore.is_of_last_moment
+        return has_never_shipped and self.restore_note is not None and not self.restore_note.is_of_last_moment
 
     @property
     def is_overruled_rewind(self) -> bool:
@@ -227,7 +230,7 @@ class ArchiveComparison:
     @property
     def has_keep_since_restore(self) -> bool:
         """Whether an operator has run `keep` since this bank was restored from the archive."""
-        return self.restore is not None and 0 < self.restore.as_of_ns < self.marks.choice.time_ns
+        return self.restore_note is not None and 0 < self.restore_note.as_of_ns < self.marks.choice.time_ns
 
     @property
     def successor(self) -> Timeline | None:
@@ -302,7 +305,7 @@ class ArchiveComparison:
         The stamp cannot show this. A newer file contains all writes of an older one, so the bank may have the stamp,
         too.
         """
-        restored = self.restored
+        restored = self.restored_point
         end = timeline.end
         stamp = timeline.end.stamp
         if restored is None or self.left_at is not None or stamp is None or not stamp.is_last:
@@ -325,7 +328,7 @@ class ArchiveComparison:
         """Return whether `later` is this bank's continuation of `own`, and not the timeline of an idle copy."""
         if later.number <= own.number or (later.is_replaced and not own.is_replaced):
             return False
-        own_end_at_origin = later.then(own)  # where `own` ended when `later` began, if that was recorded
+        own_end_at_origin = later.recorded_end_of(own)  # where `own` ended when `later` began, if that was recorded
         if own_end_at_origin is None:
             return True
         return not own_end_at_origin.differs and Fork(own.number, later.number) not in self.marks.forks
@@ -337,7 +340,7 @@ class ArchiveComparison:
 
     def is_proven(self, timeline: Timeline) -> bool:
         """Return whether the bank certainly has all writes of a timeline."""
-        known = [point.last_write for point in (self.now, self.checkpoint, self.restored, *self.stamped) if point]
+        known = [point.last_write for point in (self.now, self.checkpoint, self.restored_point, *self.stamped) if point]
         return self._had_end_of(timeline) or timeline.end.last_write in known
 
     @cached_property
@@ -353,7 +356,7 @@ class ArchiveComparison:
         # A folder can be copied with unshipped writes. The copy ships them, followed by its own restarts and expiries.
         # This bank never had the end of that timeline, so only the stamp shows that its writes are archived.
         own_writes = [write for write in self.stamped if generation_of(write.index) == self.generation]
-        return furthest([*ends, self.checkpoint, *own_writes, self.restored])
+        return furthest([*ends, self.checkpoint, *own_writes, self.restored_point])
 
     # What the shipper does next
 
@@ -431,7 +434,7 @@ class ArchiveComparison:
         The caller must also check that the archive still has the folder's writes (`descent.can_restore`).
         """
         is_overruled = self.verdict is Verdict.REPLACED or (self.has_keep_since_restore and self.left_at is None)
-        is_new_from_file = self.restore is None and self.left_at is None  # An operator chose that file on purpose.
+        is_new_from_file = self.restore_note is None and self.left_at is None  # An operator chose that file on purpose.
         # With `may_open`, the folder was refused only by its own note that it has been replaced. The archive does not
         # show that replacement, so it is older than the note.
         return not (self._has_unshipped_write or is_overruled or is_new_from_file or self.may_open)
@@ -444,7 +447,7 @@ class ArchiveComparison:
     @property
     def _is_still_in_its_source(self) -> bool:
         """Whether the bank has only its restored writes, and the archive has not lost them since."""
-        restore, source = self.restore, self.restored_from
+        restore, source = self.restore_note, self.restored_from
         if restore is None or source is None or restore.last_write != self.now.last_write:
             return False
         if source.start is None or source.damages:  # The folder may be the last copy of these writes.

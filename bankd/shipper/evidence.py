@@ -33,12 +33,14 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
     """Read the archive, and ask the bank about the end of each timeline. `last_seen` is a recent state of the bank."""
     left_at = notes.position()
     page = yield from io_step(partial(source.read_log, NO_ENTRIES))  # This page has only the bank's current state.
-    timelines, marks = yield from _read_timelines(catalog, left_at, notes.restore, generation_of(page.applied_index))
+    timelines, marks = yield from _read_timelines(
+        catalog, left_at, notes.restore_note, generation_of(page.applied_index)
+    )
     yield from io_step(partial(notes.find_restore, origin_times(timelines)))
-    restored_from = yield from _read_restored_from(catalog, timelines, left_at, notes.restore)
+    restored_from = yield from _read_restored_from(catalog, timelines, left_at, notes.restore_note)
     # The checkpoint is the last state that the notes vouch for, unless the bank's log contradicts it.
     if left_at is None:
-        checkpoint = None if notes.restore is None else notes.restore.start
+        checkpoint = None if notes.restore_note is None else notes.restore_note.start
     else:
         relation, _ = yield from _relate(source, left_at.end)
         checkpoint = None if relation is Relation.DIFFERS else left_at.end
@@ -66,8 +68,8 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
         marks=marks,
         left_at=left_at,
         checkpoint=checkpoint,
-        restore=notes.restore,
-        restored=notes.restored,
+        restore_note=notes.restore_note,
+        restored_point=notes.restored_point,
         now=now,
         archive=catalog.store.location,
         folder=notes.site.folder,

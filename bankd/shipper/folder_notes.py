@@ -70,17 +70,16 @@ class FolderNotes(ProcessNotes):
         self._stem = self._find_stem()
         # The hint files stay open. If another folder is moved to this path, our hints must not be written into it.
         self._hints: dict[str, BinaryIO] = {}
-        # `restored` is the state that the bank was restored to, and `restore` below is the note of a restore from this
-        # archive. If the file is damaged, assume the time 0, so that the restore may not discard any archived write.
+        # If the file is damaged, assume the time 0, so that the restore may not discard any archived write.
         if os.path.lexists(folder / RESTORE_TIME):
-            self.restored = _read_note(Point, folder / RESTORE_TIME) or Point(0, EMPTY_DIGEST)
+            self.restored_point = _read_note(Point, folder / RESTORE_TIME) or Point(0, EMPTY_DIGEST)
         self._note = self._read(ArchiveNote, ".archive")
         if self._note is None:
             self.has_shipped = os.path.exists(self.lock_path)
         else:
             self.has_shipped = self._note.has_shipped
             self._mount = self._note.mount
-            self.restore = self._note.restore
+            self.restore_note = self._note.restore
 
     def _find_stem(self) -> Path:
         """Return the path of the note files without their suffix.
@@ -123,11 +122,11 @@ class FolderNotes(ProcessNotes):
     def note_restore(self, restore: RestoreNote) -> None:
         """Record that the folder was restored from this archive. Raises FileUnusable."""
         super().note_archive()
-        self.restore = restore
+        self.restore_note = restore
         self._save()
 
     def find_restore(self, origins: tuple[int, ...]) -> None:
-        if self.restore is not None:
+        if self.restore_note is not None:
             return
         name_in_0_5 = _file_name(os.path.realpath(self._location)) if _is_folder(self._location) else None
         for stem, note in self._archive_notes().items():
@@ -136,10 +135,10 @@ class FolderNotes(ProcessNotes):
                 continue
             is_from_this_archive = stem.name == name_in_0_5 or set(origins) & set(restore.origins)
             if is_from_this_archive:
-                self.restore = restore
+                self.restore_note = restore
             elif restore.is_of_last_moment and restore.start:
                 # A restore of another archive's last moment was not meant to give up any write of this archive.
-                self.restored = attrs.evolve(restore.start, seen_ns=restore.start.time_ns)
+                self.restored_point = attrs.evolve(restore.start, seen_ns=restore.start.time_ns)
 
     def is_running(self) -> bool:
         return files.is_locked(self.run_path)
@@ -152,7 +151,7 @@ class FolderNotes(ProcessNotes):
             write_replacement(self._folder, replacement)
 
     def _save(self) -> None:
-        note = ArchiveNote(_printable(self._location), self.has_shipped, self._mount, self.restore)
+        note = ArchiveNote(_printable(self._location), self.has_shipped, self._mount, self.restore_note)
         if note != self._note:
             files.replace_shipper_file(self._stem.with_suffix(".archive"), objects.encode(note))
             self._note = note

@@ -237,7 +237,11 @@ class Joiner:
         require_same_bank(self._catalog.store.location, (yield from self._catalog.bank()), page.first_account)
         number = comparison.next_number
         origin = Origin(
-            reason, start, _earlier_ends(comparison), self._notes.site, has_restore_note=comparison.restore is not None
+            reason,
+            start,
+            _earlier_ends(comparison),
+            self._notes.site,
+            has_restore_note=comparison.restore_note is not None,
         )
         if not (yield from self._catalog.create(objects.origin_name(number), objects.encode(origin))):
             return None
@@ -367,9 +371,9 @@ def _before_writes_of(timeline: Timeline, comparison: ArchiveComparison) -> Earl
     """
     start = timeline.end if timeline.origin is None else timeline.origin.start
     last_write = start.last_write
-    if heads(comparison.timelines) == [timeline] and comparison.restore is not None:
+    if heads(comparison.timelines) == [timeline] and comparison.restore_note is not None:
         # If the timeline began after a gap, even its start has writes that the restore lacks.
-        last_write = comparison.restore.last_write or last_write
+        last_write = comparison.restore_note.last_write or last_write
     return Earlier(timeline.number, start.index - 1, objects.UNKNOWN_DIGEST, differs=True, write_digest=last_write)
 
 

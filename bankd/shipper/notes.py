@@ -91,10 +91,10 @@ class Notes:
     def __init__(self, site: Site) -> None:
         self.site = site  # the host and the folder where this shipper runs
         self.has_shipped = False
-        self.restore: RestoreNote | None = None
+        self.restore_note: RestoreNote | None = None
         # The state that the bank was restored to. The bank is allowed to lack writes that were archived up to the time
-        # `restored.seen_ns`.
-        self.restored: Point | None = None
+        # `restored_point.seen_ns`.
+        self.restored_point: Point | None = None
         self._position: Position | None = None
 
     def position(self) -> Position | None:
@@ -109,7 +109,7 @@ class Notes:
         self.has_shipped = True
 
     def find_restore(self, origins: tuple[int, ...]) -> None:
-        """Set `restore` if the bank was restored from this archive under another path or URL. This may block.
+        """Set `restore_note` if the bank was restored from this archive under another path or URL. This may block.
 
         `origins` are the archive's `origin_times`, which identify it.
         """

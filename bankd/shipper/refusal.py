@@ -73,7 +73,7 @@ def error_of(replacement: Replacement, comparison: ArchiveComparison) -> BankRep
 
 def loss_of(head: Timeline, comparison: ArchiveComparison) -> str:
     """Say which writes of a head a bank gives up, because it was restored from an older file."""
-    since = "that state" if comparison.restored is None else rfc3339(comparison.restored.time_ns)
+    since = "that state" if comparison.restored_point is None else rfc3339(comparison.restored_point.time_ns)
     return (
         f"this bank was restored to an older state, and gives up the writes of timeline {head.number} after {since}, "
         f"up to {rfc3339(head.end.time_ns)} (to read them, run `bankd restore {shell_word(comparison.archive)} "
@@ -114,7 +114,7 @@ def _superseded_by(other: Timeline, comparison: ArchiveComparison) -> Replacemen
     if comparison.is_overruled_rewind or (comparison.has_keep_since_restore and has_never_shipped):
         why = f"the {where} was kept or has taken over since this folder was restored, in {extent}"
         return _note(comparison, other.number, why)
-    if comparison.restore is not None and has_never_shipped:
+    if comparison.restore_note is not None and has_never_shipped:
         why = f"the {where} has written since this folder was restored, in {extent}"
         return attrs.evolve(_note(comparison, other.number, why), advice=_RESTORE_AGAIN)
     return _note(comparison, other.number, f"the {where} has writes that this folder lacks, in {extent}")

@@ -82,7 +82,7 @@ def is_prepared(shipping):
 
 
 def is_restored(shipping):
-    shipping.notes.restore = RestoreNote(5, ())
+    shipping.notes.restore_note = RestoreNote(5, ())
 
 
 def is_dormant(shipping):

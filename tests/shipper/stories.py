@@ -186,7 +186,7 @@ class Story:
 
     def serve(self, name):
         """Make it a cluster, whose shipper has no folder."""
-        self.folders[name].site, self.folders[name].restored = Site(name), None
+        self.folders[name].site, self.folders[name].restored_point = Site(name), None
 
     def share(self, name):
         """Let another process ship the folder, too."""
@@ -218,24 +218,24 @@ class Story:
         start = attrs.evolve(end, index=folder.bank.index)
         given_up = () if history is None else tuple(head.end.last_write for head in heads(timelines))
         origins, as_of_ns = origin_times(timelines), newest_time_ns(timelines)
-        folder.restore = RestoreNote(
+        folder.restore_note = RestoreNote(
             start.index, ends_of(timelines), origins, history is None, start, given_up, as_of_ns
         )
 
     def restore_file(self, name, history=None):
         self.restore(name, history)
         folder = self.folders[name]
-        folder.restore, state = None, folder.bank.log[folder.bank.index]
-        folder.restored = Point(folder.bank.index, state.digest, state.time_ns, self.world.now_ns)
+        folder.restore_note, state = None, folder.bank.log[folder.bank.index]
+        folder.restored_point = Point(folder.bank.index, state.digest, state.time_ns, self.world.now_ns)
 
     def by_old_release(self, name):
         """Let version 0.8 have restored the folder, which noted no time."""
-        self.folders[name].restored = None
+        self.folders[name].restored_point = None
 
     def skew(self, name, seconds):
         """Let the clock have been ahead by so much when the folder was restored from its file."""
-        restored = self.folders[name].restored
-        self.folders[name].restored = attrs.evolve(restored, seen_ns=restored.seen_ns + int(seconds) * S)
+        restored = self.folders[name].restored_point
+        self.folders[name].restored_point = attrs.evolve(restored, seen_ns=restored.seen_ns + int(seconds) * S)
 
     def as_version_0_8(self):
         """Take the stamps and the times of last writes out of the archive, and send no more stamps."""

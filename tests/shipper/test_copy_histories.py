@@ -104,7 +104,7 @@ class History:
         """A cluster runs on while its shipper restarts, and that shipper remembers nothing."""
         if not self.is_of_clusters:
             folder.bank.restart()
-        if (folder.restore or folder.restored) and folder.position() is None:
+        if (folder.restore_note or folder.restored_point) and folder.position() is None:
             self.has_chosen = True
             for other in self.folders:
                 other.may_yield |= other is not folder
@@ -133,7 +133,7 @@ class History:
         assert self.run_until(lambda: shipper.is_prepared or shipper.joiner.conflict)
         if folder.note is None:
             assert was_current or self.is_of_clusters, "a folder that lacks a payment has opened"
-            self.run_until(lambda: folder.restore is None or folder.position() or shipper.joiner.dormant_at)
+            self.run_until(lambda: folder.restore_note is None or folder.position() or shipper.joiner.dormant_at)
             return
         self.observe()
         assert folder.may_yield or not self.model.is_current(self.payments(folder)), "a current folder was refused"
@@ -283,10 +283,10 @@ class History:
         )
         folder = Folder(source.restored(end.index, max(timeline.generation for timeline in timelines) + 1))
         start = attrs.evolve(end, index=folder.bank.index)
-        folder.restore = RestoreNote(start.index, ends_of(timelines), is_of_last_moment=True, start=start)
+        folder.restore_note = RestoreNote(start.index, ends_of(timelines), is_of_last_moment=True, start=start)
         self.folders.append(folder)
         if self.is_of_clusters:
-            folder.restore = None
+            folder.restore_note = None
             self.open(folder)
             self.wait(folder)
         return True
@@ -299,7 +299,7 @@ class History:
         if self.model.is_forked or not self.model.is_current(self.payments(folder)):
             return
         new = Folder(folder.bank.restored(folder.bank.index, step=0))
-        new.restored = Point(new.bank.index, new.bank.log[new.bank.index].digest, seen_ns=self.world.now_ns)
+        new.restored_point = Point(new.bank.index, new.bank.log[new.bank.index].digest, seen_ns=self.world.now_ns)
         new.may_yield = self.has_chosen
         self.folders.append(new)
         self.seen["file"] += 1

@@ -83,10 +83,10 @@ def test_the_note_of_a_restore_counts_by_any_path_to_its_archive_and_for_no_othe
     notes("s3://acme/earlier").note_archive()
     mirror = notes("s3://mirror/bank")
     mirror.find_restore(origins)
-    assert (mirror.restore, notes().restore) == (found, RESTORE)
+    assert (mirror.restore_note, notes().restore_note) == (found, RESTORE)
     mirror.note_restore(own := attrs.evolve(RESTORE, index=8, origins=()))
     mirror.find_restore(origins)
-    assert mirror.restore == own
+    assert mirror.restore_note == own
 
 
 def test_the_notes_of_version_0_5_are_found_through_a_link(notes, tmp_path):
@@ -94,13 +94,13 @@ def test_the_notes_of_version_0_5_are_found_through_a_link(notes, tmp_path):
     notes(os.path.realpath(tmp_path / "archive")).note_restore(old := RestoreNote(7, ()))
     linked = notes(tmp_path / "link")
     linked.find_restore(())
-    assert linked.restore == old
+    assert linked.restore_note == old
 
 
 def test_notes_under_another_name_count_if_they_name_the_archive(notes, tmp_path):
     notes().note_restore(RESTORE)
     notes().lock_path.with_suffix(".archive").rename(tmp_path / "SHIPPER-00000000.archive")
-    assert notes().restore == RESTORE
+    assert notes().restore_note == RESTORE
 
 
 def test_a_folder_remembers_the_mount_of_its_archive(notes, tmp_path, monkeypatch):

@@ -102,7 +102,9 @@ def test_error_of_a_call_is_no_refusal_and_ends_a_flush_if_all_would_meet_it(
     ] * tries
 
 
-@pytest.mark.parametrize(("step", "states"), [("set_request", ["pending", "done"]), ("situation", ["pending"] * 2)])
+@pytest.mark.parametrize(
+    ("step", "states"), [("set_request", ["pending", "done"]), ("read_send_context", ["pending"] * 2)]
+)
 def test_locked_row_stops_only_its_entry_and_another_failure_of_the_database_all(app, ledger, caplog, step, states):
     app.promise("call", calls.spend(Prefix("an"), "bob", 1))
     app.promise("legs")

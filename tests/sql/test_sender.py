@@ -44,13 +44,13 @@ def test_send_gives_its_own_outcome_if_the_entry_ahead_has_just_ended(app, ledge
     async def read_and_dequeue(entries, session, tx_id):
         if tx_id == "ahead":
             app.execute(session, "DELETE FROM bankd_queue WHERE entry = 1")
-        return await situation(entries, session, tx_id)
+        return await read_send_context(entries, session, tx_id)
 
     app.pay("ahead", key="k")
     app.promise("own", key="k")
     app.query("INSERT INTO bankd_queue VALUES (1, 'k')")
-    situation = Entries.situation
-    with patch.object(Entries, "situation", read_and_dequeue):
+    read_send_context = Entries.read_send_context
+    with patch.object(Entries, "read_send_context", read_and_dequeue):
         assert (app.outbox.send("own").tx_id, app.notes()) == ("own", ["ahead", "own"])
 
 

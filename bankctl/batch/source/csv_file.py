@@ -16,11 +16,10 @@ Rules
 - Cells are returned verbatim, with the spaces around them. The caller interprets them.
 
 An unquoted comma can turn one amount into two cells and still leave a row of the right width. Two checks detect that.
-Names with "split" belong to the check of the whole file, and names with "cut" to the check of single rows.
-- `find_split_amounts` reports one error if every amount is an integer with two digits in the next cell, as in
+- `find_split_amount_column` reports one error if every amount is an integer with two digits in the next cell, as in
   `firm,ann,12,50`. Ids that count up (10, 11, 12) are not taken for cents. Three digits, as in `firm,ann,1,630`, are
-  suspicious only in some currencies, so the caller asks for that check with `find_split_thousands`.
-- `find_cut_amounts` reports each row that seems to contain an unquoted 1,250.00.
+  suspicious only in some currencies, so the caller asks for that check with `find_column_split_at_thousands`.
+- `find_split_amounts_by_row` reports each row that seems to contain an unquoted 1,250.00.
 
 Two quotes that are typed as ditto marks swallow a row, and are an error, too (see `typing_slips`). All these checks are
 heuristics. --expect-total turns off the checks for mistakes that would also change the sum of the file.
@@ -39,7 +38,13 @@ import attrs
 
 from bankctl.batch.amounts import GROUP_DIGITS
 from bankctl.batch.layout import Cells, Layout, Naming, find_unknown_columns, how_to_name, words
-from bankctl.batch.source.typing_slips import LINE_BREAK, Pair, cut_message, find_cut_thousands, has_ditto_marks
+from bankctl.batch.source.typing_slips import (
+    LINE_BREAK,
+    Pair,
+    find_rows_with_split_thousands,
+    has_ditto_marks,
+    split_amount_message,
+)
 from bankd.base.text.currency_signs import is_known_sign, split_signs
 from bankd.base.text.tidy import tidy
 
@@ -99,12 +104,12 @@ def csv_records(
     if problem := find_unknown_columns([key for key in header.keys if key], layout, ignored):
         yield header.line, ValueError(problem)
         return
-    if not has_total and (file_error := find_split_amounts(text, header, layout, may_be_cents)):
+    if not has_total and (file_error := find_split_amount_column(text, header, layout, may_be_cents)):
         line, message = file_error
         yield line, ValueError(message)
         return
     positions = [header.keys.index(column) if column in header.keys else None for column in layout.columns]
-    row_errors = {} if has_total else find_cut_amounts(text, header, layout, ignored)
+    row_errors = {} if has_total else find_split_amounts_by_row(text, header, layout, ignored)
     for line, cells in csv_rows(text, header.separator, is_typed=True, has_total=has_total):
         if isinstance(cells, JoinedRows):
             yield line, ValueError(layout.suspicion(str(cells)))
@@ -118,17 +123,17 @@ def csv_records(
             yield line, tuple("" if position is None else cells[position] for position in positions)
 
 
-def find_cut_amounts(text: str, header: Header, layout: Layout, ignored: Collection[str]) -> dict[int, str]:
-    """Return an error message for each line in which an unquoted comma may have cut an amount, as in 1,250.00."""
+def find_split_amounts_by_row(text: str, header: Header, layout: Layout, ignored: Collection[str]) -> dict[int, str]:
+    """Return an error message for each line in which an unquoted comma may have split an amount, as in 1,250.00."""
     messages: dict[int, str] = {}
     if header.separator != "," or layout.is_record:
         return messages
     for position, (column, next_column) in enumerate(pairwise(header.keys)):
-        may_be_cut = column in layout.amounts and column not in ignored and next_column not in ("", *layout.required)
-        if may_be_cut and _COMMA_IN_NUMBER.search(text):  # Most files have none, and are not read again.
+        may_be_split = column in layout.amounts and column not in ignored and next_column not in ("", *layout.required)
+        if may_be_split and _COMMA_IN_NUMBER.search(text):  # Most files have none, and are not read again.
             read_pairs = partial(pairs_at, position, text, header)
-            for row in find_cut_thousands(read_pairs, is_next_money=next_column in layout.amounts):
-                message = cut_message(tidy(row.amount), tidy(row.following))
+            for row in find_rows_with_split_thousands(read_pairs, is_next_money=next_column in layout.amounts):
+                message = split_amount_message(tidy(row.amount), tidy(row.following))
                 messages.setdefault(row.line, layout.suspicion(f"{column}: {message}"))
     return messages
 
@@ -143,9 +148,9 @@ def pairs_at(position: int, text: str, header: Header) -> Iterator[Pair]:
             yield Pair(line, amount, following, is_quoted)
 
 
-def find_split_thousands(text: str, layout: Layout, naming: Naming) -> dict[int, str]:
+def find_column_split_at_thousands(text: str, layout: Layout, naming: Naming) -> dict[int, str]:
     """Return {line: message} if a comma may have split every amount before its last three digits, or else {}."""
-    split = find_split_amounts(text, find_header(text, layout, naming), layout, may_be_thousands)
+    split = find_split_amount_column(text, find_header(text, layout, naming), layout, may_be_thousands)
     return dict([split] if split else [])
 
 
@@ -159,7 +164,7 @@ def may_be_thousands(whole: str, rest: str) -> bool:
     return rest.isdecimal() and len(whole) <= len(rest) == GROUP_DIGITS
 
 
-def find_split_amounts(
+def find_split_amount_column(
     text: str, header: Header, layout: Layout, may_be_one: Callable[[str, str], bool]
 ) -> tuple[int, str] | None:
     """Return a line number and a message if an unquoted comma may have split every amount, as in `firm,ann,12,50`.
@@ -260,7 +265,7 @@ def find_numbered_columns(text: str, layout: Layout, naming: Naming) -> Header |
     separator = max(widths, key=lambda one: len(widths[one]))
     if not widths[separator]:
         return None
-    # With commas, take the most common width. A wider row must be an error, because its amount may be cut in two.
+    # With commas, take the most common width. A wider row must be an error, because its amount may be split in two.
     width = min(multimode(widths[separator])) if separator == "," else max(widths[separator])
     width = max(width, max(money_positions) + 1)  # Rows with a debit may end before the column of the credits.
     keys = [naming.key(str(number)) for number in range(1, width + 1)]

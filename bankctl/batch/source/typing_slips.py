@@ -41,8 +41,8 @@ class Pair(NamedTuple):
         return amounts.fullmatch(number_in(f"{self.amount},{self.following}")) is not None
 
 
-def find_cut_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: bool) -> list[Pair]:
-    """Return the rows in which a comma may have cut an amount, because the next column has no such numbers.
+def find_rows_with_split_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: bool) -> list[Pair]:
+    """Return the rows in which a comma may have split an amount, because the next column has no such numbers.
 
     `rows` is a function because the file is read twice. `is_next_money` says that the next column holds amounts, too.
     """
@@ -54,7 +54,7 @@ def find_cut_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: boo
     has_zero_cents = False  # The file writes whole amounts as 1.00.
     for row in rows():
         counts_from_000 |= row.following == "001"
-        if not row.may_be_one(_ANY_THOUSANDS):  # A row that may itself be cut is no evidence.
+        if not row.may_be_one(_ANY_THOUSANDS):  # A row that may itself be split is no evidence.
             has_decimals |= _DECIMAL.fullmatch(number_in(row.following)) is not None
             has_zero_cents |= number_in(row.amount).endswith(".00")
 
@@ -68,7 +68,7 @@ def find_cut_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: boo
     return [row for row in suspects if not is_own_value(row.following)]
 
 
-def cut_message(whole: str, rest: str) -> str:
+def split_amount_message(whole: str, rest: str) -> str:
     return (
         f"a comma separates the cells, so {whole},{rest} may be one amount "
         f'(if so, remove this comma, and add one at the end of the row; if not, write "{whole}" in quotes)'

@@ -2,7 +2,7 @@
 
 The keyword arguments of each command are its flags, as command_table/accounts.py declares them. `account_list` shares
 the output columns, and the classes for a point in the past. A `rare` column is printed only if the result has a value
-for it, and an `aside` column moves below its row in a narrow terminal.
+for it.
 """
 
 from collections.abc import Mapping
@@ -60,14 +60,15 @@ FIRST_COLUMNS: Final = (
     Column("created_at", TIME),
     Column("created_index", INT),
 )
-HOLDS: Final = (Column("held", MONEY, rare=True), Column("incoming", MONEY, aside=True, rare=True))
-AVAILABLE: Final = Column("available", MONEY, aside=True, rare=True)  # with holds, or with a floor that is not 0
+HOLDS: Final = (Column("held", MONEY, rare=True), Column("incoming", MONEY, below_if_narrow=True, rare=True))
+# For an account with holds, or with a floor that is not 0.
+AVAILABLE: Final = Column("available", MONEY, below_if_narrow=True, rare=True)
 SETTINGS: Final = (  # only those that differ from the defaults have a value
     Column("floor", BOUND, rare=True),
     AVAILABLE,
-    Column("ceiling", BOUND, aside=True, rare=True),
+    Column("ceiling", BOUND, below_if_narrow=True, rare=True),
     Column("state", WORD, rare=True),
-    Column("labels", USER_LABELS, aside=True, rare=True),
+    Column("labels", USER_LABELS, below_if_narrow=True, rare=True),
 )
 EXPIRED: Final = Column("expired", YES_NO, rare=True)  # its spend_until has passed; absent: it has not
 REPEATED: Final = Column("repeated", YES_NO, rare=True)  # --tx-id has opened the account before
@@ -76,7 +77,7 @@ LATER_COLUMNS: Final = (
     *SETTINGS,
     Column("updated_index", INT, in_table=False, rare=True),
     *HOLDS,
-    Column("velocity", USES, aside=True, rare=True),
+    Column("velocity", USES, below_if_narrow=True, rare=True),
     SPEND_UNTIL,
     EXPIRED,
 )

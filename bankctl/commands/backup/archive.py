@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta, tzinfo
 from pathlib import Path
 from typing import Final
 
-from bankctl.commands.backup.snapshot import BACKUP, holdings, refuse_target, row_of
+from bankctl.commands.backup.snapshot import BACKUP, check_backup_path, describe_contents, row_of
 from bankctl.errors import Reached, usage
 from bankctl.parsing.periods import nanoseconds
 from bankctl.printing.columns import INT, TEXT, TIME, YES_NO, Column, Row, to_the_millisecond
@@ -137,7 +137,7 @@ def extract(
     if file == "-":
         raise usage("a backup cannot be written to standard output", "name a file")
     moment = Target(nanoseconds("--until", until, timezone or UTC), index, timeline)
-    refuse_target(Path(file), force)  # raises if the file exists and may not be replaced
+    check_backup_path(Path(file), force)
     # If the command is interrupted, its error message includes these words.
     context.reached = Reached(f"{file} was not written", "no partial file is left")
     with context.printer.progress() as progress:
@@ -150,7 +150,7 @@ def extract(
         "reached_index": extracted.index,
         "warning": "; ".join(extracted.warnings) or None,
     }
-    written = f"{file}  {byte_size(verified.size_bytes)}  verified: {holdings(verified)}"
+    written = f"{file}  {byte_size(verified.size_bytes)}  verified: {describe_contents(verified)}"
     text = f"{written}\nreached  {extracted}\ndigest   {row['digest']}"
     context.conclude(Record(EXTRACTED, row, text))
     return Exit.OK

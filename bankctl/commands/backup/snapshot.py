@@ -119,7 +119,7 @@ def save(
     if (file is None) == (to_dir is None):
         raise usage("a backup is one file, or a part of a folder", "name a FILE, or --to-dir DIR")
     if file is not None:
-        refuse_target(Path(file), force)
+        check_backup_path(Path(file), force)
         context.reached = Reached(f"{file} was not written", "no partial file is left")
     else:
         make_folder(Path(str(to_dir)))
@@ -144,7 +144,7 @@ def save(
         size, verdict = taken.size_bytes, "NOT verified"
     else:
         row = row_of(str(path), found)
-        size, verdict = found.size_bytes, f"verified: {holdings(found)}"
+        size, verdict = found.size_bytes, f"verified: {describe_contents(found)}"
     if stale and (left_out := entries_left_out(source, taken)):
         verdict += f"; WITHOUT the last {left_out} of the node's log entries"
     for warning in warnings:
@@ -212,7 +212,7 @@ def ask_to_take(context: CommandContext, source: NodeView, at_least: int) -> Sna
     return context.bank.cluster.snapshot(source.endpoint, at_least=at_least, timeout_s=timeout_s)
 
 
-def refuse_target(path: Path, force: bool) -> None:
+def check_backup_path(path: Path, force: bool) -> None:
     """Raise unless a backup may be written to `path`: it must not exist, or be a regular file with --force."""
     try:
         mode = path.stat().st_mode
@@ -451,7 +451,7 @@ def lines_of(file: str, report: "Found") -> list[str]:
     if (content := report.content) is not None:
         lines += [
             f"content  {content.content_id.hex()}, {byte_size(content.content_bytes)} before compression",
-            f"ledger   {holdings(report)}; {content.totals}",
+            f"ledger   {describe_contents(report)}; {content.totals}",
         ]
         if content.totals.holds:
             lines.append(f"holds    {content.totals.holds_text}")
@@ -461,7 +461,7 @@ def lines_of(file: str, report: "Found") -> list[str]:
     return [one_line(line) for line in lines]
 
 
-def holdings(report: "Found") -> str:
+def describe_contents(report: "Found") -> str:
     """Summarize the content of a backup, as in "3 accounts, 12 transfers"."""
     if (content := report.content) is None:
         return "not known"

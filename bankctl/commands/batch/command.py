@@ -192,7 +192,7 @@ def read_with_notes(printer: Printer, source: Source) -> list[Payment]:
 
 def checked_plan(payments: Sequence[Payment], source: Source, run: str | None, ledger: Lookups, id_prefix: str) -> Plan:
     """Return the plan, unless the file was sent in another reading, or may be misread. Raises BatchInvalid."""
-    if readings_with_ignored := with_ignored(source):
+    if readings_with_ignored := parse_with_ignored_columns(source):
         refuse_ignored_columns(payments_in_0_2_0(payments), readings_with_ignored, run, EitherPrefix(ledger, id_prefix))
     plan = make_plan(payments, source, run, ledger, id_prefix)
     check_shown_signs(payments, source)
@@ -295,7 +295,7 @@ def choose_reading(
         return readings.present
     ledger = lookups()
     old = readings.in_0_3_0()
-    if readings_with_ignored := with_ignored(old):
+    if readings_with_ignored := parse_with_ignored_columns(old):
         hashed = payments_in_0_2_0(readable_rows(read_batch, old))
         refuse_ignored_columns(hashed, readings_with_ignored, run, EitherPrefix(ledger, context.id_prefix))
     return choose_payments_reading(readings, read_batch, run, ledger, context.id_prefix, context.printer.warn)
@@ -326,7 +326,7 @@ def send(context: CommandContext, file: str, prepared: Prepared, options: BatchO
     return code
 
 
-def with_ignored(source: Source) -> dict[tuple[str, ...], list[Payment]]:
+def parse_with_ignored_columns(source: Source) -> dict[tuple[str, ...], list[Payment]]:
     """Parse the file as if --ignore had not dropped columns that go into the computed ids.
 
     The file may have been sent that way before. Up to two variants are tried: with all such columns, and with only

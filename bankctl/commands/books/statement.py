@@ -30,7 +30,6 @@ from bankd.client.toolkit.statement_reader import StatementReader
 from bankd.errors import AccountNotFound, Exit
 from bankd.types import ReadMode
 
-# In a narrow terminal, an `aside` column moves below its row.
 STATEMENT: Final = (
     Column("account", EXACT_TEXT, in_table=False),
     Column("time", TIME),
@@ -38,12 +37,12 @@ STATEMENT: Final = (
     Column("other_account", EXACT_TEXT, "FROM OR TO"),
     Column("amount", MONEY),  # less than 0: the account paid
     Column("balance", MONEY),
-    Column("tx_id", EXACT_TEXT, "TX ID", aside=True),
-    Column("memo", EXACT_TEXT, aside=True),
-    Column("reference", EXACT_TEXT, aside=True),
+    Column("tx_id", EXACT_TEXT, "TX ID", below_if_narrow=True),
+    Column("memo", EXACT_TEXT, below_if_narrow=True),
+    Column("reference", EXACT_TEXT, below_if_narrow=True),
     Column("reverses", EXACT_TEXT, in_table=False),
     Column("index", INT, in_table=False),
-    *optional_columns(EXACT_TEXT, later=True, aside=True),  # the fields that are newer than `reverses`
+    *optional_columns(EXACT_TEXT, newer_fields=True, below_if_narrow=True),
     *leg_columns(EXACT_TEXT),
     HOLD,
 )
@@ -53,7 +52,7 @@ BY_VALUE_DATE: Final = (
     STATEMENT[0],
     Column("day", WORD),
     *(attrs.evolve(one, in_table=False) if one.key == "value_date" else one for one in STATEMENT[2:]),
-    Column("time", TIME, "RECORDED", aside=True),
+    Column("time", TIME, "RECORDED", below_if_narrow=True),
 )
 PERIOD: Final = (Column("account", EXACT_TEXT), Column("since", TIME), Column("until", TIME))
 DAYS: Final = (*PERIOD, Column("first_day", WORD), Column("last_day", WORD), Column("index", INT))

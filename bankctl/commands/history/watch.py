@@ -57,7 +57,7 @@ CHANGES: Final = (
     Column("index", INT),
     Column("available", MONEY),
     Column("missing", TEXT),  # accounts that did not exist, with commas between
-    *optional_columns(EXACT_TEXT, later=True),  # the fields of later releases, placed here so that no column moved
+    *optional_columns(EXACT_TEXT, newer_fields=True),  # placed here so that no column moved
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
     *SPENDING_COLUMNS,

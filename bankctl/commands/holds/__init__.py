@@ -50,12 +50,13 @@ HOLDS: Final = (
     Column("state", WORD),
     Column("held", MONEY),
     Column("expires_at", EXPIRY, "EXPIRES"),  # absent in JSON: never
-    Column("amount", MONEY, "RESERVED", aside=True),  # the sum of what is held, captured, released and expired
-    Column("captured", MONEY, aside=True),
-    Column("released", MONEY, aside=True),
+    # The sum of what is held, captured, released and expired.
+    Column("amount", MONEY, "RESERVED", below_if_narrow=True),
+    Column("captured", MONEY, below_if_narrow=True),
+    Column("released", MONEY, below_if_narrow=True),
     Column("expired", MONEY, in_table=False),
     Column("created_at", TIME, in_table=False),
-    Column("caller", EXACT_TEXT, aside=True, rare=True),
+    Column("caller", EXACT_TEXT, below_if_narrow=True, rare=True),
     *CURRENCY,
 )
 SHOWN: Final = (*HOLDS, Column("index", INT))

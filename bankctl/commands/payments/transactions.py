@@ -65,22 +65,24 @@ HEAD: Final = (
     REPEATED,
     *SHARED,
 )
-# A column with `aside` is printed below its row if the terminal is too narrow.
-REFUND_COLUMNS: Final = (Column("reverses", EXACT_TEXT, aside=True), Column("reversed", MONEY, aside=True))
+REFUND_COLUMNS: Final = (
+    Column("reverses", EXACT_TEXT, below_if_narrow=True),
+    Column("reversed", MONEY, below_if_narrow=True),
+)
 LEG_COLUMNS: Final = (
     Column("tx_id", EXACT_TEXT, "TX ID"),
     Column("status", STATUS),
     Column("from", EXACT_TEXT),
     Column("to", EXACT_TEXT),
     Column("amount", AMOUNT),
-    Column("index", INT, aside=True),
-    Column("time", TIME, aside=True),
-    Column("available", MONEY, aside=True),
+    Column("index", INT, below_if_narrow=True),
+    Column("time", TIME, below_if_narrow=True),
+    Column("available", MONEY, below_if_narrow=True),
     Column("missing", EXACT_TEXT, in_table=False),
     REPEATED,
-    *optional_columns(EXACT_TEXT, aside=True),  # memo, reference and reverses
-    Column("reversed", MONEY, aside=True),
-    *optional_columns(EXACT_TEXT, later=True, aside=True),  # the optional fields that later releases added
+    *optional_columns(EXACT_TEXT, below_if_narrow=True),  # memo, reference and reverses
+    Column("reversed", MONEY, below_if_narrow=True),
+    *optional_columns(EXACT_TEXT, newer_fields=True, below_if_narrow=True),
     *leg_columns(EXACT_TEXT),
     *OTHER_KINDS,
 )

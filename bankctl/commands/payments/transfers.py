@@ -66,7 +66,7 @@ COLUMNS: Final = (
     *optional_columns(TEXT),  # memo, reference and reverses
     Column("reversed", MONEY),  # the amount that has been refunded
     Column("reversals", TEXT),  # the ids of the refunds, separated by commas
-    *optional_columns(TEXT, later=True),  # the newer optional fields, placed here so that no released column moves
+    *optional_columns(TEXT, newer_fields=True),  # placed here so that no released column moves
     *leg_columns(TEXT),
     Column("kind", WORD, rare=True),  # "empty" if it found nothing to move, or one of the kinds of holds
     *HOLD_COLUMNS,

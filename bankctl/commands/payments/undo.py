@@ -38,17 +38,16 @@ _UNDONE_OR_HARMLESS: Final = frozenset({*PAYMENT_KINDS, LegKind.HOLD, LegKind.EM
 
 COUNTS: Final = {outcome: Column(outcome.value.replace(" ", "_"), INT) for outcome in UndoOutcome}
 HEAD: Final = (Column("dry_run", YES_NO), *COUNTS.values(), Column("left_out", INT))
-# A row for each leg of a reversal. All legs of one reversal have the same outcome. In a narrow terminal, the columns
-# with `aside` move below their row.
+# A row for each leg of a reversal. All legs of one reversal have the same outcome.
 LEGS: Final = (
     Column("reverses", EXACT_TEXT),
     Column("from", EXACT_TEXT),
     Column("to", EXACT_TEXT),
     Column("amount", MONEY),
     Column("outcome", WORD),
-    Column("reason", WORD, aside=True),
-    Column("cause", TEXT, aside=True),
-    Column("tx_id", EXACT_TEXT, "TX ID", aside=True),
+    Column("reason", WORD, below_if_narrow=True),
+    Column("cause", TEXT, below_if_narrow=True),
+    Column("tx_id", EXACT_TEXT, "TX ID", below_if_narrow=True),
     *CURRENCY,
 )
 

@@ -373,7 +373,7 @@ class AioDriver:
             self._wake_finished()
             self._channels.clear()
             for lookup in self._lookups.values():
-                lookup.close_signal()
+                lookup.close_wakeup_socket()
             ended.set()
 
     async def _run_timers(self, loop: Loop) -> None:
@@ -425,10 +425,11 @@ class AioDriver:
         if self._environment.connect is not connect_tcp:  # A custom `connect` resolves the host name itself.
             return await self._environment.connect(*split_address(connection.address))
         lookup = look_up(self._lookups, connection)
-        if lookup.signal is not None:  # A thread resolves the name. This socket becomes readable when it has ended.
+        # A thread resolves the name. This socket becomes readable when it has ended.
+        if lookup.wakeup_socket is not None:
             connection.is_resolving = True
-            await loop.wait_readable(lookup.signal)
-            lookup.close_signal()
+            await loop.wait_readable(lookup.wakeup_socket)
+            lookup.close_wakeup_socket()
             connection.resolved(loop.now())
         return await connect_to_first(lookup, connection)
 

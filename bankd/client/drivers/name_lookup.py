@@ -18,8 +18,8 @@ SocketAddress = tuple[int, tuple[Any, ...]]  # an address family, and what a soc
 class NameLookup:
     """The addresses of a host that have not been tried yet.
 
-    An IP address is available immediately. A name is looked up in a thread, and meanwhile `signal` is a socket that
-    becomes readable when the thread ends. The driver then closes it. If there is no address, `error` says why.
+    An IP address is available immediately. A name is looked up in a thread, and `wakeup_socket` becomes readable when
+    the thread ends. The driver then closes it. If there is no address, `error` says why.
 
     A look-up outlives the try that began it, so a slow DNS server delays a connection but does not prevent it.
     """
@@ -27,14 +27,14 @@ class NameLookup:
     def __init__(self, address: str) -> None:
         self.addresses: list[SocketAddress] = []
         self.error: Exception = OSError("the name has no address")
-        self.signal: socket | None = None  # the wake-up socket; unrelated to Unix signals
+        self.wakeup_socket: socket | None = None
         self.has_tried_address = False  # set by `take_address`
         host, port = split_address(address)
         try:
             self.addresses = _addresses(host, port, AI_NUMERICHOST)
         except gaierror:  # The host is a name, and not an IP address.
-            self.signal, thread_end = map(close_in_children, socketpair())
-            self.signal.setblocking(False)
+            self.wakeup_socket, thread_end = map(close_in_children, socketpair())
+            self.wakeup_socket.setblocking(False)
             Thread(target=self._look_up, args=(host, port, thread_end), daemon=True).start()
         except ValueError as error:
             raise_if_from_signal_handler(error)
@@ -43,7 +43,7 @@ class NameLookup:
     @property
     def is_used_up(self) -> bool:
         """Whether no address is left to try, and none will come."""
-        return self.signal is None and not self.addresses
+        return self.wakeup_socket is None and not self.addresses
 
     def take_address(self, connection: Connection) -> SocketAddress:
         """Return the next address for this connection to try."""
@@ -51,10 +51,10 @@ class NameLookup:
         connection.has_more_addresses = len(self.addresses) > 1
         return self.addresses.pop(0)
 
-    def close_signal(self) -> None:
-        if self.signal is not None:
-            self.signal.close()
-            self.signal = None
+    def close_wakeup_socket(self) -> None:
+        if self.wakeup_socket is not None:
+            self.wakeup_socket.close()
+            self.wakeup_socket = None
 
     def _look_up(self, host: str, port: int, done: socket) -> None:
         try:

@@ -76,8 +76,7 @@ class Sockets:
         self._sockets: dict[Connection, socket] = {}
         self._unsent: dict[Connection, memoryview] = {}  # has an entry for each connected socket
         self._resolving: Connection | None = None  # the core waits for one look-up at a time
-        # The name lookups, by address. A retry continues with the untried IP addresses. A lookup's `signal` is not a
-        # Unix signal, but a socket that becomes readable when the lookup ends.
+        # The name lookups, by address. A retry continues with the untried IP addresses.
         self._lookups: dict[str, NameLookup] = {}
         self._poller = new_poller()
         self._fast_call: _RunningCall[Any] | None = None  # on the fast path, until its response or `_hand_over`
@@ -92,9 +91,9 @@ class Sockets:
         self.core.close()
         self.flush()
         for lookup in self._lookups.values():
-            if lookup.signal is not None:
-                self._poller.forget(lookup.signal)
-                lookup.close_signal()
+            if lookup.wakeup_socket is not None:
+                self._poller.forget(lookup.wakeup_socket)
+                lookup.close_wakeup_socket()
         self._lookups.clear()
 
     def close_soon(self) -> None:
@@ -109,7 +108,7 @@ class Sockets:
 
         They are closed already, unless a server written in C has forked without telling Python.
         """
-        for inherited in [*self._sockets.values(), *(lookup.signal for lookup in self._lookups.values())]:
+        for inherited in [*self._sockets.values(), *(lookup.wakeup_socket for lookup in self._lookups.values())]:
             if inherited is not None:
                 inherited.detach()
 
@@ -310,13 +309,13 @@ class Sockets:
             return
         self._inbox = None
         lookup = look_up(self._lookups, connection)
-        if lookup.signal is None:  # The IP addresses are known already.
+        if lookup.wakeup_socket is None:  # The IP addresses are known already.
             self._try_next_address(connection, lookup)
             return
         self._resolving = connection
         connection.is_resolving = True
-        if lookup.signal not in self._poller:
-            self._poller.watch(lookup.signal, partial(self._looked_up, connection.address, lookup))
+        if lookup.wakeup_socket not in self._poller:
+            self._poller.watch(lookup.wakeup_socket, partial(self._looked_up, connection.address, lookup))
 
     def _open_local(self, connection: Connection, node: LocalNode) -> None:
         try:
@@ -332,9 +331,9 @@ class Sockets:
             self._begin(connection)
 
     def _looked_up(self, address: str, lookup: NameLookup) -> None:
-        assert lookup.signal is not None, "it has just been heard"
-        self._poller.forget(lookup.signal)
-        lookup.close_signal()
+        assert lookup.wakeup_socket is not None, "it has just been heard"
+        self._poller.forget(lookup.wakeup_socket)
+        lookup.close_wakeup_socket()
         if (connection := self._resolving) is not None and connection.address == address:
             self._resolving = None
             connection.resolved(real_monotonic())

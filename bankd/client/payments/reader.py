@@ -25,7 +25,7 @@ A step makes no call if it has nothing new to ask for. Step 1 already asks for w
 a page of plain payments takes one call.
 
 Steps 1 to 6 lead to earlier rows, or to the rows of a hold. A search by text must also go forward, from a match to
-the captures and refunds that inherit its text. `read_with_followers` reads these *followers* in the same steps.
+the captures and refunds that inherit its text. `read_with_follow_ups` reads these *follow-ups* in the same steps.
 They include *late captures*, which named a hold after it had ended, and are not among its rows (late_captures.py).
 
 The methods that make lines read nothing. Call `read` first, or a line silently lacks legs and texts.
@@ -99,8 +99,8 @@ class PaymentReader(RowCache):
             await self.read_refunds(uncovered)
             await self._read_other_legs([refund for leg in in_doubt for refund in self.refunds_of(leg)])
 
-    async def read_with_followers(self, rows: Sequence[Transfer], since_ns: int = 0) -> None:
-        """Read these rows as `read` does, and also their `followers`. Those before `since_ns` may be left out."""
+    async def read_with_follow_ups(self, rows: Sequence[Transfer], since_ns: int = 0) -> None:
+        """Read these rows as `read` does, and also their `follow_ups`. Those before `since_ns` may be left out."""
         await self.read(rows)
         await self._read_late_captures(self._rows_of_all(rows), since_ns)
         captures = [capture for row in one_per_transaction(rows) for capture in self._all_captures(row)]
@@ -190,7 +190,7 @@ class PaymentReader(RowCache):
             self._linked[key] = LinkedTransaction(transaction_of(rows), rows, self.rows, originals)
         return self._linked[key]
 
-    def followers(self, row: Transfer) -> list[Transfer]:
+    def follow_ups(self, row: Transfer) -> list[Transfer]:
         """Return one row of each later transaction that may inherit the texts of this row's, the oldest first.
 
         These are the captures of its holds, and the refunds of itself and of these captures.

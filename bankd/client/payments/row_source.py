@@ -146,7 +146,7 @@ class RowSource:
     async def _narrow_period(self, matches: Sequence[Transfer]) -> None:
         """Scan the account only from the first to the last of these matches, their captures and their refunds."""
         reader = PaymentReader(self.node, matches, with_originals=self.with_refunds)
-        await reader.read_with_followers(matches, self.selection.since_ns)
+        await reader.read_with_follow_ups(matches, self.selection.since_ns)
         # If nothing matches, [0] gives a period that has no rows.
         times_ns = [row.time_ns for row in reader.rows.values() if self.selection.is_in_period(row.time_ns)] or [0]
         self._pin_index(self.index)

@@ -204,7 +204,7 @@ class Search:
         count = max(missing, STEP_PAYMENTS if self.selection.is_filtered else STEP_PAYMENTS_MIN)
         rows = next(in_batches([row for row, _ in candidates[:count]], lambda row: row.legs, STEP_LEGS_MAX))
         if self._source.lists_matches:
-            await reader.read_with_followers(rows, self.selection.since_ns)
+            await reader.read_with_follow_ups(rows, self.selection.since_ns)
         else:
             await reader.read(rows)
         return len(rows)
@@ -225,16 +225,16 @@ class Search:
         if source.is_scan:
             yield row
         elif source.lists_matches:
-            # The row has the searched text. Its *followers* are the captures and refunds that inherit the text.
+            # The row has the searched text. Its *follow-ups* are the captures and refunds that inherit the text.
             yield row
-            for follower in reader.followers(row):
-                lead = texts.lead_of(reader.linked(follower))
+            for follow_up in reader.follow_ups(row):
+                lead = texts.lead_of(reader.linked(follow_up))
                 is_led_by_row = lead is not None and transaction_id(lead) == transaction_id(row)
-                if is_led_by_row and follower.index <= source.index:
-                    yield follower
+                if is_led_by_row and follow_up.index <= source.index:
+                    yield follow_up
         else:
             # The row is a capture or a refund in the period that begins at `since_ns`. If its lead is in the period
-            # too, the branch above has already listed it as a follower.
+            # too, the branch above has already listed it as a follow-up.
             lead = texts.lead_of(reader.linked(row))
             if lead is not None and lead.time_ns < self.selection.since_ns:
                 yield row

@@ -60,11 +60,11 @@ async def unselected_captures(node: NodeReads, matches: Sequence[Payment], selec
     """
     with_holds = [payment for payment in matches if any(leg.kind is LegKind.HOLD for leg in payment.transaction.legs)]
     reader = PaymentReader(node, with_originals=False)
-    await reader.read_with_followers([payment.transaction.legs[0] for payment in with_holds])
+    await reader.read_with_follow_ups([payment.transaction.legs[0] for payment in with_holds])
     reported: dict[str, Payment] = {}
     for payment in with_holds:
-        # A transaction's "followers" are the later captures of its holds. Only `with_originals` would add its refunds.
-        for capture in reader.followers(payment.transaction.legs[0]):
+        # A transaction's follow-ups are the later captures of its holds. Only `with_originals` would add its refunds.
+        for capture in reader.follow_ups(payment.transaction.legs[0]):
             capture_payment = reader.lines(capture)[0]
             if capture.tx_id not in selected and has_unrefunded_charge(capture_payment):
                 to_report = capture_payment if capture.named_hold else payment

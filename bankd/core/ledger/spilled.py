@@ -146,7 +146,7 @@ class PageWanted:
     # The ids of all accounts, by number. The ledger's list is not copied, because the ids that files use never change.
     ids: Sequence[AccountId] = attrs.field(default=(), eq=False, repr=False)
     # For a page of changes: also find the last row up to this log index, to detect a rollback by a restore.
-    step_end: LogIndex | None = None
+    generation_end: LogIndex | None = None
     opened_index: int = 0  # the log index at which the account was opened
     # If the query is filtered by `only_refunded`: the ids that rows in memory reverse. Otherwise None.
     reversed_in_memory: frozenset[str] | None = attrs.field(default=None, eq=False, repr=False)
@@ -234,10 +234,10 @@ class PageRead:
     # For a page of changes: how many transfers of the same log entry come before each row.
     places: tuple[int, ...] = ()
     # Where a page of changes ends: a log index, and how many transfers of that entry come before the next page.
-    behind: tuple[LogIndex, int] | None = None
+    end_position: tuple[LogIndex, int] | None = None
     blocks: tuple[bytes, ...] = ()  # only for `BlocksWanted`
     first_row: int = 0  # of `blocks`
-    last_of_step: LastRow | None = None  # up to `PageWanted.step_end`, if there is such a row
+    last_of_generation: LastRow | None = None  # up to `PageWanted.generation_end`, if there is such a row
     rows: tuple[int, ...] = ()  # the row numbers of `transfers`
 
 

@@ -197,7 +197,7 @@ class Replica:
     @property
     def awaits_first_raise(self) -> bool:
         """Whether this node leads a new cluster, whose version it will raise once all members are connected."""
-        return self.leads and not self._applier.commands_bytes and self._upgrade.is_possible
+        return self.leads and not self._applier.commands_bytes and self._upgrade.may_auto_upgrade
 
     @property
     def is_new_single_node(self) -> bool:

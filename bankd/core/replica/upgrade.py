@@ -78,7 +78,7 @@ class Upgrade(WaitingCalls[UpgradeCall]):
         """
         raft = self._raft
         if raft.leads and raft.configuration.version < self._version_max:
-            to_newest = self.is_possible and self._check_members() is None
+            to_newest = self.may_auto_upgrade and self._check_members() is None
             version = self._version_max if to_newest else self._version_of_all
             if raft.configuration.version < version:
                 self._raise_version(version)
@@ -90,11 +90,11 @@ class Upgrade(WaitingCalls[UpgradeCall]):
             self.may_raise_late = False
             return
         is_proven = all(self._pasts.get(member) is Past.SAME_PROGRAM for member in raft.configuration.members)
-        if is_proven and raft.leads and self.is_possible and self._check_members() is None:
+        if is_proven and raft.leads and self.may_auto_upgrade and self._check_members() is None:
             self._raise_version(self._version_max)
 
     @property
-    def is_possible(self) -> bool:
+    def may_auto_upgrade(self) -> bool:
         """Whether there is a newer version, and nothing is known that forbids an automatic upgrade."""
         configuration = self._raft.configuration
         if configuration.version >= self._version_max or self._old_members():

@@ -45,7 +45,8 @@ Order = tuple["Order", Effect, int] | None  # a linked list: the earlier effects
 class Plan:
     """A state of the search: the pick of each read, and the beginning of an order."""
 
-    picks: dict[int, int] = attrs.field(factory=dict)  # by read number: an index into its `Ordering.ways`; default 0
+    # By read number: an index into its `Ordering.write_sets`; default 0.
+    picks: dict[int, int] = attrs.field(factory=dict)
     placed: int = 0  # a bit for each effect in `order`
     # The balances after `order`. An account that is not open by then is missing.
     balances: dict[AccountId, int] = attrs.field(factory=dict)
@@ -82,7 +83,7 @@ class Ordering:
     steps_left: int  # the remaining work budget
     # By read number: the sets of writes that the read can pick, as (cost, bit mask), the cheapest first. A refusal
     # counts as a read here if it reports the balance.
-    ways: dict[int, list[tuple[float, int]]] = attrs.field(factory=dict)
+    write_sets: dict[int, list[tuple[float, int]]] = attrs.field(factory=dict)
     overlapping: dict[int, int] = attrs.field(factory=dict)  # by read number: the bit mask of its concurrent writes
     # By write number: the concurrent reads and refusals on the write's accounts.
     readers: dict[int, list[Effect]] = attrs.field(factory=lambda: defaultdict(list))
@@ -99,7 +100,7 @@ class Ordering:
                     if seen_account != account:
                         continue
                     reading = reading_of(effect, account, in_progress, moved)
-                    ordering.ways[effect.number] = reading.ways()
+                    ordering.write_sets[effect.number] = reading.write_sets()
                     ordering.overlapping[effect.number] = reading.overlapping
                 for write in in_progress:
                     ordering.readers[write.number].append(effect)
@@ -108,7 +109,7 @@ class Ordering:
     def search(self) -> Order:
         """Return an order of all effects, or None if none was found within the budget."""
         # Each item is (priority, tie-breaker, plan). If some read has no set to pick, there is nothing to search.
-        queue = [(0.0, 0, Plan())] if all(self.ways.values()) else []
+        queue = [(0.0, 0, Plan())] if all(self.write_sets.values()) else []
         tried_picks: set[frozenset[tuple[int, int]]] = set()
         while queue and self.steps_left > 0:
             _, _, plan = heapq.heappop(queue)
@@ -142,7 +143,7 @@ class Ordering:
 
     def _picked(self, read: Effect, plan: Plan) -> int:
         pick = plan.picks.get(read.number, 0)
-        _, writes_mask = self.ways[read.number][pick]
+        _, writes_mask = self.write_sets[read.number][pick]
         return writes_mask
 
     def _waits_for(self, waiting: Sequence[Effect], plan: Plan, first: Effect) -> Effect | None:
@@ -153,12 +154,12 @@ class Ordering:
         effect = waiting[-1]
         if effect.called > first.due and effect is not first:
             return first
-        if effect.number in self.ways:
+        if effect.number in self.write_sets:
             missing = self._picked(effect, plan) & ~plan.placed
             return self.effects[_lowest_set_bit(missing)] if missing else None
         for read in self._held_back_by(effect, plan):
             # An answer without a balance has no pick. It goes before the write only if it can be placed right now.
-            if read.number in self.ways or (read.called <= first.due and self._needed_change(read, plan) is None):
+            if read.number in self.write_sets or (read.called <= first.due and self._needed_change(read, plan) is None):
                 return read
         needed_change = self._needed_change(effect, plan)
         return None if needed_change is None else self._enabling_write(*needed_change, waiting, plan, first)
@@ -168,7 +169,7 @@ class Ordering:
         if not write.changes:
             return
         for read in self.readers.get(write.number, ()):
-            has_picked_write = read.number in self.ways and (self._picked(read, plan) >> write.number) & 1
+            has_picked_write = read.number in self.write_sets and (self._picked(read, plan) >> write.number) & 1
             if not has_picked_write and not (plan.placed >> read.number) & 1:
                 yield read
 
@@ -185,7 +186,7 @@ class Ordering:
         for write in [self.effects[number] for number in writes[begin : begin + CANDIDATES_MAX]]:
             fits = write.called <= first.due and write.changes[account] * sign >= 0
             if fits and not (plan.placed >> write.number) & 1 and write not in waiting:
-                if not any(read.number in self.ways for read in self._held_back_by(write, plan)):
+                if not any(read.number in self.write_sets for read in self._held_back_by(write, plan)):
                     return write
                 candidate = candidate or write
         return candidate or waiting[0]
@@ -229,17 +230,17 @@ class Ordering:
     def _alternatives(self, cycle: Sequence[Effect], plan: Plan) -> Iterator[Plan]:
         """Yield plans in which one read of the cycle picks another set of writes, so that the cycle is broken."""
         for position, read in enumerate(cycle):
-            if read.number not in self.ways:
+            if read.number not in self.write_sets:
                 continue
-            ways = self.ways[read.number]
+            write_sets = self.write_sets[read.number]
             pick = plan.picks.get(read.number, 0)
-            picked_cost, picked = ways[pick]
+            picked_cost, picked = write_sets[pick]
             # The read waits for the next effect in the cycle, and the previous effect waits for the read.
             awaited_bit = 1 << cycle[(position + 1) % len(cycle)].number
             waiter_bit = 1 << cycle[position - 1].number
             waiter_bit &= self.overlapping[read.number] & ~picked  # 0 unless it is a write that the read could add
-            for other_pick in range(pick + 1, len(ways)):
-                cost, alternative = ways[other_pick]
+            for other_pick in range(pick + 1, len(write_sets)):
+                cost, alternative = write_sets[other_pick]
                 # The cycle breaks if the read drops the write that it waits for, or picks the write that waits for it.
                 if awaited_bit & picked & ~alternative or waiter_bit & alternative:
                     yield self._with_pick(plan, read, other_pick, plan.cost + cost - picked_cost)
@@ -248,7 +249,7 @@ class Ordering:
     def _with_pick(self, plan: Plan, read: Effect, pick: int, cost: float) -> Plan:
         """Copy the plan with another pick for this read. Undo effects until no write that it excludes is placed."""
         new_plan = Plan({**plan.picks, read.number: pick}, plan.placed, dict(plan.balances), plan.order, cost)
-        _, picked = self.ways[read.number][pick]
+        _, picked = self.write_sets[read.number][pick]
         excluded_writes = self.overlapping[read.number] & ~picked
         while new_plan.placed & excluded_writes:
             new_plan.undo_last()

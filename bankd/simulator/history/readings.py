@@ -37,7 +37,7 @@ _NEVER_NS: Final = 2**100
 PAUSE_NS: Final = 2_000_000  # Returns that are further apart probably belong to different log entries.
 FREE_MAX: Final = 16  # All subsets of this many concurrent writes are tried, as two halves of 256 subsets each.
 LEVELS_MAX: Final = 512  # `Reading.levels` keeps this many of the cheapest amounts for each cut.
-WAYS_MAX: Final = 400  # `Reading.ways` returns at most this many sets of writes.
+WRITE_SETS_MAX: Final = 400  # `Reading.write_sets` returns at most this many sets of writes.
 DOUBTFUL_MAX: Final = 12  # With more uncertain writes, `explained` does not try to prove a balance wrong.
 
 UNEXPLAINED: Final = "no writes that can have come before this answer add up to its balance"
@@ -101,7 +101,7 @@ class Reading:
                 levels[level] = min(cost, levels.get(level, MISREAD))
         return levels
 
-    def ways(self, level: int = 0) -> list[tuple[float, int]]:
+    def write_sets(self, level: int = 0) -> list[tuple[float, int]]:
         """Return the sets of concurrent writes that explain the balance, as (cost, bit mask), the cheapest first.
 
         `level` is the net amount that writes of unknown outcome are assumed to have added.
@@ -112,7 +112,7 @@ class Reading:
             by_sum[amount].append(mask)
         wanted = self.moved - level
         subsets = [mask | other_mask for amount, mask in first for other_mask in by_sum.get(wanted - amount, ())]
-        return heapq.nsmallest(WAYS_MAX, [(self._cost(mask), mask | self.before) for mask in subsets])
+        return heapq.nsmallest(WRITE_SETS_MAX, [(self._cost(mask), mask | self.before) for mask in subsets])
 
     def possible(self, level: int) -> bool:
         """Whether a subset of `free` explains the read, if writes of unknown outcome have added `level`."""

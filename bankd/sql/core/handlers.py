@@ -59,7 +59,7 @@ class Handlers(Generic[S]):
         """Return the request with a label that names its `on_done` handler. Warn once if the label does not fit."""
         if State.DONE not in self.by_name.get(name, {}):
             return request
-        named = requests.naming(request, name)
+        named = requests.with_handler_label(request, name)
         has_no_room = named == request
         if has_no_room and name not in self._unnamed:
             self._unnamed.add(name)

@@ -24,21 +24,21 @@ from collections.abc import Set
 
 from bankd.sql.core import requests
 from bankd.sql.core.database import S
-from bankd.sql.core.entries import Entries, Entry, Situation, State
+from bankd.sql.core.entries import Entries, Entry, SendContext, State
 
 
-async def next_to_send(entries: Entries[S], session: S, tx_id: str, failed: Set[str]) -> Situation:
+async def next_to_send(entries: Entries[S], session: S, tx_id: str, failed: Set[str]) -> SendContext:
     """Return the entry that must end next before this one can, which may be the entry itself.
 
-    The result is a `Situation`: the entry, and in `ahead` the ids of the other entries that head its keys' queues.
+    The result is a `SendContext`: the entry, and in `ahead` the ids of the other entries that head its keys' queues.
     `failed` has the ids of the entries whose handlers have failed during the sender's current call.
     """
     waiting: set[str] = set()  # the entries on the path so far, each of which waits for the next
-    situation = await _follow_names(entries, session, tx_id, waiting, failed)
-    assert situation is not None, "no entry is waiting yet"
-    while (ahead := await _first_ahead(entries, session, situation, waiting, failed)) is not None:
-        situation = ahead
-    return situation
+    send_context = await _follow_names(entries, session, tx_id, waiting, failed)
+    assert send_context is not None, "no entry is waiting yet"
+    while (ahead := await _first_ahead(entries, session, send_context, waiting, failed)) is not None:
+        send_context = ahead
+    return send_context
 
 
 async def pending_named(entries: Entries[S], session: S, entry: Entry) -> list[str]:
@@ -47,10 +47,10 @@ async def pending_named(entries: Entries[S], session: S, entry: Entry) -> list[s
 
 
 async def _first_ahead(
-    entries: Entries[S], session: S, situation: Situation, waiting: set[str], failed: Set[str]
-) -> Situation | None:
+    entries: Entries[S], session: S, send_context: SendContext, waiting: set[str], failed: Set[str]
+) -> SendContext | None:
     """Return what an entry waits for because of its keys. Skip each entry that in turn waits for one of `waiting`."""
-    for tx_id in situation.ahead:
+    for tx_id in send_context.ahead:
         if tx_id in waiting:
             continue
         end_of_chain = await _follow_names(entries, session, tx_id, waiting, failed)
@@ -61,7 +61,7 @@ async def _first_ahead(
 
 async def _follow_names(
     entries: Entries[S], session: S, tx_id: str, waiting: set[str], failed: Set[str]
-) -> Situation | None:
+) -> SendContext | None:
     """Follow the references from an entry to the pending entries that it names, and return the last of the chain.
 
     The chain is added to `waiting`. If it reaches an entry that is already in `waiting`, there is a cycle: return None,
@@ -70,15 +70,15 @@ async def _follow_names(
     chain: set[str] = set()
     while True:
         chain.add(tx_id)
-        situation = await entries.situation(session, tx_id)
-        named = [other for other in await pending_named(entries, session, situation.entry) if other not in chain]
-        if named and not situation.entry.handler:
+        send_context = await entries.read_send_context(session, tx_id)
+        named = [other for other in await pending_named(entries, session, send_context.entry) if other not in chain]
+        if named and not send_context.entry.handler:
             # A refund may overtake a payment whose handler has failed. An entry that changes a hold may not.
-            named_holds = requests.named_ids(situation.entry, requests.HOLD_FIELDS)
+            named_holds = requests.named_ids(send_context.entry, requests.HOLD_FIELDS)
             named = [other for other in named if other not in failed or other in named_holds]
         if not named:
             waiting |= chain
-            return situation
+            return send_context
         if not waiting.isdisjoint(named):
             return None
         tx_id = named[0]

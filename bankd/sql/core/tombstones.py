@@ -8,8 +8,8 @@ outcome.
 An entry has either legs, or a *call* (sql/calls.py) whose legs are computed when it is sent. A call whose legs cannot
 be computed gets a tombstone, too. Refused legs need none, because the bank records their refusal.
 
-A `Situation` has an entry, the entries ahead of it, and the outbox's last payment. A *tenant* is a caller that may use
-only some accounts, and perhaps only ids with a certain prefix.
+A `SendContext` has an entry, the entries ahead of it, and the outbox's last payment. A *tenant* is a caller that may
+use only some accounts, and perhaps only ids with a certain prefix.
 """
 
 import json
@@ -21,7 +21,7 @@ from bankd.errors import BankError, NotAllowed, TransferRefused
 from bankd.sql.core import requests
 from bankd.sql.core.bank import Bank
 from bankd.sql.core.database import to_json
-from bankd.sql.core.entries import Entry, Situation
+from bankd.sql.core.entries import Entry, SendContext
 from bankd.sql.core.results import failure
 from bankd.types import BALANCE_MAX, ID_PREFIX_BYTES_MAX, LABELS_BYTES_MAX, MEMO_BYTES_MAX
 
@@ -30,7 +30,7 @@ ERROR_LABEL: Final = "bankd.error"  # the error of a refused call, whose message
 _ERROR_BYTES_MAX: Final = LABELS_BYTES_MAX - len(f"{TOMBSTONE_LABEL}true{ERROR_LABEL}")
 
 
-async def submit(bank: Bank, situation: Situation, error: BankError | None = None) -> None:
+async def submit(bank: Bank, send_context: SendContext, error: BankError | None = None) -> None:
     """Submit a tombstone that carries `error`, or a cancellation by default. It has no effect if the id is used.
 
     Raises NotAllowed if the caller is a tenant, and may check none of the `_candidate_accounts`.
@@ -41,11 +41,11 @@ async def submit(bank: Bank, situation: Situation, error: BankError | None = Non
         one_line = " ".join(str(error).split())
         memo = one_line.encode()[:MEMO_BYTES_MAX].decode(errors="ignore")
         labels[ERROR_LABEL] = _label_for(error)
-    accounts = await _candidate_accounts(bank, situation)
+    accounts = await _candidate_accounts(bank, send_context)
     for account in accounts:
         check = legs.check(account, balance_min=BALANCE_MAX)
         try:
-            await requests.submit(bank, TransactionRequest([check], situation.entry.tx_id, memo, labels=labels))
+            await requests.submit(bank, TransactionRequest([check], send_context.entry.tx_id, memo, labels=labels))
             return
         except NotAllowed:  # A tenant may check only its own accounts.
             if account == accounts[-1]:
@@ -61,7 +61,7 @@ async def lacking_id_prefix(bank: Bank, handled: Entry, tx_id: str) -> str:
     # The bank has accepted the id of `handled`, so an id that begins the same way has the right prefix.
     if tx_id.startswith(handled.tx_id[:ID_PREFIX_BYTES_MAX]):
         return ""
-    for account in await _candidate_accounts(bank, Situation(handled, ahead=(), last_payment=handled)):
+    for account in await _candidate_accounts(bank, SendContext(handled, ahead=(), last_payment=handled)):
         try:
             await bank.dry_run([TransactionRequest([legs.check(account, balance_min=BALANCE_MAX)], tx_id)])
             break
@@ -107,19 +107,19 @@ def _label_for(error: BankError) -> str:
         metadata.pop()
 
 
-async def _candidate_accounts(bank: Bank, situation: Situation) -> list[str]:
+async def _candidate_accounts(bank: Bank, send_context: SendContext) -> list[str]:
     """Return the accounts to try in the `check` leg of a tombstone. They need not exist.
 
     A tenant may check only its own accounts, and the outbox does not know which those are. So the candidates come from
     the entry's legs, or else from its call, the transaction that it names, and the last payment.
     """
-    entry = situation.entry
+    entry = send_context.entry
     named: list[str]
     if entry.has_request and requests.has_legs(entry):
         named = [name for leg in requests.decode(entry).legs for name in (leg.source, leg.target)]
     else:
         call = requests.call_of(entry) if entry.has_request else {}
-        last = situation.last_payment
+        last = send_context.last_payment
         named = [call.get("prefix", ""), call.get("target", "")]
         for tx_id in (call.get("original"), call.get("reservation"), last and last.tx_id):
             if tx_id and (related := await bank.get_transaction(tx_id)) is not None:

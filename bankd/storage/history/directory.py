@@ -34,14 +34,14 @@ FOOTER_BYTES: Final = _FOOTER.size
 class Parts:
     """The offsets and checksums of the blocks, or of the pages of the table.
 
-    For a block, `keys` and `more_keys` have the log index and the time of its first row. For a page, they have the
+    For a block, `keys` and `second_keys` have the log index and the time of its first row. For a page, they have the
     account and the row of its first entry.
     """
 
     begins: Sequence[int]  # the offset of each part, followed by the end of the last one
     crcs: Sequence[int]
     keys: Sequence[int]
-    more_keys: Sequence[int]
+    second_keys: Sequence[int]
 
     def __len__(self) -> int:
         return len(self.crcs)
@@ -54,16 +54,16 @@ class PartsBuilder:
     sizes: list[int] = attrs.field(factory=list)
     crcs: list[int] = attrs.field(factory=list)
     keys: list[int] = attrs.field(factory=list)
-    more_keys: list[int] = attrs.field(factory=list)
+    second_keys: list[int] = attrs.field(factory=list)
 
-    def add(self, data: bytes, key: int, more_key: int) -> None:
+    def add(self, data: bytes, key: int, second_key: int) -> None:
         self.sizes.append(len(data))
         self.crcs.append(crc32c(data))
         self.keys.append(key)
-        self.more_keys.append(more_key)
+        self.second_keys.append(second_key)
 
     def encode(self) -> bytes:
-        return b"".join(map(encode_numbers, (self.sizes, self.crcs, self.keys, self.more_keys)))
+        return b"".join(map(encode_numbers, (self.sizes, self.crcs, self.keys, self.second_keys)))
 
 
 @attrs.frozen(eq=False)
@@ -169,12 +169,12 @@ def decode_directory(head: bytes, directory: bytes, footer: bytes, size_bytes: i
 
 def _parts(reader: ColumnReader, begin: int) -> Parts:
     """Decode the directory's columns for the blocks or the pages. The first of them is at the file offset `begin`."""
-    sizes, crcs, keys, more_keys = (reader.numbers().values() for _ in range(4))
-    if not len(sizes) == len(crcs) == len(keys) == len(more_keys):
+    sizes, crcs, keys, second_keys = (reader.numbers().values() for _ in range(4))
+    if not len(sizes) == len(crcs) == len(keys) == len(second_keys):
         raise ValueError("a directory whose columns are equally long")
     if sizes and max(sizes) > BLOCK_BYTES_MAX:
         raise ValueError(f"parts of at most {BLOCK_BYTES_MAX} bytes")
     begins = array("Q", [begin])
     for size in sizes:
         begins.append(begins[-1] + size)
-    return Parts(begins, crcs, keys, more_keys)
+    return Parts(begins, crcs, keys, second_keys)

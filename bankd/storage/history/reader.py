@@ -4,7 +4,7 @@ A history file (format.py) holds old transfers, or old requests to open an accou
 bank's first one. The file's *parts* are the *blocks* of up to ROWS_MAX rows, and the *pages* of a table that lists the
 rows of each account. The *directory* has the offset of each part (`begins`), and two search keys:
 
-    part     `keys`                      `more_keys`
+    part     `keys`                      `second_keys`
     block    its first log index         its first time
     page     its first entry's account   its first entry's row
 
@@ -103,7 +103,7 @@ class HistoryReader:
 
     @property
     def first_time_ns(self) -> int:
-        return self._directory.blocks.more_keys[0]
+        return self._directory.blocks.second_keys[0]
 
     @property
     def first_index(self) -> int:
@@ -202,10 +202,10 @@ class HistoryReader:
 
     def first_row_at(self, time_ns: int) -> int:
         """Return the first row that was recorded at this time or later, or the row after the last one."""
-        number = bisect_left(self._directory.blocks.more_keys, time_ns)
+        number = bisect_left(self._directory.blocks.second_keys, time_ns)
         return self._finish_search(number, lambda block: block.times.count_below(time_ns))
 
-    def first_row_behind(self, index: int) -> int:
+    def first_row_after(self, index: int) -> int:
         """Return the first row that was recorded after this log index, or the row after the last one."""
         number = bisect_right(self._directory.blocks.keys, index)
         return self._finish_search(number, lambda block: block.indexes.count_below(index + 1))
@@ -229,8 +229,8 @@ class HistoryReader:
         # The bounds of the pages whose first entry belongs to this account.
         account_pages = bisect_left(pages.keys, account), bisect_right(pages.keys, account)
         # Start one page earlier, because the first wanted entry may be in the middle of that page.
-        first = max(bisect_right(pages.more_keys, begin, *account_pages) - 1, 0)
-        stop = bisect_left(pages.more_keys, end, *account_pages)
+        first = max(bisect_right(pages.second_keys, begin, *account_pages) - 1, 0)
+        stop = bisect_left(pages.second_keys, end, *account_pages)
         numbers = range(first, stop)
         for number in reversed(numbers) if newest_first else numbers:
             [page] = self._parts(pages, range(number, number + 1), lambda data, _: decode_page(data))

@@ -184,10 +184,10 @@ class HistoryFiles:
         number = bisect_left(range(len(self.files)), time_ns, key=lambda number: self.reader(number).first_time_ns)
         return self.reader(number - 1).first_row_at(time_ns) if number else 0
 
-    def first_row_behind(self, index: int) -> int:
+    def first_row_after(self, index: int) -> int:
         """Return the first row that was recorded after this log index, or the row after the last one."""
         number = bisect_right(range(len(self.files)), index, key=lambda number: self.reader(number).first_index)
-        return self.reader(number - 1).first_row_behind(index) if number else 0
+        return self.reader(number - 1).first_row_after(index) if number else 0
 
     def index_of(self, row: int) -> int:
         """Return the log index of the entry that recorded this row."""
@@ -200,7 +200,7 @@ class HistoryFiles:
         index = self.index_of(row)
         run = block.indexes.count_below(index)
         # If the entry is the first in this block, it may have begun in an earlier block.
-        return block.first_rows[run] if run else self.first_row_behind(index - 1)
+        return block.first_rows[run] if run else self.first_row_after(index - 1)
 
     def first_rows_of_entries(self, rows: Sequence[int]) -> dict[int, int]:
         return {row: self.first_row_of_entry(row) for row in rows}
@@ -249,7 +249,7 @@ def _read_blocks(files: HistoryFiles, row: int) -> PageRead:
 
 def _read_payments(files: HistoryFiles, wanted: PaymentsWanted) -> PaymentsRead:
     period = range(files.first_row_at(wanted.since.time_ns), files.first_row_at(wanted.until.time_ns))
-    end = files.first_row_behind(wanted.index)
+    end = files.first_row_after(wanted.index)
     if wanted.row >= end:
         return PaymentsRead(wanted, payments=None, next_row=files.reader(len(files.files) - 1).end_row)
     return read_payments(files.reader_of(wanted.row), wanted, period, end)
@@ -417,20 +417,20 @@ def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
     part = yield from io_step(partial(_SpilledPart, files, wanted))
     while not part.is_done:
         yield from io_step(part.read_some)
-        if files.gives_way and wanted.plan.sifts:
+        if files.gives_way and wanted.plan.uses_sieve:
             yield from [None] * SIFTING_PAUSES
     read = part.result()
     if wanted.after is None:  # Only a page of the change feed has a position to continue after.
         return read
-    if wanted.step_end is not None:  # This is a log index, and unrelated to the steps of a job.
-        last = yield from io_step(partial(_last_row, files, wanted.step_end))
-        read = attrs.evolve(read, last_of_step=last)
+    if wanted.generation_end is not None:
+        last = yield from io_step(partial(_last_row, files, wanted.generation_end))
+        read = attrs.evolve(read, last_of_generation=last)
     return (yield from _with_offsets(files, list(part.found), read, part.end))
 
 
 def _last_row(files: HistoryFiles, index: LogIndex) -> LastRow | None:
     """Return the last row that was recorded up to this log index, if there is one."""
-    row = files.first_row_behind(index) - 1
+    row = files.first_row_after(index) - 1
     if row < 0:
         return None
     block = files.block_of(row)
@@ -451,7 +451,7 @@ def _with_offsets(files: HistoryFiles, rows: list[int], read: PageRead, end: int
         first_rows.update((yield from io_step(partial(files.first_rows_of_entries, step))))
     # An offset is the distance of a row from the first row of its entry.
     *offsets, last_offset = [row - first_rows[row_of_entry[entry]] for row, entry in zip(rows, indexes, strict=True)]
-    return attrs.evolve(read, places=tuple(offsets), behind=(index, last_offset + 1))
+    return attrs.evolve(read, places=tuple(offsets), end_position=(index, last_offset + 1))
 
 
 def _bounds(files: HistoryFiles, wanted: PageWanted) -> tuple[int, int]:
@@ -464,13 +464,13 @@ def _bounds(files: HistoryFiles, wanted: PageWanted) -> tuple[int, int]:
         # not rows.
         index = wanted.after.index
         skipped = max(wanted.after.place - wanted.openings, 0)
-        begin = min(files.first_row_behind(index - 1) + skipped, files.first_row_behind(index))
+        begin = min(files.first_row_after(index - 1) + skipped, files.first_row_after(index))
     if query.since_ns:
         begin = max(begin, files.first_row_at(query.since_ns))
     if query.until_ns:
         end = min(end, files.first_row_at(query.until_ns))
     if query.until_index:
-        end = min(end, files.first_row_behind(query.until_index))
+        end = min(end, files.first_row_after(query.until_index))
     return (min(begin, end), end) if query.newest_first else (begin, max(begin, end))
 
 
@@ -489,6 +489,6 @@ def _read_balances(files: HistoryFiles, wanted: BalancesWanted) -> Work[Balances
 
 def _first_row_after(files: HistoryFiles, moment: Moment) -> tuple[int, int]:
     """Return the first row that was recorded after a moment, and its log index. The files must have that row."""
-    rows = [files.first_row_behind(moment.index)] if moment.index else []
+    rows = [files.first_row_after(moment.index)] if moment.index else []
     rows += [files.first_row_at(moment.time_ns)] if moment.time_ns else []
     return min(rows), files.index_of(min(rows))

@@ -242,7 +242,7 @@ class SnapshotManager:
             self._give_up(due, error)
             return
         self.newest_time_ns = max(self.newest_time_ns, due.time_ns)
-        self.history.list_files(header.files)
+        self.history.record_snapshot_files(header.files)
         pruned = yield from self._delete_covered(event.covered_index)
         self._log_event(SnapshotEvent.TAKEN, due.index, f"{event.snapshot.size_bytes} bytes, {pruned} segments deleted")
         self._post(event)
@@ -441,7 +441,7 @@ class SnapshotManager:
         covered_index = (yield from io_step(lambda: self._seal(incoming))).covered_index
         yield from self._delete_covered(covered_index)
         self._received_index = snapshot.index
-        self.history.list_files(incoming.files)
+        self.history.record_snapshot_files(incoming.files)
         self.newest_time_ns = max(self.newest_time_ns, state.header.time_ns)
         self._log_event(SnapshotEvent.RECEIVED, snapshot.index, f"{snapshot.size_bytes} bytes")
         self._post(

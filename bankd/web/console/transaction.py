@@ -3,8 +3,7 @@
 A *follow-up* is a later transaction that refunds this one, or that captures, extends or releases one of its holds.
 
 A *leg* is one step of a transaction, and a *charge* is a leg that moved money and can be refunded. The console is
-read-only, so the page shows the `bankctl` commands for a refund or a release. The template and the client call
-follow-ups "followers", which has nothing to do with Raft.
+read-only, so the page shows the `bankctl` commands for a refund or a release.
 """
 
 from collections.abc import Iterable, Sequence
@@ -32,7 +31,7 @@ from bankd.web.console.pictures import flow
 # Both lists are limited, because each item may need a call to the bank. The user can reach further follow-ups through
 # the links of the legs and the holds.
 LEGS_PER_PAGE: Final = 25
-FOLLOWERS_MAX: Final = 50
+FOLLOW_UPS_MAX: Final = 50
 
 
 async def transaction(visit: Visit) -> Values:
@@ -69,8 +68,8 @@ async def transaction(visit: Visit) -> Values:
         "stopped": refused_leg,
         "known": await _refusal_details(bank, refused_leg) if refused_leg else NOTHING_KNOWN,
         "holds": [*filter(None, holds)],
-        "followers": sorted([*follow_ups, *refused_follow_ups], key=lambda one: one.index),
-        "has_more_followers": has_more,
+        "follow_ups": sorted([*follow_ups, *refused_follow_ups], key=lambda one: one.index),
+        "has_more_follow_ups": has_more,
         "refusals": refusals_page,
         "previews": [shell_command("bankctl reverse --dry-run", tx_id) for tx_id in _ids_to_refund(payment)],
         "commands": [shell_command("bankctl reverse", tx_id) for tx_id in _ids_to_refund(payment)],
@@ -98,20 +97,20 @@ def _with_all_legs(payment: Payment) -> Payment:
 
 
 async def _follow_ups(bank: BankClient, payment: Payment) -> tuple[Sequence[Payment], bool]:
-    """Return the successful follow-ups of a payment, and whether there are more than FOLLOWERS_MAX."""
+    """Return the successful follow-ups of a payment, and whether there are more than FOLLOW_UPS_MAX."""
     row_ids = [row.tx_id for hold in payment.holds.values() for row in hold.rows if row.kind is not LegKind.EXPIRE]
     refunded = [row for row in charges_of(payment.legs, payment.holds) if row.reversed]
-    for row in refunded[:FOLLOWERS_MAX]:
+    for row in refunded[:FOLLOW_UPS_MAX]:
         row_ids += await _refund_ids(bank, row)
     seen = {leg.tx_id for leg in payment.transaction.legs}
     follow_ups: list[Payment] = []
     for row_id in row_ids:
         if row_id not in seen and (follow_up := await bank.get_payment(row_id)):
-            if len(follow_ups) == FOLLOWERS_MAX:
+            if len(follow_ups) == FOLLOW_UPS_MAX:
                 return follow_ups, True
             follow_ups.append(follow_up)
             seen.update(leg.tx_id for leg in follow_up.transaction.legs)
-    return follow_ups, len(refunded) > FOLLOWERS_MAX
+    return follow_ups, len(refunded) > FOLLOW_UPS_MAX
 
 
 async def _refund_ids(bank: BankClient, leg: Transfer) -> Sequence[str]:

@@ -52,7 +52,7 @@ def test_each_figure_finds_its_payments(bank):
 @pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 12)]])
 def test_random_search_finds_the_same_with_hints_on_all_pages_on_some_and_on_none(bank, seed, monkeypatch):
     random, may_sift = Random(seed), row_source.RowSource._may_sift
-    monkeypatch.setattr(history_search, "LEARNED_BLOCKS_MAX", random.choice([1, 100]))
+    monkeypatch.setattr(history_search, "REVERSAL_SCAN_BLOCKS_MAX", random.choice([1, 100]))
     write_history(bank, random, entries=12)
 
     def found(search, share):

@@ -79,11 +79,11 @@ def read_transfers(reader, rows):
     for block in list(reader.blocks()):
         block.entries()
         block.rows()
-        block.places_with("memo", "item")
+        block.search_ignoring_case("memo", "item")
     for row in rows:
         assert reader.transfer(row) == reader.block(row).transfer(row), "the fast path reads another row"
     reader.first_row_at(10**9)
-    reader.first_row_behind(3)
+    reader.first_row_after(3)
     reader.with_value_dates(rows, "2026-11-01", "")
     for account in range(4):
         list(reader.balances_of(account, reader.first_row, reader.end_row, newest_first=False))

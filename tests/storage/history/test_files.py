@@ -150,8 +150,8 @@ def test_rows_are_found_by_time_and_log_index():
     for row in (200, 201, 711, 712, 713, 1699):
         assert reader.first_row_at(1000 * row) == row
         assert reader.first_row_at(1000 * row + 1) == row + 1
-        assert reader.first_row_behind(10 + row) == row + 1
-    assert (reader.first_row_at(0), reader.first_row_behind(0)) == (200, 200)
+        assert reader.first_row_after(10 + row) == row + 1
+    assert (reader.first_row_at(0), reader.first_row_after(0)) == (200, 200)
 
 
 def test_numpy_makes_the_same_columns():

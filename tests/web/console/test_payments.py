@@ -264,7 +264,7 @@ def test_page_of_a_payment_has_all_that_followed(web, monkeypatch):
     assert ids(lines(web.get("/transaction?id=returned"))) == "wrong-bill sorry late"
     assert lines(web.get("/transaction?id=released")) == [("cancel", "Released 20.00 EUR hold")]
     assert "What followed" not in read(web, "/transaction", id="paid")
-    monkeypatch.setattr(transaction, "FOLLOWERS_MAX", 1)
+    monkeypatch.setattr(transaction, "FOLLOW_UPS_MAX", 1)
     assert "may be incomplete" in read(web, "/transaction", id="returned")
     take_small_steps(monkeypatch)
     first = web.get("/transaction?id=partly")

@@ -266,6 +266,6 @@ class _Scores:
         usable = set(filter(is_usable, in_file))  # without the placeholders that mean "no reference"
         for booking in bookings:
             # A refund counts under its own reference if the file has that, and otherwise under that of its payment.
-            in_ledger[booking.reference_among(usable)] += booking.amount
+            in_ledger[booking.reference_to_match(usable)] += booking.amount
         sums = [(in_file[reference], in_ledger[reference]) for reference in usable & in_ledger.keys()]
         return max(sum(amount == sign * booked for amount, booked in sums) for sign in self._evidence.ledger_signs)

@@ -46,8 +46,8 @@ ITEMS: Final = (
     Column("reference", EXACT_TEXT),
     *SUMS,
     Column("line", INT),
-    Column("tx_id", EXACT_TEXT, "TX ID", aside=True),  # `aside` moves it below its row in a narrow terminal.
-    Column("note", WORD, aside=True),
+    Column("tx_id", EXACT_TEXT, "TX ID", below_if_narrow=True),
+    Column("note", WORD, below_if_narrow=True),
     Column("file_rows", INT, in_table=False),
     Column("ledger_rows", INT, in_table=False),
     Column("day", WORD, in_table=False),

@@ -28,7 +28,7 @@ from bankctl.batch.source.csv_file import (
     Header,
     csv_rows,
     find_header,
-    find_split_amounts,
+    find_split_amount_column,
     is_blank,
     may_be_cents,
     may_be_thousands,
@@ -140,7 +140,7 @@ class CsvRows:
             self._columns = Columns(naming.headings(self._headings(), layout), layout, naming)
         except ValueError as error:
             raise BatchInvalid([Fault(header.line, str(error))]) from None
-        if has_cents and (split := find_split_amounts(self._text, header, layout, may_be_cents)):
+        if has_cents and (split := find_split_amount_column(self._text, header, layout, may_be_cents)):
             raise BatchInvalid([Fault(*split)])
         self.headings = set(self._columns.keys)
         self.money_headings = set(self._columns.money_headings)

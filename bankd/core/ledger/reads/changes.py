@@ -12,10 +12,10 @@ request. The rows of one page are all from memory, or all from files.
 Within an entry, account openings are listed first. A transaction may really have opened an account after other rows of
 the entry, but the ledger does not record that order.
 
-A restore continues the log at a later multiple of INDEX_STEP, which divides the indexes into ranges called *steps*. If
-a reader's position is in an earlier step, and after the last surviving change of that step, the restore has discarded
-that part of the log. The reader's next page then has a `Rollback`. That page ends in a later step, so the rollback is
-reported only once.
+A restore continues the log at a later multiple of INDEX_STEP, which divides the indexes into ranges called
+*generations*. If a reader's position is in an earlier generation, and after the last surviving change of that
+generation, the restore has discarded that part of the log. The reader's next page then has a `Rollback`. That page ends
+in a later generation, so the rollback is reported only once.
 
 See docs/reference/rules.md for K35.
 """
@@ -50,8 +50,8 @@ from bankd.types import INDEX_STEP, AccountId, LegKind, LogIndex
 _order: Final = attrgetter("position.index", "position.place")  # of a change; tuples compare faster than positions
 
 
-def _step_end(position: ChangePosition) -> LogIndex:
-    """Return the last log index of the step that has this position."""
+def _generation_end(position: ChangePosition) -> LogIndex:
+    """Return the last log index of the generation that has this position."""
     return LogIndex((position.index // INDEX_STEP + 1) * INDEX_STEP - 1)
 
 
@@ -74,7 +74,7 @@ class Changes:
         if query.after is None or query.after >= latest:
             return ChangesPage((), query.after or latest, more=False)
         limit = page_limit(query.limit)
-        step_end = _step_end(query.after)
+        generation_end = _generation_end(query.after)
         if self._is_spilled(query.after):
             cursor = Position(applied_index, rows=len(self._transfers), row=0)
             end = self._transfers.first_row  # the first row in memory
@@ -89,9 +89,13 @@ class Changes:
                 openings=self._openings_at(query.after.index),
             )
             last_spilled_index, _ = self._transfers.runs.moment(end - 1)
-            # If the files end within this step, a row after the position has survived, so there is no rollback to find.
-            return attrs.evolve(wanted, step_end=step_end) if step_end < last_spilled_index else wanted
-        rollback = self._rollback(query.after, self._last_row(step_end)) if step_end < applied_index else None
+            # If the files end within this generation, a row after the position has survived, so there is no rollback.
+            return (
+                attrs.evolve(wanted, generation_end=generation_end) if generation_end < last_spilled_index else wanted
+            )
+        rollback = (
+            self._rollback(query.after, self._last_row(generation_end)) if generation_end < applied_index else None
+        )
         first_number, first_row = self._next_after(query.after)
         # One opening more than the limit shows whether another page follows.
         openings = range(first_number, len(self._accounts.ids))[: limit + 1] if number is None else (number,)
@@ -112,7 +116,7 @@ class Changes:
         self, wanted: PageWanted, after: ChangePosition, read: PageRead, applied_index: LogIndex
     ) -> ChangesPage:
         """Build a page of changes from the transfers that the driver has read from history files."""
-        rollback = None if wanted.step_end is None else self._rollback(after, read.last_of_step)
+        rollback = None if wanted.generation_end is None else self._rollback(after, read.last_of_generation)
         page = self._spilled_changes(wanted, after, read, applied_index)
         # An unfinished page is filled up by another read. That must not follow a scan that stopped inside the files:
         # the next read would count its scanned rows from 0 again, and so defeat the limit on them.
@@ -122,9 +126,9 @@ class Changes:
     def _spilled_changes(
         self, wanted: PageWanted, after: ChangePosition, read: PageRead, applied_index: LogIndex
     ) -> ChangesPage:
-        assert read.behind is not None, f"{read} says not where it ends"
+        assert read.end_position is not None, f"{read} says not where it ends"
         # The read ended in the entry at `index`, after this many of its rows.
-        index, rows_of_entry = read.behind
+        index, rows_of_entry = read.end_position
         limit = wanted.query.limit
         number = wanted.number
         first_number, _ = self._next_after(after)
@@ -179,12 +183,12 @@ class Changes:
         return None
 
     def _rollback(self, after: ChangePosition, row: LastRow | None) -> Rollback | None:
-        """Return the rollback for a position in an earlier step, or None if the restore discarded nothing before it.
+        """Return the rollback for a position in an earlier generation, or None if nothing before it was discarded.
 
-        `row` is the last row up to the end of that step.
+        `row` is the last row up to the end of that generation.
         """
-        # The last surviving change is `row`, or the last account opening up to the end of the step.
-        last_opened = self._accounts.first_opened_at(_step_end(after) + 1) - 1
+        # The last surviving change is `row`, or the last account opening up to the end of the generation.
+        last_opened = self._accounts.first_opened_at(_generation_end(after) + 1) - 1
         opened_index, opened_ns = self._accounts.created(last_opened)
         if row is not None and row.index >= opened_index:
             last, time_ns = ChangePosition(row.index, self._openings_at(row.index) + row.rows), row.time_ns
@@ -193,7 +197,7 @@ class Changes:
             last, time_ns = ChangePosition(index, self._openings_at(index)), opened_ns
         if after <= ChangePosition(LogIndex(last.index + 1), 0):  # A restore never splits an entry.
             return None
-        return Rollback(last, time_ns, may_have_missed=_step_end(last) < _step_end(after))
+        return Rollback(last, time_ns, may_have_missed=_generation_end(last) < _generation_end(after))
 
     def _last_row(self, until: LogIndex) -> LastRow | None:
         """Return the last row up to this log index, if there is one. No later row may be in a history file."""
@@ -223,7 +227,7 @@ class Changes:
 
         The result is correct only if the next entry has a row in memory.
         """
-        row = self._transfers.runs.first_row_behind(LogIndex(index))
+        row = self._transfers.runs.first_row_after(LogIndex(index))
         return len(self._transfers) if row is None else row
 
     def _next_after(self, position: ChangePosition) -> tuple[int, int]:

@@ -58,12 +58,12 @@ def matching_payments(query: ListTransfers, ids: Sequence[AccountId], payments: 
     )
 
 
-def tests_moved(query: ListTransfers) -> bool:
-    """Whether the query's amount or status filter is selective enough to be worth a call of `places_by_moved`."""
+def filters_by_amount_or_status(query: ListTransfers) -> bool:
+    """Whether the query's amount or status filter is selective enough for `offsets_by_amount_and_status`."""
     return query.has_amounts or bool(query.statuses and Reason.OK not in reasons_of(query.statuses))
 
 
-def places_by_moved(query: ListTransfers, amounts: Any, statuses: bytes) -> list[int]:
+def offsets_by_amount_and_status(query: ListTransfers, amounts: Any, statuses: bytes) -> list[int]:
     """Return the offsets in the columns `amounts` and `statuses` that pass the query's amount and status filters."""
     least = query.amount_min or 0
     most = BALANCE_MAX if query.amount_max is None else query.amount_max

@@ -153,7 +153,7 @@ class DryRuns:
         visible = [one for one in numbers if accounts.ids[one].startswith(query.within)] if query.within else numbers
         if 0 < at_index < index and self._can_rewind(at_index, visible):
             index = at_index
-            end = transfers.first_row_behind(at_index)
+            end = transfers.first_row_after(at_index)
             account_count = accounts.first_opened_at(at_index + 1)
             numbers = [number for number in numbers if number < account_count]
             transfers.undo(gains, end)
@@ -180,7 +180,7 @@ class DryRuns:
         usage of velocity limits must not have changed since.
         """
         accounts, transfers = self._state.accounts, self._state.transfers
-        first_later_row = transfers.first_row_behind(index)
+        first_later_row = transfers.first_row_after(index)
         account_count = accounts.first_opened_at(index + 1)  # as of `index`
         existing = {number for number in numbers if number < account_count}
         later_rows = len(transfers) - first_later_row

@@ -39,11 +39,11 @@ from bankd.core.ledger.queries import (
 from bankd.core.ledger.reads.conditions import (
     KEY_COLUMNS,
     deciding_kinds,
+    filters_by_amount_or_status,
     has_text,
     matching_payments,
-    places_by_moved,
+    offsets_by_amount_and_status,
     reasons_of,
-    tests_moved,
     tests_payments,
     tests_values,
     values_match,
@@ -203,7 +203,7 @@ class History:
         if query.until_ns:
             end = min(end, transfers.first_row_at(query.until_ns))
         if query.until_index:
-            end = min(end, transfers.first_row_behind(LogIndex(query.until_index)))
+            end = min(end, transfers.first_row_after(LogIndex(query.until_index)))
         if query.position is not None and query.newest_first:
             end = min(end, position.row)
         elif query.position is not None:
@@ -242,7 +242,7 @@ class History:
         is searched for in its column, unless the query's accounts have so few rows that each can be tested.
         """
         query = plan.query
-        if plan.sifts and self._is_worth_sifting(plan, batch := rows[:SIFTED_ROWS_MAX]):
+        if plan.uses_sieve and self._is_worth_sifting(plan, batch := rows[:SIFTED_ROWS_MAX]):
             are_reversed = partial(map, self._transfers.reversed_ids.__contains__)  # gives a bool for each id
             sieve = Sieve(query, self._accounts.ids, are_reversed)
             kept = sieve.keep(self._transfers, batch)
@@ -297,9 +297,9 @@ class History:
         if query.text and not query.within:
             row_lists = [rows_with(name, query.text.casefold(), has_text, rows) for name in SEARCHED]
             return _merge_rows(row_lists, newest_first=query.newest_first)
-        if tests_moved(query) and len(rows) >= COLUMN_ROWS_MIN:  # The query selects amounts, or only refused rows.
+        if filters_by_amount_or_status(query) and len(rows) >= COLUMN_ROWS_MIN:
             first = min(rows[0], rows[-1])
-            offsets = places_by_moved(query, *self._transfers.amounts_and_statuses(ascending))
+            offsets = offsets_by_amount_and_status(query, *self._transfers.amounts_and_statuses(ascending))
             return self._matching_payments(query, map(first.__add__, offsets[:: rows.step]))
         if tests_payments(query):
             return self._matching_payments(query, rows)

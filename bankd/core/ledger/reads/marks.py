@@ -85,7 +85,7 @@ class Marks:
         # A change is the opening of an account or a row of the history. Find the newest of each up to that index.
         newest_account = self._accounts.first_opened_at(seen_index + 1) - 1
         _, opened_ns = self._accounts.created(newest_account)
-        first_later_row = self._transfers.first_row_behind(seen_index)
+        first_later_row = self._transfers.first_row_after(seen_index)
         return max(opened_ns, self._time_before_row_ns(first_later_row))
 
     def _time_before_row_ns(self, row: int) -> int:

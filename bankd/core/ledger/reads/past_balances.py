@@ -166,7 +166,7 @@ class PastBalances:
     def _first_row_after(self, moment: Moment) -> int:
         """Return the first row after the moment. If that row is spilled, the result may be a later spilled row."""
         runs = self._transfers.runs
-        by_index = runs.first_row_behind(LogIndex(moment.index)) if moment.index else None
+        by_index = runs.first_row_after(LogIndex(moment.index)) if moment.index else None
         by_time = runs.first_row_at(moment.time_ns) if moment.time_ns else None
         return min([row for row in (by_index, by_time, len(self._transfers)) if row is not None])
 

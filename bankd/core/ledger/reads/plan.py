@@ -59,7 +59,7 @@ class Plan:
         return bool(self.keys or self.caller) or self.by_value_date
 
     @property
-    def sifts(self) -> bool:
+    def uses_sieve(self) -> bool:
         """Whether the prefilter of sieve.py applies."""
         return self.query.has_hints and not self.selects_values
 

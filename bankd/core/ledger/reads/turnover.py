@@ -206,7 +206,7 @@ class Tally:
         by_value_date = self.question.by_value_date
         row = 0
         while True:
-            end = transfers.first_row_behind(self._index)  # the first row that is newer than the report
+            end = transfers.first_row_after(self._index)  # the first row that is newer than the report
             if row >= end:
                 return
             if row < transfers.first_row:  # The row is no longer in memory.

@@ -71,7 +71,7 @@ class EntryRuns:
         """Return the first row that was recorded at this time or later, or None if there is none."""
         return self._first_row_of(bisect_left(self._times, time_ns))
 
-    def first_row_behind(self, index: LogIndex) -> int | None:
+    def first_row_after(self, index: LogIndex) -> int | None:
         """Return the first row that was recorded after this log index, or None if there is none."""
         return self._first_row_of(bisect_right(self._indexes, index))
 

@@ -566,12 +566,12 @@ class Transfers:
         """
         return self._clamp_to_memory(self.runs.first_row_at(time_ns))
 
-    def first_row_behind(self, index: LogIndex) -> int:
+    def first_row_after(self, index: LogIndex) -> int:
         """Return the first row that was recorded after this log index, or the number of rows if there is none.
 
         If the result is `first_row`, the row may be an earlier one in a history file.
         """
-        return self._clamp_to_memory(self.runs.first_row_behind(index))
+        return self._clamp_to_memory(self.runs.first_row_after(index))
 
     def _clamp_to_memory(self, row: int | None) -> int:
         return len(self) if row is None else max(row, self.first_row)

@@ -68,8 +68,8 @@ class Resource:
 
     name: str  # a key of REFUSALS
     place: str  # for messages: the words after the free amount, such as "left on its disk"
-    least: str  # for messages: the name of the "short" limit
-    reserve: str  # for messages: the name of the "used up" limit
+    short_limit_name: str  # for messages
+    used_up_limit_name: str  # for messages
     low: float  # the "low" limit, as a multiple of `min_bytes`
     used_up: float  # the "used up" limit, as a multiple of `min_bytes`
     left_bytes: int = 0  # as of the last update
@@ -95,9 +95,9 @@ class Resource:
         """The state of this resource as a message without a subject, such as "has 1.0 GiB left on its disk, ..."."""
         has = f"has {byte_size(self.left_bytes)} {self.place}"
         if self.is_used_up:
-            return f"{has}, less than {self.reserve}: it stores no more writes"
+            return f"{has}, less than {self.used_up_limit_name}: it stores no more writes"
         if self.is_short:
-            return f"{has}, less than {self.least}: while it leads, writes are refused"
+            return f"{has}, less than {self.short_limit_name}: while it leads, writes are refused"
         if self.is_low:
             return f"{has}; below {byte_size(self.min_bytes)} writes are refused"
         return f"{has}, which is enough"
@@ -108,13 +108,20 @@ class Resources:
 
     def __init__(self, min_free_bytes: int) -> None:
         self._min_free_bytes = min_free_bytes
-        self.disk = Resource("disk", place="left on its disk", least="", reserve="", low=DISK_LOW, used_up=DISK_USED_UP)
-        self._set_disk_limit(history_bytes=0)  # This also sets `least` and `reserve`.
+        self.disk = Resource(
+            "disk",
+            place="left on its disk",
+            short_limit_name="",
+            used_up_limit_name="",
+            low=DISK_LOW,
+            used_up=DISK_USED_UP,
+        )
+        self._set_disk_limit(history_bytes=0)  # This also sets `short_limit_name` and `used_up_limit_name`.
         self.memory = Resource(
             "memory",
             place="of memory left",
-            least="a third of what it can get",
-            reserve="a quarter of what it can get",
+            short_limit_name="a third of what it can get",
+            used_up_limit_name="a quarter of what it can get",
             low=MEMORY_LOW,
             used_up=MEMORY_USED_UP,
         )
@@ -167,8 +174,10 @@ class Resources:
         kept_free_for_log = int(self._min_free_bytes * LOG_SHARE)
         for_history = history_bytes + kept_free_for_log
         disk.min_bytes = max(self._min_free_bytes, for_history)
-        disk.least = "storage.min_free" if for_history <= self._min_free_bytes else "what its next history file needs"
-        disk.reserve = f"a quarter of {disk.least}"
+        disk.short_limit_name = (
+            "storage.min_free" if for_history <= self._min_free_bytes else "what its next history file needs"
+        )
+        disk.used_up_limit_name = f"a quarter of {disk.short_limit_name}"
 
     def update_memory(self, memory: Memory) -> bool:
         total_bytes = memory.used_bytes + memory.left_bytes

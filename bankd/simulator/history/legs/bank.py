@@ -188,7 +188,7 @@ class FullBank:
     def _run(self, transaction: Transact) -> list[Effect]:
         """Run a transaction at its time. Raises _TooLate or Declined, and then leaves the clocks as they were."""
         legs = dict(legs_by_id(transaction))
-        if not self._times.matter:  # Nothing in this history depends on the time.
+        if not self._times.has_timed_legs:
             return self._timed.books.transact(legs, Place())
         timed = self._timed.copy()
         names = {name: None for leg in transaction.legs for name in (leg.source, leg.target) if name}

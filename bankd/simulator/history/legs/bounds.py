@@ -182,7 +182,7 @@ class _Accounts:
                     replaced.add((leg.source, name))
         for setting, values in after.items():
             self.settings[setting] = self._known(setting) | values
-        depends_on_time = self.holds.times.matter
+        depends_on_time = self.holds.times.has_timed_legs
         if depends_on_time or any(step.leg.hold for step in steps):
             self.holds.apply(index, steps)
         self._move(index, [step for step in steps if step.leg.amount and step.leg.kind is not LegKind.RELEASE])

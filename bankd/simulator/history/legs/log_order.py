@@ -112,7 +112,7 @@ def _find_places_with_one_state(part: Part) -> Iterator[int]:
 
 def _has_write_without_place(part: Part, calls: Sequence[HistoryCall]) -> bool:
     """Whether the place of a write is only known as a range. If holds can expire, a balance counts as a write."""
-    reads = OutcomeOf if part.times.matter else Balance | OutcomeOf
+    reads = OutcomeOf if part.times.has_timed_legs else Balance | OutcomeOf
     return any(call.return_ns != call.call_ns and not isinstance(call.operation, reads) for call in calls)
 
 

@@ -39,9 +39,9 @@ def expiry(hold: Leg, placed_ns: int) -> int:
 
 @attrs.define(eq=False)
 class Times:
-    """The times of one history. `matter` is false, and all else is empty, if no leg depends on the time."""
+    """The times of one history. `has_timed_legs` is false, and all else is empty, if no leg depends on the time."""
 
-    matter: bool = False
+    has_timed_legs: bool = False
     decided: dict[str, int] = attrs.field(factory=dict)  # by id: the log time of its decision, if an answer gives it
     earliest: dict[str, int] = attrs.field(factory=dict)  # by id: the latest time that was answered before it was sent
     # From this time on, the ledger may follow a rule that depends on all holds of the bank: more may be due than one
@@ -56,8 +56,8 @@ class Times:
     def of(cls, records: Sequence[Record]) -> "Times":
         legs = (leg for record in records if isinstance(record.operation, Transact) for leg in record.operation.legs)
         kinds = (LegKind.HOLD, LegKind.CLOSE_PERIOD)
-        times = cls(matter=any(leg.kind in kinds or leg.velocity or leg.spend_until for leg in legs))
-        if times.matter:
+        times = cls(has_timed_legs=any(leg.kind in kinds or leg.velocity or leg.spend_until for leg in legs))
+        if times.has_timed_legs:
             times._gather_entries(records)
             times._gather_ids(records)
             times.overload_ns = times._overload_from(records)

@@ -66,7 +66,7 @@ class Shrinking(Generic[P]):
             pass
 
 
-def thinned(items: Sequence[T], keeps: Callable[[Sequence[T]], bool]) -> None:
+def try_removing_chunks(items: Sequence[T], keeps: Callable[[Sequence[T]], bool]) -> None:
     """Try to remove all items, then each half, each quarter, and so on. `keeps` gets the items that would be left."""
     size = len(items)
     while size:
@@ -104,7 +104,7 @@ def fewer_items(name: str, search: Shrinking[P]) -> None:
     def keeps(rest: Sequence[Any]) -> bool:
         return search.keeps(attrs.evolve(search.best, **{name: collection_type(rest)}))
 
-    thinned(sorted(items) if isinstance(items, frozenset) else items, keeps)
+    try_removing_chunks(sorted(items) if isinstance(items, frozenset) else items, keeps)
 
 
 def fewer_nodes(search: Shrinking[P]) -> None:
@@ -112,7 +112,7 @@ def fewer_nodes(search: Shrinking[P]) -> None:
     nodes = search.best.nodes
     seeds = nodes[: getattr(search.best, "seeds", 0)]
     others = [node for node in reversed(nodes) if node not in seeds]
-    thinned(others, lambda rest: search.keeps(among(search.best, frozenset((*seeds, *rest)))))
+    try_removing_chunks(others, lambda rest: search.keeps(among(search.best, frozenset((*seeds, *rest)))))
 
 
 def among(plan: Any, kept: frozenset[NodeId]) -> Any:

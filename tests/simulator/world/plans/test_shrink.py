@@ -16,7 +16,7 @@ from bankd.simulator.world.plans.plan import (
     Plan,
     ProductOptions,
 )
-from bankd.simulator.world.plans.shrink import Shrinking, thinned
+from bankd.simulator.world.plans.shrink import Shrinking, try_removing_chunks
 from bankd.types import NodeId
 
 N = tuple(NodeId(f"n{number}") for number in range(1, 6))
@@ -143,5 +143,5 @@ def test_thinning_leaves_exactly_what_is_needed(needed, count):
             left.append(set(items))
         return needed <= set(items)
 
-    thinned(range(count), keeps)
+    try_removing_chunks(range(count), keeps)
     assert left[-1] == needed
