@@ -93,7 +93,8 @@ class FlagAdviser(Adviser):
         if is_unit_unknown and allows_pro_rata:
             return (
                 f"to let each leg return its share, {self.call(attrs.evolve(self.given, pro_rata=True))} in its own "
-                f"currency; that also refunds any other payers, so try it with {self.preview()} first"
+                "currency; that can take back an earlier refund of a single leg, and also refunds any other payers, "
+                f"so try it with {self.preview()} first"
             )
         advice, _metadata = self.on_call(self.given)
         return advice

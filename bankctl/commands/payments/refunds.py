@@ -174,7 +174,9 @@ def _warn_of_refunds(context: CommandContext, recorded: Transaction) -> None:
     if not any(leg.reverses and has_moved(leg) for leg in recorded.legs):
         return
     if any(map(is_charge, recorded.legs)):
-        advice = "to refund what it charged, give --amount, --payer and --pro-rata, and try that with --dry-run first"
+        advice = (
+            "to refund what it charged, give --amount, --payer and --pro-rata with a new id, and try --dry-run first"
+        )
     else:
         advice = "to charge the money again, make a new payment"
     context.printer.warn(f"{recorded.tx_id} includes a refund, which cannot be reversed ({advice})")

@@ -233,7 +233,7 @@ def _missing_account(rights: Rights, leg: Leg) -> str:
     if "reverses" in leg.values:
         return (
             f"the account {leg.source!r} (ask its owner for this refund, or reverse only legs that paid your accounts, "
-            "less any cashback that the buyer keeps)"
+            "less the refunded share of any cashback)"
         )
     has_settings = "account_labels" in leg.values or not _MANAGER_FIELDS.isdisjoint(leg.values)
     # A caller that has `@opening` may open any account, but may not configure an account that is not its own.

@@ -150,7 +150,8 @@ function noteOfPassThroughs(original: RecordedTransaction, refund: RefundOptions
   const [payers, kept] = [payersIn(original, refund.payer!), changesOf(original.legs.filter(isCharge))];
   const losers = gainsOf(rests).filter(({ account, gain }) => gain < 0n && kept.get(account) === 0n && !payers.has(account));
   const taken = losers.map(({ account, shown }) => `${shown} from ${account}`);
-  return taken.length === 0 ? '' : `; that takes ${listed(taken)}, which only passed money on: to avoid that, reverse single legs`;
+  const cases = 'that is right if it holds an earlier refund for the payer; if it should keep that money, reverse single legs';
+  return taken.length === 0 ? '' : `; that takes ${listed(taken)}, which only passed money on: ${cases}`;
 }
 
 /** Who else would get money, for the first accounts that the caller may name as the payer. */

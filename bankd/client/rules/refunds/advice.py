@@ -242,7 +242,10 @@ class Adviser:
         taken = [f"{money} from {name}" for name, gain, money in self._gains(refund) if gain < 0 and name in netted]
         if not taken:
             return ""
-        return f"; that takes {_listed(taken)}, which only passed money on: to avoid that, reverse single legs"
+        return (
+            f"; that takes {_listed(taken)}, which only passed money on: that is right if it holds an earlier refund "
+            "for the payer; if it should keep that money, reverse single legs"
+        )
 
     def _note_of_payers(self, refund: Refund) -> str:
         """Say who else would get money, for the first accounts that the caller may name as the payer."""
