@@ -43,35 +43,36 @@ BY_AT: Final = Flag(
     ORDERS,
 )
 ACCOUNTS_ABOUT: Final = """\
-All balances are of one moment. On a busy bank, the held amounts in a long list may be newer than its balances. The
-command then prints a warning.
+All balances are from the same moment. On a busy bank, the held amounts in a long list may be newer than its
+balances. The command then prints a warning.
 
 With --at or --at-index, the list is a trial balance. It has the accounts that existed at that moment, and @opening,
-which has paid their opening balances. It has no settings or holds, and --label and --expires-before select by the
-settings of today. With --by value-date, --at is a day, and --at-index leaves out what was recorded later.
+which has paid their opening balances. It has no settings or holds, and --label and --expires-before select accounts
+by their current settings. With --by value-date, --at is a day, and --at-index leaves out what was recorded later.
 
-The sums follow a trial balance: in a table, under "sums" in JSON, and on stderr with CSV or tab-separated text. JSON
-lines have sums only with --sum. The exit code is 8 if all accounts do not add up to 0 in each currency."""
+A trial balance ends with the sum for each currency. The sums appear in the table, under "sums" in JSON, or on stderr
+with CSV or tab-separated text. JSON lines have sums only with --sum. The exit code is 8 if the trial balance covers
+all accounts and the sum for any currency is not 0."""
 BALANCE_ABOUT: Final = """\
 The balance includes money that is held. If the account has open holds, the line ends with what is held, what is
-incoming, and what is available: the balance less the floor and what is held. A script that needs these three in any
-case adds --available.
+incoming, and what is available: the balance minus the floor and the held amount. Add --available to show these three
+amounts even without open holds.
 
 If the account is past its --spend-until, the line ends with `expired yes`, and nothing is available."""
 IMPORT_ABOUT: Final = """\
-CSV files name their columns: account, and optionally initial_balance, currency, floor, ceiling, state, labels and
-spend_until. Amounts have the decimals of the currency, and a floor or a ceiling may be none. JSON lines have minor
-units: {"account":"a","floor":-1250,"labels":{"tier":"gold"}}. Files are read as spreadsheets and Windows save them.
-All rows are checked before the first account is opened.
+The header of a CSV file names its columns: account, and optionally initial_balance, currency, floor, ceiling, state,
+labels and spend_until. Amounts have the decimals of the currency, and a floor or a ceiling may be `none`. JSON lines
+have minor units: {"account":"a","floor":-1250,"labels":{"tier":"gold"}}. Files saved by spreadsheets or Windows
+programs are accepted. All rows are checked before the first account is opened.
 
 Run the command again after a crash: it continues, and says which accounts it had opened before. An account that
 exists with other settings is reported and not changed, and the exit code is 1. Only the settings for which the file
 has a value are compared.
 
 A row with both an opening balance and settings takes two writes. Between them, the account has the default settings.
-To avoid that, open the account without a balance, and pay it from an account with the floor none."""
+To avoid that, open the account without a balance, and fund it from an account that has no floor (--floor none)."""
 OPENING_ID: Final = Flag(
-    "--tx-id", "idempotency key, with which the same command succeeds again (default: a new one)", "ID"
+    "--tx-id", "idempotency key: a retry with the same key succeeds, too (default: a new one)", "ID"
 )
 
 CREATE_ACCOUNT: Final = Command(
@@ -139,7 +140,7 @@ LIST_ACCOUNTS: Final = Command(
             "TIME",
             parse_moment,
         ),
-        Flag("--at-index", "the same, right after this log index", "INDEX", parse_count),
+        Flag("--at-index", "a trial balance right after this log index", "INDEX", parse_count),
         BY_AT,
         TIMEZONE,
         WIDE,
@@ -176,7 +177,7 @@ BALANCE: Final = Command(
         Flag("--at-index", "the balance right after this log index", "INDEX", parse_count, timeout_s=HISTORY_S),
         BY_AT,
         TIMEZONE,
-        Flag("--available", "show what is held, incoming and available, also without a hold"),
+        Flag("--available", "show what is held, incoming and available, even without open holds"),
     ),
     about=BALANCE_ABOUT,
 )

@@ -13,7 +13,7 @@ from bankctl.parsing.command_types import Argument, Command, Flag
 from bankctl.parsing.values import one_of, parse_code, parse_count, parse_heading, to_headings
 from bankd.base.text.moments import parse_moment
 
-BACKUP: Final = Flag("--backup", "read this backup, and no cluster", "FILE")
+BACKUP: Final = Flag("--backup", "read this backup instead of a cluster", "FILE")
 REPORT_PERIOD: Final = (
     MONTH,
     Flag("--since", "in place of --month: the first day, such as 2026-01-01", "TIME", parse_moment),
@@ -30,37 +30,39 @@ REPORT_PERIOD: Final = (
     Flag("--at-index", "only what was recorded up to this log index", "INDEX", parse_count),
 )
 
-CHART: Final = Flag("--chart", "the chart of accounts, which says in which class each account stands", "FILE")
+CHART: Final = Flag("--chart", "the chart of accounts, which assigns each account to a class", "FILE")
 ONE_CURRENCY: Final = Flag("--currency", "only this currency (default: a report for each currency)", "CODE", parse_code)
 
 CHART_ABOUT: Final = """\
-A chart is a TOML file. Below the line `[accounts]` it has a line for each class, such as
-`"Liabilities:Customers" = ["wallet:*", "gifts"]`. A class begins with Assets, Liabilities, Equity, Income or
-Expenses. A pattern is an id, or a prefix that ends with `*`. A `*` between two colons stands for one part of an id,
-as in `loan:*:principal`. An id wins, and otherwise the pattern with the most characters besides `*`."""
+A chart is a TOML file. Below the line `[accounts]` it has a line for each class, such as `"Liabilities:Customers" =
+["wallet:*", "gifts"]`. A class begins with Assets, Liabilities, Equity, Income or Expenses. A pattern is an id, or a
+prefix that ends with `*`. A `*` between two colons stands for one part of an id, as in `loan:*:principal`. If
+several patterns match, an exact id wins. Otherwise the longest pattern wins, not counting `*`."""
 SEE_CHART: Final = "`bankctl report balance-sheet --help` says how to write a chart."
 JOURNAL_ABOUT: Final = f"""\
 The journal begins with the balances before the period. It has one entry for each day and currency, with the net
-change of each class, and ends with the closing balances as assertions. Every sign is turned, because beancount
+change of each class, and ends with the closing balances as assertions. Every sign is reversed, because beancount
 counts a debit as positive. A name that beancount does not allow is adapted, and its original is kept in `class`. A
 default currency without a code is called NO-CODE.
 
 {SEE_CHART}"""
 TURNOVER_ABOUT: Final = """\
-Debits are what an account paid, and credits what it received. The figures agree with its statement. The totals of
-each currency follow the list: in a table, under "totals" in JSON, and on stderr with CSV or tab-separated text."""
+Debits are what an account paid, and credits what it received. The figures agree with its statement. The list ends
+with the totals for each currency. They appear in the table, under "totals" in JSON, or on stderr with CSV or
+tab-separated text."""
 MINUS: Final = ("debit=ordinary", "debit=correction", "credit=ordinary", "credit=correction")
 SIGNS: Final = ("same", "opposite")
 RECONCILE_ABOUT: Final = """\
-The file has the columns reference and amount, or reference, debit and credit, and perhaps direction and currency.
--12.50, 12.50-, (12.50) and 12.50 DR are the same amount. If --column gives several headings one meaning, the first
-that has a value counts. Notices, balances and totals are left out, and a warning says so. An unbooked row called
-Total or Subtotal must equal the sum of the rows. A last row without a reference counts as the total if it equals
-that sum, and either has no date or says Total, also after a period, as in Monthly total.
+The file has the columns reference and amount, or reference, debit and credit, and optionally direction and currency.
+-12.50, 12.50-, (12.50) and 12.50 DR are the same amount. If --column maps several headings to one column, the first
+that has a value is used. Notices, balances and totals are left out, and a warning says so. A row called Total or
+Subtotal must equal the sum of the rows, unless the ledger has that reference. A last row without a reference counts
+as the total if it equals that sum, and either has no date or has a text such as Total or Monthly total.
 
 All rows with one reference are added up. A reversal counts under its own reference if the file has that, and
 otherwise under the reference of its original. A capture without a reference counts under that of its hold. The exit
-code is 8 if anything is open. The comparison is made in memory: 100,000 rows on each side need about 260 MB."""
+code is 8 if any difference is left to resolve. The comparison is made in memory: 100,000 rows on each side need
+about 260 MB."""
 SEAL_CREATE_ABOUT: Final = """\
 Reads every account and every row that is recorded so far, and writes SHA-256 hashes of them. The seal has no names
 or amounts."""
@@ -156,7 +158,7 @@ BOOKS_COMMANDS: Final = (
             ),
             Flag(
                 "--minus",
-                "what a figure with a minus is in the column debit or credit: ordinary, or a correction, as in "
+                "whether a negative figure in the debit or credit column is ordinary or a correction, as in "
                 "debit=ordinary; may be repeated (default: as the file suggests)",
                 "COLUMN=MEANING",
                 one_of(MINUS),
@@ -170,10 +172,10 @@ BOOKS_COMMANDS: Final = (
                 collect=tuple,
             ),
             Flag("--fee-reference", "the reference under which the ledger has the sum of these fees", "REFERENCE"),
-            Flag("--only-open", "list only what is open; the totals still cover all"),
+            Flag("--only-open", "list only what is left to resolve; the totals still cover everything"),
             Flag(
                 "--skip-other-currencies",
-                "leave out the rows whose column currency names another one than the account's",
+                "leave out the rows whose currency column differs from the account's currency",
             ),
             *FILE_FLAGS,
         ),
@@ -192,7 +194,7 @@ BOOKS_COMMANDS: Final = (
     ),
     Command(
         ("seal", "check"),
-        "check that nothing was changed that a seal covers",
+        "check that the history covered by a seal is unchanged",
         "bankctl.commands.books.seal:check",
         ("seal check november.seal", "seal check november.seal --backup bank.snap"),
         (Argument("file", "FILE", "a seal", takes_file=True),),

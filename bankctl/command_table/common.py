@@ -88,7 +88,7 @@ GLOBAL_FLAGS: Final = (
     ),
     Flag(
         "--excel",
-        "write CSV with a byte order mark, without which Excel shows other letters for é or ü; it implies -o csv",
+        "write CSV with a byte order mark, so that Excel shows letters such as é or ü correctly; it implies -o csv",
     ),
     Flag("--color", "auto, always or never", "WHEN", one_of(COLORS), "auto", COLORS, env="BANKCTL_COLOR"),
     Flag("--quiet", "print no progress and no notes, only warnings and errors", short="-q"),

@@ -46,15 +46,15 @@ KIND: Final = Flag(
     collect=to_kinds,
 )
 STATEMENT_ABOUT: Final = """\
-Begins with the opening balance and ends with the closing balance. Each line has the balance after it. An amount
-below 0 was paid. Refusals and holds move no money, so they are not listed, but the captures of a hold are. Times are
-shown in --timezone, with their offset. JSON keeps `time`, `since` and `until` in UTC, and adds `local_time` and
-`timezone`.
+Begins with the opening balance and ends with the closing balance. Each line has the balance after it. A negative
+amount is money that the account paid. Refusals and holds move no money, so they are not listed, but the captures of
+a hold are. Times are shown in --timezone, with their offset. JSON keeps `time`, `since` and `until` in UTC, and adds
+`local_time` and `timezone`.
 
 With --by value-date, a transfer without a value date counts on the day on which it was recorded, in --timezone. A
 later transfer may be dated back into any open period. So this statement names its log index, and --at-index prints
-the same statement again. The statement of a closed period never changes, except that it shows a code that the
-default currency gets later."""
+the same statement again. The statement of a closed period never changes, with one exception: if the default currency
+gets a code later, the statement shows that code."""
 HISTORY_ABOUT: Final = """\
 The oldest transfer comes first. With an account, each line has its balance after the transfer. The list ends with
 what was recorded when the command began. A transfer must meet all conditions. --text reads every transfer, so in a
@@ -74,7 +74,7 @@ handled with --after. With -o json, each line is a JSON object. Ctrl-C ends the 
 EXPORT_ABOUT: Final = """\
 Writes the history up to the moment when the command started, refused transfers included. If the command is
 interrupted, run it again: it continues after the last complete line. In the same way it adds new changes to an older
-file. --since counts only for a new file. A file that is from another bank, or was exported with another --account,
+file. --since applies only to a new file. A file that is from another bank, or was exported with another --account,
 is refused.
 
 A file keeps the columns that it began with. A new file is wide if you add --wide or if one of its rows needs that. A
@@ -114,14 +114,14 @@ HISTORY: Final = Command(
             "--text", "only transfers whose memo or reference contains this, in upper or lower case", "TEXT", default=""
         ),
         Flag("--reference", "only transfers with exactly this reference", "TEXT"),
-        Flag("--caller", "what the caller of this name did: its rows of all kinds, unless you add --kind", "NAME"),
+        Flag("--caller", "only rows written by this caller; shows all kinds unless you add --kind", "NAME"),
         attrs.evolve(PREFIX, summary="only transfers from or to the accounts whose id begins with this"),
         attrs.evolve(LABEL, summary="only transfers whose transaction has this label; may be repeated"),
         Flag("--amount-min", "only transfers of at least this amount", "AMOUNT", check_balance),
         Flag("--amount-max", "only transfers of at most this amount", "AMOUNT", check_balance),
         attrs.evolve(
             CURRENCY,
-            summary="only transfers in this currency, or in `default`; it is also that of the two amounts",
+            summary="only transfers in this currency, or in `default`; --amount-min and --amount-max use it, too",
             parse=parse_code_or_default,
         ),
         KIND,
@@ -158,7 +158,7 @@ STATEMENT: Final = Command(
             default="time",
             offers=ORDERS,
         ),
-        Flag("--at-index", "by value date, only what was recorded up to this log index", "INDEX", parse_count),
+        Flag("--at-index", "with --by value-date: only what was recorded up to this log index", "INDEX", parse_count),
         WIDE,
         READ,
     ),
@@ -168,7 +168,7 @@ STATEMENT: Final = Command(
 
 WATCH: Final = Command(
     ("watch",),
-    "show every opened account and decided transfer as it comes",
+    "show new accounts and transfer outcomes as they happen",
     "bankctl.commands.history.watch:watch",
     ("watch", "watch acct1 --after 4182_1 -o jsonl"),
     (Argument("account", "ACCOUNT", "only its opening, and the transfers from or to it", required=False),),
@@ -214,8 +214,8 @@ EXPORT: Final = Command(
             offers=FILE_FORMATS,
         ),
         Flag("--force", "replace FILE if it exists"),
-        attrs.evolve(WIDE, summary="give a new file all columns, so that it can later take any change"),
-        Flag("--backup", "for Parquet: read this backup, and no cluster", "FILE"),
+        attrs.evolve(WIDE, summary="give a new file all columns, so that later runs can add any kind of row"),
+        Flag("--backup", "for Parquet: read this backup instead of a cluster", "FILE"),
         Flag("--node", "for Parquet: node to read from (default: a follower, if there is one)", "NODE"),
         READ,
     ),

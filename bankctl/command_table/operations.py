@@ -29,35 +29,35 @@ SAVE_ABOUT: Final = """\
 Takes a snapshot on one node, downloads it and replays it. FILE is written only if the backup is complete and no
 damage is found. It holds all writes that were acknowledged before the command. If no quorum responds, this cannot be
 known: then --stale saves the state of the most up-to-date node that responds, and the latest writes may be missing.
-A warning counts the entries of its log that are left out.
+A warning says how many of that node's log entries are left out.
 
-If the new backup takes the name of one of another cluster, or of one that is further ahead, that one is kept as
+If the new backup replaces a backup from another cluster, or one with later writes, the old file is kept as
 NAME.replaced-1.
 
 If the cluster version is too new for this bankctl, the backup is kept without a replay, and a warning says so. In
 DIR it is then one file with everything.
 
 Old transfers never change. So with --to-dir each backup adds the history files that DIR lacks, and one file with all
-accounts and up to 262,143 recent transfers. Delete old backups (.state) as you like, but no .rows file that a backup
-still needs.
+accounts and up to 262,143 recent transfers. Delete old backups (.state) as you like, but keep every .rows file that
+a backup still needs.
 
 If the connection is lost, the download continues over a new one. If the node does not come back, the command starts
 again with another node. A history file that is damaged on one node is taken from another."""
 AUDIT_ABOUT: Final = """\
 Compares all nodes at one log index, and checks that each currency adds up to 0. If holds are open, it lists them and
-all accounts: what an account has held and incoming must be the sum of its open holds, and what a hold has captured,
-released and still holds must be what it reserved. The bank may go on meanwhile.
+all accounts. Each account's held and incoming amounts must match its open holds. Each hold's captured, released and
+remaining amounts must add up to what it reserved. The bank can keep taking writes during the audit.
 
 The exit code is 8 if a check fails, or if a node does not respond. Without --timeout, each request may take 30 s,
 and a page of the history 60 s."""
-STALE: Final = Flag("--stale", "ask one node, and no quorum: the latest acknowledged writes may be missing")
+STALE: Final = Flag("--stale", "ask one node instead of a quorum: the latest acknowledged writes may be missing")
 
 CONTEXT: Final = Argument("name", "NAME", "the context", parse_context)
 CONTEXT_ABOUT: Final = """\
 Saves the flags --endpoints, --cluster, --ca, --certificate, --key and --token-file, or the values of their
-variables. After `bankctl context use NAME` every command takes from it what neither a flag nor a variable gives.
-Certificates and keys stay where they are; the token is copied into the file of the contexts, bankctl/contexts.json
-in $XDG_CONFIG_HOME or ~/.config, which only you can read."""
+environment variables. After `bankctl context use NAME`, every command uses the saved values, unless a flag or a
+variable overrides them. Certificates and keys stay where they are; the token is copied into the contexts file,
+bankctl/contexts.json in $XDG_CONFIG_HOME or ~/.config, which only you can read."""
 
 NEW_NODE: Final = Argument("node", "NODE", "its node.id")
 ADDRESS: Final = Flag(
@@ -213,7 +213,7 @@ OPERATOR_COMMANDS: Final = (
         (
             Flag("--to-dir", "write to this folder instead, which keeps old transfers only once", "DIR"),
             Flag("--node", "node to take it from (default: the leader, if there is one)", "NODE"),
-            Flag("--force", "replace FILE, or what DIR has of another cluster under the same name"),
+            Flag("--force", "replace FILE, or another cluster's files of the same name in DIR"),
             STALE,
         ),
         about=SAVE_ABOUT,
@@ -249,7 +249,7 @@ OPERATOR_COMMANDS: Final = (
         ("bench run --duration 10s --verify", "bench run --concurrency 8 --batch 1000"),
         (),
         (
-            Flag("--concurrency", "callers at the same time", "COUNT", parse_count, "64"),
+            Flag("--concurrency", "number of concurrent callers", "COUNT", parse_count, "64"),
             Flag("--batch", "transfers in each call", "COUNT", parse_count, "1"),
             Flag("--duration", "how long to send transfers", "TIME", parse_duration, "30s"),
             Flag("--accounts", "accounts to open and use", "COUNT", parse_count, "1000"),
@@ -283,7 +283,7 @@ OPERATOR_COMMANDS: Final = (
         "bankctl.commands.contexts:use",
         ("context use bank", "context use default"),
         (CONTEXT,),
-        about="The context `default` is always there, and saves nothing: flags and variables alone count.",
+        about="The context `default` always exists and is empty, so only flags and environment variables apply.",
         ignores=REMOTE,
     ),
     Command(

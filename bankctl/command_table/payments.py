@@ -40,34 +40,35 @@ says how one ended."""
 TX_ID_ABOUT: Final = (
     "The id is an idempotency key: it moves money once. With --tx-id it is safe to run the same command again."
 )
-KEEP_DATES: Final = Flag("--keep-dates", "for an export: give each payment without a value date the day of its time")
+KEEP_DATES: Final = Flag("--keep-dates", "for an export: if a payment has no value date, use the day it was recorded")
 DATE_ORDERS: Final = ("day-first", "month-first")
 BATCH_ABOUT: Final = """\
-A file names its columns: from, to, amount, and optionally tx_id, memo, reference, reverses, currency, value_date,
-labels and transaction. Files are read as spreadsheets and Windows save them. All rows are checked before the first
-is sent, and a value with two possible meanings is refused. Rows with the same value in the column transaction take
-effect together, or not at all. Workbooks need the extra `xlsx`, and Parquet files the extra `parquet`.
+The header of a file names its columns: from, to, amount, and optionally tx_id, memo, reference, reverses, currency,
+value_date, labels and transaction. Files saved by spreadsheets or Windows programs are accepted. All rows are
+checked before the first is sent, and a value with two possible meanings is refused. Rows with the same value in the
+column transaction take effect together, or not at all. Workbooks need the extra `xlsx`, and Parquet files the extra
+`parquet`.
 
-Amounts have the decimals of their accounts' currency, and may have its sign or code. JSON has minor units:
+Amounts have the decimals of their accounts' currency, and may have its symbol or code. JSON has minor units:
 {"from":"a","to":"b","amount":1250}. In Parquet, whole numbers and floats need --units, and accounts and ids must be
 text. No amount is rounded, so a float with more than 15 digits is refused.
 
 Name each file with --batch-id, which needs cluster version 7. If a dry run refuses any row, nothing is sent, and you
-can correct the file. Otherwise the bank records the list under that id. From then on the same list continues where it
-stopped, and any other list is refused. Under a new id, rows without a tx_id are new payments, however equal they are.
-So to correct a file that was sent, send only its unpaid rows under a new id.
+can correct the file. Otherwise the bank records the list under that id. From then on the same list continues where
+it stopped, and any other list is refused. Under a new id, rows without a tx_id are new payments, even if they are
+identical to earlier rows. So to correct a file that was sent, send only its unpaid rows under a new id.
 
 A row without an id gets one that is computed from all payments of the file, from --batch-id or --run, and from
 --id-prefix. The name and the prefix may have 75 bytes together. **Without --batch-id, a file without ids pays all its
 rows again if you edit it. It also does if you change one of these flags.** Only a file that was begun without a prefix
 keeps its ids when you add one.
 
-Rows with the accounts and the amount of a payment of the last 40 days get a warning. A file that was plainly paid
-before is refused. This check reads about 3,000 payments, or three for every ten rows of a larger file. It may go on
-for a second with --confirm or with fewer than 5,000 rows.
+A row gets a warning if a payment in the last 40 days has the same accounts and amount. A file that was clearly paid
+before is refused. This check reads about 3,000 payments, or three for every ten rows of a larger file. With
+--confirm, or with fewer than 5,000 rows, it may keep reading for a second.
 
 A dry run needs only permission to read, and warns if your token may not send the file. A tenant needs permission to
-send it. The dry run asks in parts of 1,000 rows, and says if the bank changed between them. With --read stale, a row
+send it. The dry run checks 1,000 rows at a time, and says if the bank changed in between. With --read stale, a row
 that was just paid may show as `would be committed`.
 
 In JSON and CSV results, `group` is the row's value in the column transaction, and `cause_row` is the row that got
@@ -138,7 +139,7 @@ BATCH: Final = Command(
     (FILE,),
     (
         *FILE_FLAGS,
-        Flag("--from", "the account that pays, for a file without the column from", "ACCOUNT"),
+        Flag("--from", "the account that pays, if the file has no `from` column", "ACCOUNT"),
         Flag("--batch-id", "idempotency key of the whole file: it pays one list of payments, once", "ID", parse_run),
         Flag("--run", "pay a file without ids again, once for each name; --batch-id is safer", "NAME", parse_run),
         *CONFIRMING,

@@ -57,13 +57,13 @@ FILE_FLAGS: Final = (  # see bankctl/batch/source/loading.py
     Flag("--ignore", "columns to ignore", "COLUMN,...", parse_columns, default=""),
     Flag(
         "--decimal-mark",
-        "what stands before the decimals of amounts, . or , (decides 1.250)",
+        "the decimal separator of amounts, . or , (decides how 1.250 is read)",
         "MARK",
         one_of((".", ",")),
     ),
     Flag(
         "--units",
-        "what the amounts count: major (1250 is 1250.00) or minor (1250 is 12.50)",
+        "the unit of the amounts: major (1250 is 1250.00) or minor (1250 is 12.50)",
         "UNITS",
         one_of(("major", "minor")),
         offers=("major", "minor"),

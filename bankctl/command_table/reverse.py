@@ -18,22 +18,23 @@ from bankctl.parsing.command_types import Argument, Command, Flag
 from bankctl.parsing.values import check_amount, parse_code_or_default
 
 REVERSE_ABOUT: Final = """\
-Moves money from the account that was paid to the one that paid. The original transfer stays as it is, and
-`bankctl status` shows what was returned of it. All reversals of a transfer together never return more than it moved.
-Without --amount, the command sends and records nothing if nothing is left to return. **A part is returned again each
-time**, unless you give the reversal an id with --tx-id. A reversal cannot be reversed, so try it with --dry-run first.
+Moves money from the account that was paid to the one that paid. The original transfer stays as it is, and `bankctl
+status` shows what was returned of it. All reversals of a transfer together never return more than it moved. Without
+--amount, the command sends and records nothing if nothing is left to return. **With --amount, each run refunds that
+amount again**, unless you give the reversal an id with --tx-id. A reversal cannot be reversed, so try it with
+--dry-run first.
 
 For a whole transaction, one new transaction returns what is left of each of its transfers and captures, last first.
-Its other legs are not undone: its holds stay open, and no hold opens again. With --amount, name the --payer, who gets
-exactly that much. Add --pro-rata to let each leg return its share, also to other payers. Without it, all payments must
-have gone to one account, or be one waterfall. --account or --prefix takes only the legs of these accounts,
-such as one seller of a cart.
+Its other legs are not undone: its holds stay open, and no hold opens again. With --amount, name the --payer, who
+gets exactly that much. Add --pro-rata to let each leg return its share, also to other payers. Without --pro-rata,
+all payments must have gone to one account, or be one waterfall. --account or --prefix takes only the legs of these
+accounts, such as one seller of a cart.
 
 Without TX_ID, it reverses all payments that match --reference, --label and --caller, between --since and --until. It
-shows their count and total, and asks. It takes whole transactions, at most 100,000 legs, and is safe to run again.
-The exit code is 1 if some were refused, and 3 if none matches. Open holds, and captures that match only through
-their holds, are left out with a warning, unless you give --holds. This form has no time limit unless you give
---timeout."""
+shows their count and total, and asks for confirmation. It takes whole transactions, at most 100,000 legs, and is
+safe to run again. The exit code is 1 if some were refused, and 3 if none matches. Open holds, and captures that
+match only through their holds, are left out with a warning, unless you give --holds. This form has no time limit
+unless you give --timeout."""
 SEE_HELP: Final = "see bankctl reverse --help"
 
 PRO_RATA: Final = Flag("--pro-rata", "with --amount: every leg returns the same fraction of what is left of it")
@@ -41,7 +42,7 @@ PAYERS: Final = (
     Flag(
         "--payer", "with --amount: the account that gets exactly the amount; may be repeated", "ACCOUNT", collect=tuple
     ),
-    Flag("--payer-prefix", "the same for all accounts whose id begins with this, such as ann:", "TEXT"),
+    Flag("--payer-prefix", "like --payer, for all accounts whose id begins with this, such as ann:", "TEXT"),
 )
 SINGLE_PAYMENT_FLAGS: Final = (
     Flag("--amount", "return only this much (default: all that is left)", "AMOUNT", check_amount),
@@ -73,12 +74,12 @@ COMMON_FLAGS: Final = (
     Flag("--dry-run", "say what each account would get or pay, or what a selection would reverse, and send nothing"),
 )
 SELECTION_FLAGS: Final = (
-    Flag("--caller", "select the payments that the caller of this name made", "NAME"),
+    Flag("--caller", "select the payments that this caller made", "NAME"),
     SINCE,
     UNTIL,
     TIMEZONE,
     Flag("--holds", "also release the open holds of the selection, and refund the captures of its holds"),
-    Flag("--keep-dates", "for a selection: let each reversal count on the day of its payment, unless that is closed"),
+    Flag("--keep-dates", "for a selection: date each reversal on the day of its payment, unless that day is closed"),
     YES,
 )
 

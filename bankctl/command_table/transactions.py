@@ -53,7 +53,7 @@ PART_OF_HOLD: Final = (
 )
 
 MEMO: Final = Flag("--memo", 'text that is kept with the transfer, such as "rent March"', "TEXT", default="")
-REFERENCE: Final = Flag("--reference", "the same for a reference, such as the number of an invoice", "TEXT", default="")
+REFERENCE: Final = Flag("--reference", "like --memo, for a reference such as an invoice number", "TEXT", default="")
 VALUE_DATE: Final = Flag("--value-date", "the day on which it counts in reports, such as 2026-11-30", "DAY", parse_day)
 LABEL: Final = Flag(
     "--label", "a label that is kept with it; may be repeated", "KEY=VALUE", parse_label, collect=to_labels
@@ -84,7 +84,7 @@ ADDED_TO_HOLD: Final = (
 )
 LATER_EXPIRY: Final = Flag(
     "--expires-in",
-    "how long it lasts at least from now on, such as 72h, 30d or never",
+    "make the hold last at least this long from now, such as 72h, 30d or never",
     "TIME",
     parse_lifetime,
     offers=(NO_EXPIRY,),
@@ -99,7 +99,7 @@ HOW_TO_CAPTURE: Final = (
         ),
     ),
     Flag(
-        "--beyond-hold", "pay AMOUNT even if the hold has less, or is not open; the rest passes the rules of a transfer"
+        "--beyond-hold", "pay AMOUNT even if the hold has less, or is not open; the excess is checked like a transfer"
     ),
     Flag("--from", "with --beyond-hold and --to: the account that pays, so that HOLD need not exist", "ACCOUNT"),
     Flag("--to", "with --from: the account that is paid", "ACCOUNT"),
@@ -142,26 +142,26 @@ NEW_CURRENCY_FLAGS: Final = (
 
 UPDATE_ABOUT: Final = """\
 Changes the settings that are named, and no others. A floor below 0 is an overdraft, and an account without a floor
-is external: money enters and leaves the bank through it. A bound beyond the present balance stops further debits or
-credits.
+is external: money enters and leaves the bank through it. A floor above the current balance stops further debits, and
+a ceiling below it stops further credits.
 
 A velocity limit caps what goes out or comes in during a calendar day, week or month: `out/day=1000.00` is an amount,
 `in/week=20x` a number of payments, and `out/month=1000.00+20x` both. Periods begin at midnight UTC, or at an offset:
 `out/day@+09:00=1000.00`. An account has at most 4 limits.
 
-A limit replaces the one with its direction and period, and the others stay. `out/day=none` removes one, and `none`
-all that the command does not name. For this the command reads the limits, and sends them all again: it prints what
-the account has afterwards.
+A new limit replaces the one with the same direction and period, and the others stay. `out/day=none` removes one, and
+`none` removes all that the command does not name. The command reads the current limits, writes the whole updated
+set, and prints the result.
 
 From the time of --spend-until on, the account is expired: it keeps its balance, but only a forced transfer, a
-reversal or the capture of an earlier hold can take money from it. A later time, or none, lets it pay again."""
+reversal or the capture of an earlier hold can take money from it. A later time, or `none`, lets it pay again."""
 CLOSE_ABOUT: Final = """\
-Only an account with the balance 0 and without open holds can be closed. With --sweep-to, what it has above 0 is
-moved in the same transaction. A closed account refuses all transfers, and `bankctl account update --state open`
-opens it again."""
+Only an account with the balance 0 and without open holds can be closed. With --sweep-to, a positive balance is moved
+in the same transaction. A closed account refuses all transfers, and `bankctl account update --state open` opens it
+again."""
 CURRENCY_ABOUT: Final = """\
-A currency stays forever, and its exponent never changes. Adding it again with the same exponent changes nothing. The
-default currency is that of all accounts that name none, and can get a code once.
+A currency stays forever, and its exponent never changes. Adding it again with the same exponent changes nothing.
+Accounts opened without a currency use the default currency, which can be given a code only once.
 
 A warning says if the exponent is not that of ISO 4217, or if the code was probably meant for the default currency.
 With --dry-run or --confirm you see it before anything changes."""
@@ -188,21 +188,21 @@ an account that exists in this currency stays as it is.
 
 `update ACCOUNT` takes --floor, --ceiling, --state, --velocity, --spend-until and --label.
 
-`check ACCOUNT` refuses the transaction unless --balance-min, --balance-max, --available-min and --available-max hold
-at its place. What is available is the balance above the floor, less what is held, and at least 0. So --available-min
-0 can never fail: to refuse an overdrawn account, use --balance-min 0.
+`check ACCOUNT` refuses the transaction unless --balance-min, --balance-max, --available-min and --available-max are
+met after the legs before it. What is available is the balance above the floor, less what is held, and at least 0. So
+--available-min 0 can never fail: to refuse an overdrawn account, use --balance-min 0.
 
 `currency CODE` takes --exponent or --default. `close_period PERIOD` works like `bankctl period close`.
 
 Each leg may have its own --memo, --reference and --value-date."""
 HOLD_ABOUT: Final = """\
-No balance changes, but FROM cannot spend the money, and a capture cannot fail for funds. The hold lasts until it is
-captured or released, or until it expires. It has the id of this command, and with --tx-id it is safe to run the same
-command again."""
+No balance changes, but FROM cannot spend the money, and a capture cannot fail for lack of funds. The hold lasts
+until it is captured or released, or until it expires. It has the id of this command, and with --tx-id it is safe to
+run the same command again."""
 EXTEND_ABOUT: Final = """\
 The hold keeps its id. Only AMOUNT is tested against funds and velocity limits, and a refusal leaves the hold as it
-was. The expiry never comes earlier. **AMOUNT is added again each time**, unless you give the extension an id with
---tx-id. It needs cluster version 12."""
+was. An extension never shortens the hold. **AMOUNT is added again each time**, unless you give the extension an id
+with --tx-id. It needs cluster version 12."""
 CAPTURE_ABOUT: Final = """\
 Moves the money to the account for which it is held, and releases what is left. With --keep-open **a part is captured
 again each time**, unless you give the capture an id with --tx-id. A capture is a payment: statements list it, and
@@ -215,7 +215,7 @@ The account that was to pay can spend the money again. With AMOUNT, the rest sta
 again each time**, unless you give the release an id with --tx-id."""
 
 SPEND_ABOUT: Final = """\
-Each account gives what it has available, until AMOUNT is reached. If they have too little in all, nothing moves. A
+Each account gives what it has available, until AMOUNT is reached. If they have too little in total, nothing moves. A
 closed or expired account gives nothing. The payment is one transaction, with a leg for each account. Several
 accounts need cluster version 10.
 
@@ -238,11 +238,12 @@ again. To refund the payment, give that id to `bankctl reverse`.
 
 With --beyond-hold, AMOUNT may be more than is held, and the holds may have expired. The same accounts pay the excess
 in their order. With --force, the last one goes into debt if they have too little. With --force or with one account,
-velocity limits count the excess as they count a tip. After an expiry, **only --tx-id prevents a second charge**."""
+velocity limits count the excess as they do for `hold capture --beyond-hold`. After an expiry, **only --tx-id
+prevents a second charge**."""
 
 RELEASE_ALL_ABOUT: Final = """\
-For an admin. Revoke the caller first, or it can place new holds meanwhile. The command asks before it releases
-anything. If it is interrupted, run it again: it releases the holds that are still open."""
+Needs the role admin. Revoke the caller first, or it can place new holds meanwhile. The command asks before it
+releases anything. If it is interrupted, run it again: it releases the holds that are still open."""
 
 UPDATE_ACCOUNT: Final = Command(
     ("account", "update"),
@@ -352,7 +353,7 @@ _MULTI_SOURCE_FLAGS: Final = (
 
 def _for_holds(flags: tuple[Flag, ...]) -> list[Flag]:
     """Return the flags with another help text for --value-date, because reports do not count holds."""
-    summary = "a day that is kept with it; reports count the capture, which needs its own"
+    summary = "a day that is kept with it; reports count the capture, which needs its own --value-date"
     return [attrs.evolve(flag, summary=summary) if flag is VALUE_DATE else flag for flag in flags]
 
 

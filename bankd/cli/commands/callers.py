@@ -78,7 +78,7 @@ def declare_token(parser: Parser) -> None:
         metavar="FILE",
         type=Path,
         default=Path("tokens.toml"),
-        help="what auth.tokens names; default: tokens.toml",
+        help="the tokens file, as set by auth.tokens in a node's configuration; default: tokens.toml",
     )
     flags.add_argument(
         "--role", choices=("reader", "teller", "manager", "operator", "admin"), help="what a new caller may do"
@@ -89,24 +89,24 @@ def declare_token(parser: Parser) -> None:
     )  # fmt: skip
     flags.add_argument(
         "--prefix", metavar="TEXT", dest="prefixes", action="append", default=[],
-        help="the same for all accounts whose ids begin with this text",
+        help="like --account, for all accounts whose ids begin with this text",
     )  # fmt: skip
     flags.add_argument(
         "--read-prefix", metavar="TEXT", dest="read_prefixes", action="append", default=[],
-        help="it sees only the accounts whose ids begin with this text, and their transfers and holds; may be repeated",
+        help="the caller sees only accounts with this prefix, and their transfers and holds; may be repeated",
     )  # fmt: skip
     flags.add_argument(
         "--id-prefix", metavar="TEXT", dest="id_prefixes", action="append", default=[],
-        help="the ids of its transfers and transactions must begin with this text; may be repeated",
+        help="the caller's transfer and transaction ids must begin with this text; may be repeated",
     )  # fmt: skip
     flags.add_argument(
         "--target-prefix", metavar="TEXT", dest="target_prefixes", action="append", default=[],
-        help="it may pay and hold only for the accounts whose ids begin with this text; may be repeated",
+        help="the caller's transfers and holds may go only to accounts with this prefix; may be repeated",
     )  # fmt: skip
     flags.add_argument(
         "--token-file", metavar="FILE", type=Path, help="write the new token to this file, which only you can read"
     )
-    flags.add_argument("--no-token", action="store_true", help="the new caller has a client certificate instead")
+    flags.add_argument("--no-token", action="store_true", help="the new caller uses a client certificate, not a token")
     flags.add_argument("--finish", action="store_true", help="for rotate: revoke the old token, which works until then")
 
 

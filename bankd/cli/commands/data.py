@@ -43,7 +43,7 @@ def declare_check_history(parser: Parser) -> None:
         "--drift",
         metavar="PPM",
         type=whole(0, PPM),
-        help="how much faster or slower than the history's a node's clock may run, for bounded reads; default: 1000",
+        help="for bounded reads: how far a node's clock rate may differ from the recording clock's; default: 1000",
     )
     parser.flags.add_argument("--json", action="store_true", help="print the result as JSON")
 
@@ -184,11 +184,9 @@ def declare_restore(parser: Parser) -> None:
         "--until",
         metavar="TIME",
         type=time_in_ns,
-        help="of an archive: leave out later writes; UTC unless it has an offset",
+        help="for an archive: leave out the writes after this time; UTC unless it has an offset",
     )
-    flags.add_argument(
-        "--index", metavar="N", type=whole(1, INDEX_MAX), help="the same for the writes after this log index"
-    )
+    flags.add_argument("--index", metavar="N", type=whole(1, INDEX_MAX), help="like --until, but with a log index")
     flags.add_argument(
         "--timeline", metavar="N", type=whole(1, INDEX_MAX), help="the history to take, if the archive has several"
     )
@@ -234,15 +232,16 @@ RESTORE: Final = Command(
 Run it on each node of the new cluster. The data directory must be empty, and
 the command needs as much memory as a node. A copy of a node's snap/ and hist/
 folders together is a backup, too. If CONFIG does not exist, it becomes the
-folder of a bank, unless it ends like a configuration, as in .toml or .conf.
+folder of a bank, unless it has the extension of a configuration file, such as
+.toml or .conf.
 
 From an archive, the command needs room for the bank in TMPDIR. For a cluster
 of several nodes, first make one file with `bankctl backup extract`.
 
 The new cluster has the bank, the time and the cluster version of the backup.
-Its members are those in cluster.bootstrap. Its id follows from cluster.name,
-the members and the backup, so give two clusters from one backup different
-names.
+Its members are those in cluster.bootstrap. Its id is derived from
+cluster.name, the members and the backup. If you restore two clusters from one
+backup, give them different names.
 
 Its log begins at the next multiple of 1,000,000,000,000, after every position
 of the old cluster. If you restore the same backup a second time, that log
@@ -329,8 +328,9 @@ Use it only if a majority of the nodes is lost forever.
 It refuses if the directory is damaged or refilling, if the node was removed
 from the cluster, or if enough other nodes respond for a majority. It needs as
 much memory as a node, and disk space for one more snapshot. After a power loss
-the directory holds either the old cluster or the new one. If the node has set a
-log aside that goes further than its present one, the command names that log.
+the directory holds either the old cluster or the new one. If the node set an
+old log aside, and that log is ahead of its current log, the command says so
+and prints its path.
 
 The old data stays in the folder `former-ID` of the data directory. Keep it
 until two other nodes have joined, because until then no node can repair this

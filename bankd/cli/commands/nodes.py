@@ -29,7 +29,7 @@ def declare_serve(parser: Parser) -> None:
     parser.flags.add_argument(
         "--shared",
         action="store_true",
-        help="also serve the programs that open the folder with shared=True; the one that runs the bank hands it over",
+        help="also serve programs that open the folder with shared=True; if one runs the bank, take over from it",
     )
 
 
@@ -212,10 +212,10 @@ BEGIN: Final = Command(
     partial(declare_config, or_folder=True),
     begin,
     details="""\
-It is for nodes with cluster.manual_begin. Start all first members, and run it
-once, beside one of them, with that node's configuration. The others follow.
-If that node stops before they do, run it again beside one that still waits.
-It needs no token, only access to the data directory.
+It is for nodes with cluster.manual_begin. Start all initial members. Then run
+the command once, on the machine of one node, with that node's configuration.
+The others follow. If that node stops before they do, run it again on a node
+that still waits. It needs no token, only access to the data directory.
 
 It refuses if a node knows of a bank, or if an address of cluster.bootstrap or
 cluster.join does not answer within 15 seconds. It changes nothing if the node
@@ -238,7 +238,7 @@ def declare_demo(parser: Parser) -> None:
         metavar="DIR",
         help="keep configuration, data and logs in this folder, and continue with them next time",
     )
-    flags.add_argument("--web", action="store_true", help="also serve the console, over a little marketplace")
+    flags.add_argument("--web", action="store_true", help="also serve the web console, with a sample marketplace")
     flags.add_argument("--tour", action="store_true", help="kill the leader under load, check all balances, then stop")
 
 

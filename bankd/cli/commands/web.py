@@ -43,11 +43,11 @@ def declare(parser: Parser) -> None:
         metavar="NAME",
         action="append",
         default=[],
-        help="a name that callers use, beside IP addresses and localhost; * is any; may be repeated",
+        help="a host name to accept, besides IP addresses and localhost; * accepts any; may be repeated",
     )
     add("--allow-writes", action="store_true", help="take writes for a bank without tokens, such as an embedded one")
-    add("--allow-remote-anonymous", action="store_true", help="serve a bank that has no tokens beyond loopback")
-    add("--allow-remote-plaintext", action="store_true", help="take tokens without TLS beyond loopback, behind a proxy")
+    add("--allow-remote-anonymous", action="store_true", help="let other machines use a bank that has no tokens")
+    add("--allow-remote-plaintext", action="store_true", help="accept remote tokens without TLS, behind a proxy")
     add("--access-log", action="store_true", help="print a line for each request")
 
 
@@ -228,8 +228,8 @@ WEB: Final = Command(
     web,
     details="""\
 It passes each caller's token on to the nodes. It refuses a client certificate
-for the bank, whose permissions every caller would get. Every user of the
-machine can read an embedded bank that is served on loopback.
+for the bank, because every caller would get that certificate's permissions.
+Every user of the machine can read an embedded bank that is served on loopback.
 
 Behind a proxy that does TLS, pass --allow-remote-plaintext, and --allow-host
 with the public name. The proxy must pass Host on and send X-Forwarded-Proto.
@@ -242,7 +242,8 @@ A sign-in to the console is valid only at the server that made it, until that
 server exits. To share sign-ins, give all servers the same secret of 32 or more
 random characters in the variable BANKD_WEB_SESSION_KEY.
 
-SIGHUP stops a server that has one worker. It restarts several workers.
+SIGHUP stops a server that has one worker. With several workers, SIGHUP
+restarts them.
 
 A request may have 64 KiB of headers and a body of 1 MiB. Each worker serves
 128 tokens, 256 long polls, 8 statements and 8 reports at once, and answers 429
