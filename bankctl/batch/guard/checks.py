@@ -66,7 +66,6 @@ class Verdict:
     details: Sequence[str] = ()
     refusal: CommandFailed | None = None  # the error that `enforce` raises; None if the file may be sent
     free_batch_id: str | None = None  # The file's batch id, if no list is recorded under it yet.
-    found_only_refunded: bool = False  # A complete search found twins, and all of them are wholly refunded.
 
     def warn(self, context: CommandContext) -> None:
         for message in self.warnings:
@@ -114,8 +113,7 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
         why = "some rows look like recent payments" if lookalikes.rows else "the check for look-alikes is incomplete"
         state = "is still paid" if refunded else "was paid"
         failed = refusal("LOOKALIKES", why, f"if you are sure that no row {state}, add --allow-lookalikes")
-    found_only_refunded = bool(earlier) and not unchecked and all(map(is_wholly_refunded, earlier))
-    return Verdict(warnings, details, failed, free_batch_id, found_only_refunded)
+    return Verdict(warnings, details, failed, free_batch_id)
 
 
 def refusal(reason: str, message: str, advice: str) -> CommandFailed:

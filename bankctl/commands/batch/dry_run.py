@@ -62,9 +62,6 @@ DENIED: Final = (
     "PERMISSION_DENIED: this caller may not send this file, and the outcomes are those for a caller that may"
 )
 CORRECT_IN_PLACE: Final = "correct the file or the accounts, and run the same command again"
-# The advice if all earlier payments that match the file were refunded. A row with a mistyped account matches nothing,
-# so once it is corrected, it may still turn out to duplicate a payment that was not refunded.
-CORRECT_AND_CHECK: Final = f"{CORRECT_IN_PLACE}, first with --dry-run to check the corrected rows for duplicates"
 MAY_BE_PAID: Final = (
     "rows of this file may have been paid before: for a correction, send only the unpaid rows; "
     "send the whole file again only if all its payments are new"
@@ -160,10 +157,7 @@ def require_every_row(
             faults.append(fault_of(step, result, refunds))
     if faults:
         error = BatchInvalid(faults)
-        if verdict.found_only_refunded:
-            error.warning = CORRECT_AND_CHECK
-        else:
-            error.warning = MAY_BE_PAID if verdict.warnings else CORRECT_IN_PLACE
+        error.warning = MAY_BE_PAID if verdict.warnings else CORRECT_IN_PLACE
         # If an edit has shifted the file's ids to other rows, report that in place of the single faults.
         moved_ids_error = refuse_moved_ids(context, plan, dry_result.index)
         raise moved_ids_error or refuse_file(context, file, error)

@@ -4,7 +4,6 @@ import re
 
 import pytest
 
-from bankctl.batch.guard.recent import Recent
 from bankctl.ledger import lookups
 from bankd.client.toolkit import reads
 from bankd.client.toolkit.answers import NOT_SENT
@@ -245,19 +244,9 @@ def test_duplicate_that_is_a_refund_says_so_and_hides_no_payment(bank, send):
     assert (ran.exit, "under paid and back (itself a refund of swapped)" in ran.err) == (Exit.USAGE, True)
 
 
-@pytest.mark.parametrize(
-    ("refunded", "is_search_complete", "advice"),
-    [
-        (10_00, True, "run the same command again, first with --dry-run"),
-        (9_99, True, "send only the unpaid rows"),
-        (10_00, False, "send only the unpaid rows"),
-    ],
-)
-def test_typo_is_corrected_in_place_if_no_duplicate_can_be_still_paid(
-    bank, send, monkeypatch, refunded, is_search_complete, advice
-):
-    bank.reverse(bank.transfer("club", "ann", 10_00).tx_id, refunded)
-    if not is_search_complete:
-        monkeypatch.setattr(Recent, "search", lambda recent, patience_s: recent._list_page("ann"))
+def test_typo_gets_the_cautious_advice_even_if_all_duplicates_are_refunded(bank, send):
+    """Cem's row has a corrected amount, so it does not match the payment that he still has."""
+    bank.reverse(bank.transfer("club", "ann", 10_00))
+    bank.transfer("club", "cem", 39_00)
     ran = send(PLAIN.replace("ben", "bne"), "--batch-id b")
-    assert (ran.exit, advice in ran.err.splitlines()[-1]) == (Exit.USAGE, True)
+    assert (ran.exit, "send only the unpaid rows" in ran.err.splitlines()[-1]) == (Exit.USAGE, True)
