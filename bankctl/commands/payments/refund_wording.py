@@ -89,7 +89,9 @@ class FlagAdviser(Adviser):
         """
         paid = [*filter(has_moved, self.original.legs)]
         is_unit_unknown = self.given.payer is None and len({leg.exponent for leg in paid}) > 1
-        allows_pro_rata = has_all_legs(self.original) and any(map(is_charge, paid))
+        allows_pro_rata = has_all_legs(self.original) and any(
+            is_charge(leg) and leg.reversed < leg.amount for leg in paid
+        )
         if is_unit_unknown and allows_pro_rata:
             return (
                 f"to let each leg return its share, {self.call(attrs.evolve(self.given, pro_rata=True))} in its own "

@@ -55,7 +55,7 @@ function onCall(original: RecordedTransaction, given: RefundOptions, wanted: Ref
   const alone = onPayerAlone(original, given, wanted);
   // An exchange has the same legs as a friend who pays in another currency, so state both cases.
   if (new Set(rests.map(({ currency }) => currency)).size > 1) {
-    return `if this is a currency exchange, or all legs should go back: ${advice}, which ${effects}; otherwise, ${alone}`;
+    return `if this is a currency exchange, or all legs should go back: ${advice}, which ${effects}; if it is not an exchange, ${alone}`;
   }
   return `${alone}; or ${advice}, but that ${effects}`;
 }

@@ -114,6 +114,8 @@ def test_advice_has_no_figures_if_the_decimals_depend_on_the_payer(reverse, bank
     bank.submit([legs.transfer("ann", "shop", 60_00), legs.transfer("cy", "inn", 24000, currency="HUF")], tx_id="trip")
     assert "also refunds any other payers, so try it with --dry-run" in reverse(f"trip --amount {amount}")[0].err
     assert "also refunds 30.00 to ann" in reverse("trip --amount 12000 --payer cy")[0].err
+    bank.reverse_transaction("trip")
+    assert "--pro-rata" not in reverse(f"trip --amount {amount}")[0].err
 
 
 def test_transaction_that_includes_a_refund_gets_advice_that_works(reverse, bank):

@@ -125,7 +125,7 @@ class Adviser:
         # So the advice covers both cases.
         if len({leg.currency for leg, _ in self._plan(refund)}) > 1:
             case = "if this is a currency exchange, or all legs should go back"
-            return f"{case}: {advice}, which {effects}; otherwise, {alone}"
+            return f"{case}: {advice}, which {effects}; if it is not an exchange, {alone}"
         return f"{alone}; or {advice}, but that {effects}"
 
     def _on_largest(self, wanted: Refund) -> str:
