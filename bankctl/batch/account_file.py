@@ -155,9 +155,9 @@ def read_accounts(source: Source, currencies: Currencies = lambda: (DEFAULT_CURR
 def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
     source = table.source
     layout = layout_of(table)
-    if layout.is_record:  # bankctl wrote the file
+    if layout.is_ledger_export:
         table.require_units(layout)
-    reading = Reading(source.is_csv, is_exact=layout.is_record, has_decimals=source.has_decimals)
+    reading = Reading(source.is_csv, is_exact=layout.is_ledger_export, has_decimals=source.has_decimals)
     records = partial(account_records, table, layout, reading)
 
     def amount_cells() -> Iterator[str]:

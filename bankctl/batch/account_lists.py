@@ -46,7 +46,7 @@ LISTING: Final = attrs.evolve(
         "expired",
     ),
     amounts=(*ACCOUNTS.amounts, "balance"),
-    is_record=True,
+    is_ledger_export=True,
 )
 EXPORT: Final = attrs.evolve(RECORDED, amounts=("amount", "floor", "ceiling"))
 OPENED: Final = "account opened"  # in the column `change` of an export

@@ -55,9 +55,9 @@ class Layout:
     amounts: tuple[str, ...]  # the columns with money, the main one first
     item: str  # what a row is, as in "a payment"
     advice: str = ""  # a hint for a file that has an unknown column, and lacks the main column with money
-    is_record: bool = False  # bankctl exported the file from the ledger, so even an id of only spaces is a real id
+    is_ledger_export: bool = False  # bankctl wrote the file, so even an id of only spaces is a real id
     # A bank or a processor wrote the file, and nothing of it is sent. It may have any title, other columns and totals.
-    is_foreign: bool = False
+    is_external_statement: bool = False
     takes_total: bool = False  # Its command has --expect-total.
 
     def suspicion(self, message: str) -> str:
@@ -80,7 +80,7 @@ class Naming:
 
     def headings(self, cells: Sequence[str], layout: Layout) -> list[str]:
         """Return the headings of a row. An empty one becomes its column number if a flag refers to that number."""
-        named = self.renamed if layout.is_foreign else self.ignored
+        named = self.renamed if layout.is_external_statement else self.ignored
         numbered = ((str(number), cell) for number, cell in enumerate(cells, 1))
         return [number if number in named and not to_key(cell) else cell for number, cell in numbered]
 

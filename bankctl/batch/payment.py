@@ -41,7 +41,7 @@ RECORDED: Final = Layout(
     REQUIRED,
     amounts=("amount",),
     item="a change",
-    is_record=True,
+    is_ledger_export=True,
     takes_total=True,
 )
 

@@ -1,7 +1,8 @@
-"""Find the currency of a typed amount, and read the amount with its decimals.
+"""Find the currency of an amount that the user has typed, and convert the amount to minor units.
 
-Accounts keep their currency, and currencies keep their exponent. So any node that knows one of them gives the right
-answer, and needs no quorum for it. Only the answer that something does not exist must be linearizable.
+An account never changes its currency, and a currency never changes its exponent (its number of decimals). So a stale
+read that finds the account or the currency is correct, and needs no quorum. A stale read that finds nothing may come
+from a node that lags behind, so a linearizable read must confirm that result.
 
 Decimals are never guessed: without a currency, the command fails and sends nothing.
 """
@@ -29,8 +30,11 @@ class Currencies:
     """
 
     def __init__(self, context: CommandContext, *, read: ReadMode | None = None) -> None:
-        self._reads = READS if read is None else (Stale(), read)  # A stale read must work without a leader.
-        # Without --timeout, a read-only command waits as long for an account as for a page of the history.
+        # A read-only command starts with a plain stale read, so that `--read stale` works without a leader. GLANCE
+        # would not do, because the client may turn it into a linearizable read on a leaderless node.
+        self._reads = READS if read is None else (Stale(), read)
+        # This timeout applies to an account lookup if the user gave no --timeout. A read-only command uses the timeout
+        # of a history page. Other commands pass None, which selects the client's default.
         self._account_timeout_s = None if read is None else HISTORY_S
         self._context = context
         self._by_code: dict[str, Currency] = {}  # The default currency is also stored under "".
@@ -102,7 +106,8 @@ class Currencies:
     def existing(self) -> tuple[Currency, ...]:
         """Return the bank's currencies, the default one first.
 
-        If the default currency has no code yet, it is returned with the one that `expect_currency` gave it, if any.
+        A bank's default currency may have no code yet. If an earlier leg of the transaction being built gives it one
+        (see `expect_currency`), the result already has that code.
         """
         default, *others = self._list(LINEARIZABLE)
         if not default.code:

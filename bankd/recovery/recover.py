@@ -39,7 +39,7 @@ from bankd.server.node.serve import run as run_node
 from bankd.server.node.serve import serve
 from bankd.status import MembershipReport, MemberStatus, NodeStatus
 from bankd.storage.files.disk import Disk, OsDisk
-from bankd.storage.files.file_names import FORMER_DAMAGED, META, NEXT, NOTHING, SNAPSHOTS
+from bankd.storage.files.file_names import FORMER_DAMAGED, META, NEXT, NON_DATA_NAMES, SNAPSHOTS
 from bankd.storage.files.identity import Identity, MetaDamaged
 from bankd.storage.files.lock import shared_lock
 from bankd.storage.install_data_dir import read_identity, set_aside_damaged
@@ -145,8 +145,10 @@ def find_earlier_attempt(disk: Disk, path: Path) -> Identity | None:
     if not path.is_dir():
         return None
     with shared_lock(path):
-        # Ignore the files that hold no data (`NOTHING`, such as the lock), and the folders of `set_aside_damaged`.
-        names = [name for name in disk.listdir(path) if name not in NOTHING and not name.startswith(FORMER_DAMAGED)]
+        # The folders that `set_aside_damaged` has left do not count as data.
+        names = [
+            name for name in disk.listdir(path) if name not in NON_DATA_NAMES and not name.startswith(FORMER_DAMAGED)
+        ]
         if NEXT in names:
             raise not_empty(path, "`bankd force-new-cluster` was interrupted there")
         identity = read_identity(disk, path)

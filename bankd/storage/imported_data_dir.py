@@ -22,7 +22,7 @@ from pathlib import Path
 
 from bankd.errors import DataDirUnusable
 from bankd.storage.files.disk import Disk, disk_failure
-from bankd.storage.files.file_names import HISTORY, IMPORTING, META, NOTHING, PEERS, SNAPSHOTS, WAL
+from bankd.storage.files.file_names import HISTORY, IMPORTING, META, NON_DATA_NAMES, PEERS, SNAPSHOTS, WAL
 from bankd.storage.install_data_dir import move_data_dir, remove_data_dir
 
 
@@ -64,8 +64,7 @@ def require_no_import(path: Path, names: list[str]) -> None:
 
 def _leftovers_in(disk: Disk, path: Path) -> list[Path]:
     """Return what an interrupted step 4 has moved up. Raises DataDirUnusable if the directory has anything else."""
-    # NOTHING lists the names that even an empty data directory may have, such as its lock file.
-    names = {name for name in disk.listdir(path) if name not in NOTHING and not name.startswith(".")}
+    names = {name for name in disk.listdir(path) if name not in NON_DATA_NAMES and not name.startswith(".")}
     if META in names:
         raise DataDirUnusable(
             f"{path} holds a bank already, and a bank's past cannot be written later "

@@ -41,7 +41,7 @@ from bankd.storage.files.file_names import (
     META,
     META_RESTORING,
     NEXT,
-    NOTHING,
+    NON_DATA_NAMES,
     PEERS,
     REFILL,
     SHIPPER,
@@ -107,8 +107,7 @@ def _mark_as_restoring(disk: Disk, path: Path, identity: Identity) -> None:
 
 
 def _require_empty(path: Path, names: list[str]) -> None:
-    # NOTHING has the names that even an empty directory may contain, such as lost+found.
-    found = [name for name in names if name not in NOTHING]
+    found = [name for name in names if name not in NON_DATA_NAMES]
     if found:
         raise DataDirUnusable(
             f"the data directory {path} is not empty (it holds {', '.join(found)}), and is left as it is: "

@@ -264,7 +264,7 @@ def test_one_claim_has_the_lock_at_a_time_unless_there_is_no_lock_file(tmp_path)
     first, second, third = locks = ShipperLock(), ShipperLock(), ShipperLock()
     assert not first.take()
     for lock, path in zip(locks, ["lock", "lock", "missing/lock"], strict=True):
-        lock.queue(tmp_path / path)
+        lock.open(tmp_path / path)
     assert [lock.take() for lock in locks * 2] == [True, False, True] * 2
     first.release()
     assert second.take()
@@ -282,7 +282,7 @@ def test_write_warns_once_if_the_folder_has_an_archive_and_no_shipper(folder, mo
         return len(warnings)
 
     assert warnings_after_a_write_at(0) == 0
-    lock.queue(lock_path)
+    lock.open(lock_path)
     lock.take()
     assert warnings_after_a_write_at(1) == 0
     lock.release()

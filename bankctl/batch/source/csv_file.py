@@ -1,15 +1,16 @@
 """Parse CSV as spreadsheets and people write it: find the header and the cells of every row. This module does no I/O.
 
 The entry point is `csv_records`. Its `Layout` lists the columns that this kind of file may have, and its `Naming` has
-the user's --column and --ignore. `layout.is_record` means that bankctl wrote the file, and `layout.is_foreign` that it
-is another bank's statement, which is only compared.
+the user's --column and --ignore.
 
 Rules
 - Commas, semicolons, tabs or bars separate the cells. The separator that finds the most known column names wins, so
   a `sep=` line above the header is not needed.
 - Rows above the header are skipped as a title. If such a row has enough cells to be a data row, it is an error, because
   no payment may be skipped silently.
-- No row may be wider than the header, not even by an empty cell: `firm,ann,12,50,` would pay 12.00 instead of 12.50.
+- A row that is wider than the header is an error, even if the extra cells are empty: `firm,ann,12,50,` would pay 12.00
+  instead of 12.50. The exception is a file whose last column is required and whose sum --expect-total checks. Its rows
+  may end in extra empty cells.
 - An unknown column is an error, unless the caller ignores it by name: it could hold the id, or another currency.
 - Tabs and spaces after a closing quote are dropped. Some banks write them so that a spreadsheet keeps a cell as text.
 - A bank's file may have no header. The user then names the columns by their numbers.
@@ -98,7 +99,7 @@ def csv_records(
         yield line, ValueError(message)
         return
     ignored = naming.ignored
-    if layout.is_record and header.keys[0] in ("", _ROW_NUMBERS):
+    if layout.is_ledger_export and header.keys[0] in ("", _ROW_NUMBERS):
         header = attrs.evolve(header, keys=[_ROW_NUMBERS, *header.keys[1:]])
         ignored = {*ignored, _ROW_NUMBERS}
     if problem := find_unknown_columns([key for key in header.keys if key], layout, ignored):
@@ -126,7 +127,7 @@ def csv_records(
 def find_split_amounts_by_row(text: str, header: Header, layout: Layout, ignored: Collection[str]) -> dict[int, str]:
     """Return an error message for each line in which an unquoted comma may have split an amount, as in 1,250.00."""
     messages: dict[int, str] = {}
-    if header.separator != "," or layout.is_record:
+    if header.separator != "," or layout.is_ledger_export:
         return messages
     for position, (column, next_column) in enumerate(pairwise(header.keys)):
         may_be_split = column in layout.amounts and column not in ignored and next_column not in ("", *layout.required)
@@ -165,11 +166,12 @@ def may_be_thousands(whole: str, rest: str) -> bool:
 
 
 def find_split_amount_column(
-    text: str, header: Header, layout: Layout, may_be_one: Callable[[str, str], bool]
+    text: str, header: Header, layout: Layout, may_be_one_amount: Callable[[str, str], bool]
 ) -> tuple[int, str] | None:
     """Return a line number and a message if an unquoted comma may have split every amount, as in `firm,ann,12,50`.
 
-    Return None as soon as one row contradicts that pattern.
+    `may_be_one_amount` gets the amount and the next cell, both without currency signs, and returns whether they may be
+    the two halves of one amount. Return None as soon as one row contradicts that pattern.
     """
     amount_column = layout.amounts[0]
     if header.separator != "," or amount_column not in header.keys[:-1]:  # Another column must follow the amount.
@@ -185,7 +187,7 @@ def find_split_amount_column(
         amount_cell, next_cell = map(tidy, cells[position : position + 2])
         integer, _ = split_signs(amount_cell)
         rest, signs = split_signs(next_cell)  # "50 €" gives "50" and ("€",)
-        is_amount = integer.isdecimal() and may_be_one(integer, rest) and all(map(is_known_sign, signs))
+        is_amount = integer.isdecimal() and may_be_one_amount(integer, rest) and all(map(is_known_sign, signs))
         # A next cell that begins with a currency sign, such as €50, is an amount of its own.
         if len(cells) > len(header.keys) or not is_amount or (signs and not next_cell.startswith(rest)):
             return None
@@ -220,7 +222,7 @@ def find_header(text: str, layout: Layout, naming: Naming) -> Header:
     """
     if not text.strip():
         raise ValueError(1, "the file is empty")
-    if layout.is_foreign and (numbered := find_numbered_columns(text, layout, naming)):
+    if layout.is_external_statement and (numbered := find_numbered_columns(text, layout, naming)):
         return numbered
     best_line = 1
     best_keys: list[str] = []
@@ -237,7 +239,7 @@ def find_header(text: str, layout: Layout, naming: Naming) -> Header:
     missing = naming.missing(best_keys, layout)
     named = f" (found {', '.join(filter(None, best_keys))})" if best_keys else ""
     message = f"the column names must say {words(layout.required)}: {', '.join(missing)} missing{named}"
-    by_number = f"; {BY_NUMBER}" if layout.is_foreign else ""
+    by_number = f"; {BY_NUMBER}" if layout.is_external_statement else ""
     raise ValueError(best_line, f"{message}; {how_to_name(missing)}{by_number}")
 
 
@@ -332,15 +334,19 @@ def csv_rows(
 def are_whole_rows(lines: Sequence[str], separator: str, width: int) -> bool:
     """Return whether the lines of one multi-line row look like separate rows that stray quotes have joined.
 
-    They do if each line has `width` cells, and some column has a number in every line: either all are plain digits, as
-    ids are, or none is, as with 5.00 and 7.50. A real multi-line text rarely looks like that.
+    Each line must have `width` cells, and some column must have the same kind of number in every line. One kind is
+    plain digits, such as the ids 17 and 18. The other has punctuation or a symbol, such as the amounts 5.00 and $7.
+    A real multi-line text rarely looks like that.
     """
     rows = [line.split(separator) for line in lines if line.strip()]
     if any(len(cells) != width for cells in rows):
         return False
-    columns = zip(*rows, strict=True)
-    numeric = (column for column in columns if all(_NUMBER_WITH_SYMBOLS.fullmatch(cell.strip()) for cell in column))
-    return any(len({cell.strip().isdecimal() for cell in column}) == 1 for column in numeric)
+    for column in zip(*rows, strict=True):
+        if all(_NUMBER_WITH_SYMBOLS.fullmatch(cell.strip()) for cell in column):
+            is_plain_digits = [cell.strip().isdecimal() for cell in column]
+            if all(is_plain_digits) or not any(is_plain_digits):
+                return True
+    return False
 
 
 def without_padding(line: str, separator: str, *, begins_in_quotes: bool) -> str:
@@ -362,8 +368,9 @@ def find_shape_error(line: int, cells: Sequence[str], header: Header, layout: La
     """Return what is wrong with a row's position or its number of cells, or with a value in an unnamed column."""
     keys = header.keys
     if line < header.line:
-        # A title has fewer filled cells than a data row. A payment has at least three. An account needs only one, but
-        # usually has two if the header has a second known column, such as the balance.
+        # A row above the header is a title only if it fills fewer cells than a data row. A data row fills at least the
+        # required columns: three for a payment, and one for an account. With a minimum of one, no row could be a title.
+        # So the minimum is two if the header has a second known column, such as the balance.
         cells_min = max(len(layout.required), min(len(known_columns(keys, layout)), 2))
         is_title = sum(not is_blank(cell) for cell in cells) < cells_min and not fills_required(cells, keys, layout)
         message = f"{layout.item} cannot stand above the column names, which are in line {header.line}"

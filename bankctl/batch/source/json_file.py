@@ -147,10 +147,10 @@ def to_cells(value: object, layout: Layout, naming: Naming) -> Cells | ValueErro
             return ValueError(wrong)
         value = dict(zip(keys, value.values(), strict=True))
     missing = naming.missing(value, layout)
-    # In a file that bankctl has exported (`is_record`), a row that is not a payment has no accounts and no amount.
-    if missing and not layout.is_record:
+    # In a file that bankctl has exported, a row that is not a payment has no accounts and no amount.
+    if missing and not layout.is_ledger_export:
         return ValueError(f"{' and '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing")
     tx_id = value.get("tx_id")
-    if isinstance(tx_id, str) and not tx_id.strip() and not layout.is_record:
+    if isinstance(tx_id, str) and not tx_id.strip() and not layout.is_ledger_export:
         return ValueError("tx_id: is empty, as if a variable were unset (leave it out where there is none)")
     return [value.get(column) for column in layout.columns]

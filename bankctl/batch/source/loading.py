@@ -2,8 +2,7 @@
 
 `batch` and `account import` call `read_versions`, and `reconcile` calls `read_source`. Both load the whole file, detect
 its format, and convert a workbook to CSV and Parquet to JSON lines. The result is a `Source`: the bytes, and the flags
-for parsing them. A `Layout` lists the columns that the command expects. It `is_foreign` if the file comes from
-elsewhere and is only compared with the ledger, and not sent.
+for parsing them. A `Layout` lists the columns that the command expects.
 """
 
 import os
@@ -51,7 +50,7 @@ class FileFlags(TypedDict):
 
 def read_source(context: CommandContext, file: str, layout: Layout, flags: FileFlags) -> Source:
     """Read a file that is only compared, so it does not matter how older versions parsed it. Raises CommandFailed."""
-    assert layout.is_foreign, "a file that is sent needs read_versions"
+    assert layout.is_external_statement, "a file that is sent needs read_versions"
     return read_versions(context, file, layout, flags).present
 
 
@@ -196,7 +195,7 @@ def refuse_file(context: CommandContext, file: str, error: BatchInvalid, layout:
     count = len(error.faults)
     hint = "; ".join(filter(None, ("nothing was sent", error.warning)))
     message = f"{count} {'row' if count == 1 else 'rows'} of {file} cannot be sent"
-    if layout is not None and layout.is_foreign:
+    if layout is not None and layout.is_external_statement:
         message, hint = f"{file} has {count} {'fault' if count == 1 else 'faults'}", "nothing was compared"
     failure = Failure(Exit.USAGE, Code.INVALID_ARGUMENT, "BATCH_INVALID", message, hint, metadata=faults)
     return CommandFailed(failure)

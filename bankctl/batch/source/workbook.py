@@ -10,8 +10,7 @@ So a sheet has the same checks, ids and results as its rows in CSV. A cell count
 | an error, or a formula without a stored value | refused | refused | refused |
 
 Hidden rows and merged cells are refused, so that nothing the sender cannot see is paid or silently skipped. A total row
-is refused, too. Only `bankctl reconcile` (`layout.is_foreign`), which pays nothing, leaves out the total row of a
-table, with a warning.
+is refused, too. Only `bankctl reconcile`, which pays nothing, leaves out the total row of a table, with a warning.
 
 Older releases read some cells differently: 0.3.0 kept escapes such as _x000D_, and up to 0.4.0 a date in a
 locale-specific format was a plain number. A `Cell` keeps these old values as `escaped` and `plain`, so that rows which
@@ -200,12 +199,12 @@ class _Converter:
     def _convert_row(self, row: Row) -> Texts:
         if row.number <= self._header_line:
             return _headings(row, self._naming)
-        if self._layout.is_foreign and (table := self._totals.table_of(row)) is not None:
+        if self._layout.is_external_statement and (table := self._totals.table_of(row)) is not None:
             self._warn(f"line {row.number} is the total row of the table {table!r}, and is left out")
             return {}
-        total_row_fault = None if self._layout.is_foreign else self._totals.fault_of(row)
+        total_row_fault = None if self._layout.is_external_statement else self._totals.fault_of(row)
         texts, faults = ({}, [total_row_fault]) if total_row_fault else self._convert_cells(row)
-        if faults and self._layout.is_foreign and not row.is_hidden:  # The row may be a notice or a balance.
+        if faults and self._layout.is_external_statement and not row.is_hidden:  # The row may be a notice or a balance.
             self.cell_faults[row.number] = faults[0].sentence
             return {column: _one_line(cell.value) for column, cell in row.cells.items() if not is_blank(cell.value)}
         is_kept_with_faults = self._keep_row_of_0_3_0(row, faults, is_total=total_row_fault is not None)
@@ -220,7 +219,7 @@ class _Converter:
             for column, cell in row.cells.items()
             if cell.escaped is not None and column in self._may_be_escaped
         }
-        if self._layout.is_foreign or not (escaped or is_total):
+        if self._layout.is_external_statement or not (escaped or is_total):
             return False
         texts, old_faults = self._convert_cells(attrs.evolve(row, cells={**row.cells, **escaped}))
         if old_faults:
@@ -265,7 +264,7 @@ class _Converter:
 
     def _text_in_0_4_0(self, name: str, cell: Cell, line: int) -> str | None:
         """Return the plain number that bankctl 0.4.0 may have sent for a cell with a local format."""
-        if cell.plain is not None and not self._layout.is_foreign:
+        if cell.plain is not None and not self._layout.is_external_statement:
             with suppress(ValueError):
                 return self._cell_text(name, cell.plain, line)
         return None
@@ -316,7 +315,7 @@ class _Converter:
             if names and len(area.rows) > 1 and area.rows[0] > self._header_line:
                 advice = "split them, and write the value in each row"
                 fault = Fault(area.rows[0], f"{names[0]}: the cells {area.name} are merged ({advice})")
-                if self._layout.is_foreign:  # The cells may hold a long notice.
+                if self._layout.is_external_statement:  # The cells may hold a long notice.
                     self.cell_faults.setdefault(fault.line, fault.sentence)
                 else:
                     self._faults.append(fault)

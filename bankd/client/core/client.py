@@ -127,7 +127,7 @@ class ClientCore:
         return self._coalescer.has_half_of_burst
 
     @property
-    def has_callers(self) -> bool:
+    def has_calls_in_flight(self) -> bool:
         """Whether a call waits for its answer."""
         return self._in_flight > 0
 

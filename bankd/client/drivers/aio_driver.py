@@ -189,9 +189,9 @@ class AioDriver:
         return self._core.current_address
 
     @property
-    def has_callers(self) -> bool:
+    def has_calls_in_flight(self) -> bool:
         """Whether a call waits for its answer."""
-        return self._core.has_callers
+        return self._core.has_calls_in_flight
 
     # Calls
 

@@ -240,7 +240,11 @@ class Sockets:
             self._hand_over()
         while self._sockets and self._poller.wait(0.0):
             self.flush()
-        if self.core.wake_at < inf and not self.core.has_callers and (now := real_monotonic()) >= self.core.wake_at:
+        if (
+            self.core.wake_at < inf
+            and not self.core.has_calls_in_flight
+            and (now := real_monotonic()) >= self.core.wake_at
+        ):
             self.core.handle_timers(now)
             self.flush()
 

@@ -97,9 +97,10 @@ class CallerConnections:
         self._refused: dict[str, float] = {}  # tokens that a node has refused, and until when that holds
         self._tries = trio.Semaphore(TRIES_AT_ONCE)
         self._waiting = 0  # calls whose token has no connection yet
-        # `max_in_flight` covers writes and reads together, so a quarter is about half of the limit for either kind.
+        # serve.py sets `options.max_in_flight` to about three times the limit for one kind of call (writes, reads or
+        # watches). A quarter of that is about 75% of one limit, so calls with made-up tokens leave room for others.
         self._waiting_max = max(options.max_in_flight // 4, 1)
-        self._needs_token = False  # what the last health probe has found
+        self._needs_token = False
         self._closed = False
         self._open_nursery: AbstractAsyncContextManager[trio.Nursery]
         self._nursery: trio.Nursery
@@ -142,10 +143,18 @@ class CallerConnections:
         return caller.bank.begin(method, body, timeout_s, answer)
 
     def note_token_needed(self, is_needed: bool) -> None:
+        """Record whether the nodes refuse calls without a token.
+
+        The gateway's health probe finds that out, because it regularly sends the cluster a read without a token.
+        """
         self._needs_token = is_needed
 
     def find_standing(self, token: str) -> Standing:
-        """Return whether the nodes accept a token. For a new token, start that check while its request is arriving."""
+        """Return what the gateway knows about a token, without waiting for a node.
+
+        The HTTP/2 server uses the result to give unauthenticated callers fewer resources. An unknown token is
+        UNDECIDED. If there is room, a background task then asks a node about the token while the request still arrives.
+        """
         if not token or not self.sends_tokens:
             return Standing.REFUSED if self._needs_token else Standing.HAS_RIGHTS
         if token in self._refused or len(token) > TOKEN_CHARS_MAX:
@@ -198,7 +207,9 @@ class CallerConnections:
         These have had no call for IDLE_S_MAX. If there are too many connections, others without a call in progress
         follow, the longest unused first.
         """
-        idle = sorted((one.used_at, token) for token, one in self._callers.items() if not one.client.has_callers)
+        idle = sorted(
+            (one.used_at, token) for token, one in self._callers.items() if not one.client.has_calls_in_flight
+        )
         surplus = len(self._callers) - CONNECTIONS_KEPT
         return [token for rank, (used_at, token) in enumerate(idle) if rank < surplus or now - used_at >= IDLE_S_MAX]
 

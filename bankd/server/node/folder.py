@@ -18,7 +18,18 @@ from bankd.base.config.load import Fault, GivenValue, ParsedFile, from_environ, 
 from bankd.base.config.settings import ListenSection
 from bankd.errors import ConfigInvalid, DataDirForeign, DataDirUnusable, DiskFailed
 from bankd.storage.files.disk import Disk, OsDisk
-from bankd.storage.files.file_names import FORMER, HISTORY, LOCK, META, NEXT, NOTHING, PEERS, REFILL, SNAPSHOTS, WAL
+from bankd.storage.files.file_names import (
+    FORMER,
+    HISTORY,
+    LOCK,
+    META,
+    NEXT,
+    NON_DATA_NAMES,
+    PEERS,
+    REFILL,
+    SNAPSHOTS,
+    WAL,
+)
 from bankd.storage.files.identity import Identity, restored_cluster_id
 from bankd.storage.imported_data_dir import require_no_import
 from bankd.storage.install_data_dir import read_identity
@@ -58,8 +69,7 @@ def find_identity(disk: Disk, path: Path) -> Identity | None:
     require_no_import(path, names)
     # An interrupted start leaves a LOCK and some of our files. LOCK alone proves nothing: LevelDB has one, too.
     harmless_prefixes = (".", *_OUR_NAMES) if LOCK in names else (".",)
-    # NOTHING has the names that even an empty directory may contain, such as lost+found.
-    if others := [name for name in names if name not in NOTHING and not name.startswith(harmless_prefixes)]:
+    if others := [name for name in names if name not in NON_DATA_NAMES and not name.startswith(harmless_prefixes)]:
         raise DataDirUnusable(
             f"{path} holds no bank, but other files such as {others[0]!r} "
             "(correct the path; a new bank needs an empty folder)"

@@ -20,8 +20,8 @@ What happens after a failure:
 - A snapshot is deleted before any of it was sent: the follower gets a newer one.
 - Any other disk error ends the node, because the log is on the same disk.
 
-After each sealed snapshot, taken or received, the log is pruned up to `covered_index`. Two snapshots contain the
-entries up to there, so one of them may be lost.
+The node keeps its two newest snapshots. After it seals one, taken or received, it prunes the log only up to the index
+of the older one (`covered_index`). Both snapshots include the pruned entries, so losing one does not lose them.
 
 Since cluster version 5, taking a snapshot begins with writing the oldest rows to history files (history.py).
 history_jobs.py looks after these.
@@ -78,8 +78,9 @@ from bankd.wire.snapshots.rows import encode_block
 # The snapshot bytes in one message; a follower writes and syncs them in some milliseconds.
 SENT_BYTES: Final = 512 << 10
 SPILLED_ROWS_PER_MEMORY_ROW: Final = 80  # This many spilled rows take as much memory as one row in memory.
-# A snapshot in progress must do one slice per ROWS_PER_SLICE new rows. With a history file it has some 1,400 slices,
-# so it is done before new rows fill a sixth of the next file.
+# A snapshot in progress skips pauses in order to do one slice of work for every ROWS_PER_SLICE new rows. A snapshot
+# that also writes a history file takes about 1,400 slices. So it ends within about 45,000 new rows, which is a sixth of
+# the next history file.
 ROWS_PER_SLICE: Final = 32
 CHUNKS_WAITING_MAX: Final = 16  # one for each follower, and one from the leader; the rest are repeated requests
 READERS_MAX: Final = 4  # open snapshots; one that is deleted meanwhile stays readable
@@ -148,7 +149,8 @@ class SnapshotManager:
     def due_history_bytes(self, ledger: Ledger) -> int:
         """Estimate the disk space for the next history file and its index. Return 0 until enough rows are in memory.
 
-        In a bank that has had holds, every row may be one that changes a hold, as when many expire together.
+        A row that captures, releases or expires a hold takes LINK_BYTES more in the index. If the bank has ever placed
+        a hold, the estimate adds these bytes for every row, because many holds can expire together.
         """
         spilled = ledger.spilled
         if ledger.transfer_count - (0 if spilled is None else spilled.rows) < self._file_rows:
@@ -307,11 +309,13 @@ class SnapshotManager:
         )
 
     def _read_part(self, snapshot: SnapshotRef, size: int, offset: int) -> Work[bytes]:
-        """Read up to `size` bytes of a snapshot's file.
+        """Read up to `size` bytes of a snapshot, starting at `offset`.
+
+        A snapshot is sent as one stream: its own file, and then its history files. `offset` counts in that stream.
 
         Raises:
-          SnapshotDamaged: it is marked as damaged now.
-          SnapshotGone: it was deleted.
+          SnapshotDamaged: the snapshot's own file is damaged. This call has marked it as damaged in the store.
+          SnapshotGone: the snapshot was deleted.
           _HistoryUnusable: the history file that has this part cannot be read, and is now marked for repair.
         """
         try:
@@ -488,6 +492,8 @@ def _write_state(due: SnapshotDue, spilled: Spilled | None, writer: SnapshotWrit
     """
     blocks: list[bytes] = []
     size = 0
+    # The total for the progress report leaves out what is in history files: `spilled.rows` transfers, and
+    # `spilled.requests` requests to open an account.
     rows = due.state.head.rows - (0 if spilled is None else spilled.rows + spilled.requests)
     for number, block in enumerate(due.state.blocks(spilled)):
         encoded = encode_block(block)

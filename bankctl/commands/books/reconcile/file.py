@@ -68,7 +68,7 @@ def layout_with(fees: Fees) -> Layout:
         required=("reference",),
         amounts=(*MONEY, *fees.columns),
         item="a row",
-        is_foreign=True,
+        is_external_statement=True,
     )
 
 

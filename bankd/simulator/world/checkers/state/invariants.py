@@ -1,12 +1,22 @@
-"""Check the money invariants on a ledger's history, without the reference bank (M2, M5 to M7, M9, M10, K53, K54, K62).
+"""Check the money invariants on a ledger's history, without the reference bank.
 
 This checker takes the outcome of each row as given, tracks the resulting balances, holds and settings, and checks that
 no leg broke an invariant. So it also finds a bug that the ledger and the reference bank share.
 
-A *row* records one leg, or the expiry of a hold. Among its optional fields, `asked` is the requested amount, `held` is
-what the hold still reserves afterwards, and `beyond` is the part of a capture that the hold did not cover. A capture
-that took nothing from its hold has `named_hold` instead of `hold`. A chain is a run of legs that share one amount: each
-leg takes what the earlier legs left. A waterfall is a chain that fills its targets up to their ceilings.
+A violation names its rule by the id in docs/reference/guarantees.md (M) or docs/reference/rules.md (K):
+
+    M2    floors and ceilings                K53   what a chain takes
+    M5    atomic transactions                K54   `spend_until`
+    M6    one currency for both accounts     K57   what a waterfall pays
+    M7    closed and frozen accounts         K58   the cap of a leg (`at_most`)
+    M9    the amounts and expiry of holds    K62   captures beyond a hold
+    M10   velocity limits
+
+A *row* records one leg, or the expiry of a hold. These are some of its optional fields:
+- `asked` is the requested amount.
+- `held` is what the hold still reserves after the row.
+- `beyond` is the part of a capture that the hold did not cover.
+- `hold` is the id of the hold that the row changes. A capture that took nothing from its hold has `named_hold` instead.
 
 Limits: `force` skips only the rules of the accounts that the caller manages. A row does not say which those are, so
 this checker lets a forced leg skip the rules of both its accounts.
@@ -32,7 +42,10 @@ Broken = Iterator[tuple[str, str]]  # the invariant, and how it is broken
 
 @attrs.define(eq=False)
 class _Payment:
-    """A transfer, a hold, or what a row has added to a hold. `amount` leaves out what it has released."""
+    """An amount that velocity limits may count: a transfer, a hold, or a later addition to a hold.
+
+    The `amount` of a hold grows with each addition, and shrinks when money is released. Captured money stays in it.
+    """
 
     row: TransferRecord
     amount: int
@@ -77,7 +90,8 @@ def _credit_has_expired(account: dict[str, Any], row: TransferRecord) -> bool:
 def _is_counted_with_hold(payment: _Payment, counted: Collection[_Payment]) -> bool:
     """Whether the payment adds to a hold that a velocity limit counts already.
 
-    A forced hold is not in `counted`, but the ledger may have counted it, and credited its releases back to the limit.
+    A forced hold is treated as counted, although it is never in `counted`. The ledger may have counted that hold, and
+    then subtracted its releases from the limit's usage. Counting the addition here could report a false violation.
     """
     hold = payment.adds_to
     return hold is not None and (hold in counted or "force" in hold.row.optional)
@@ -124,13 +138,18 @@ class _Tracker:
                 yield from self._check_chain(row)
 
     def _check_chain(self, row: TransferRecord) -> Broken:
-        """A chain takes no more than its amount, and turns to an account only when the earlier ones are exhausted."""
+        """Check that a chain takes no more than its amount, and uses an account only after exhausting the earlier ones.
+
+        A *chain* is a run of legs that share one amount: each leg takes from what the earlier legs left. A *waterfall*
+        is a chain that fills its targets up to their ceilings.
+        """
         if "continues" not in row.optional:
             self._chain_remaining, self._passed_over = row.optional["asked"], ""
             self._is_waterfall = "to_ceiling" in row.optional
-        rule, flag = ("K57", "to_ceiling") if self._is_waterfall else ("K53", "up_to")
+        # A leg must take all that remains, unless it has the flag that allows a partial amount.
+        rule, partial_flag = ("K57", "to_ceiling") if self._is_waterfall else ("K53", "up_to")
         taken = row.amount + row.optional.get("held", 0)
-        if taken > self._chain_remaining or (taken < self._chain_remaining and flag not in row.optional):
+        if taken > self._chain_remaining or (taken < self._chain_remaining and partial_flag not in row.optional):
             yield rule, f"{row.tx_id} took {taken}, and {self._chain_remaining} was still open"
         if taken and self._passed_over:
             left = "room" if self._is_waterfall else "money"
@@ -192,7 +211,8 @@ class _Tracker:
             if payments and period_end_ns(limit, payments[-1].row.time_ns) <= payment.row.time_ns:
                 payments.clear()
             payments.append(payment)
-            # A hold's amount includes its additions. So an addition counts separately only if its hold is not counted.
+            # `_change_hold` includes each addition in its hold's `amount`. So skip the additions to a hold that is
+            # counted, or they would count twice. Also skip fully released holds, whose amount is 0.
             separate = [paid for paid in payments if paid.amount and not _is_counted_with_hold(paid, payments)]
             amounts = [paid.amount for paid in separate]
             count = sum([paid.adds_to is None for paid in separate])
