@@ -2,8 +2,12 @@
 
 `bankctl account import` calls `read_accounts`. A `Fault` is an error message with its line number.
 
-The file has the same formats as a `payment_file`, and needs the column `account`. The other columns are
-optional: the opening balance, the currency and the settings.
+The file has the same formats as a file of payments (payment_file.py), and needs the column `account`. The other columns
+are optional: the opening balance, the currency and the settings. For example:
+
+    account,initial_balance,floor
+    ann,100.00,
+    bob,0.00,-50.00
 
 The id of the request that opens an account follows from the values of its row. So the same row opens the account once,
 even if it appears in several files, and a later run learns when that was. Default values do not affect the id.
@@ -11,7 +15,13 @@ even if it appears in several files, and a later run learns when that was. Defau
 An opening balance cannot be changed later. So an empty cell is a fault where other rows have a balance, and so is a row
 that holds the total of the others.
 
-The accounts in a file that bankctl wrote are taken exactly as they are (`account_lists`).
+Cells are normally tidied: their spaces and their Unicode are normalized. But if bankctl itself wrote the file, as an
+export or a list of accounts, its names are those of real accounts, and must be taken exactly as they are (`is_exact`).
+
+Early builds of bankctl 0.2.0 read some names differently. For example, they tidied those of an export, too. If such a
+build has imported the file, a row's account may exist under another name. Importing the row again would open a second
+account, and pay the opening balance twice. So each row also carries that old name (`in_0_2_0`), and account_sender.py
+looks for it first.
 """
 
 import re
@@ -88,7 +98,7 @@ class Settings:
 
     @cached_property
     def opening(self) -> Leg:
-        """A leg that opens an account with these settings. Many rows share it, so its account is empty."""
+        """A leg that opens an account with these settings. It is a template for many rows, and names no account."""
         return legs.open("", currency=self.code, **self.changes)
 
     def differences(self, account: Account, columns: Collection[str]) -> tuple[str, ...]:
@@ -108,8 +118,10 @@ class NewAccount:
     line: int
     account: str
     initial_balance: int
-    has_balance: bool  # The row states an opening balance, or has a currency that allows none.
-    in_0_2_0: str = ""  # the account's name as early builds of 0.2.0 read it (`older_versions`), if that differs
+    # False if the opening balance was left empty, and may have been forgotten. `initial_balance` is then 0. Only the
+    # default currency has opening balances, so a row in another currency lacks nothing, and always has True.
+    has_balance: bool
+    in_0_2_0: str = ""  # the account's name as early builds of 0.2.0 read it, or "" if there is none to look for
     settings: Settings = DEFAULTS
     id_prefix: str = ""
 
@@ -149,6 +161,7 @@ def read_accounts(source: Source, currencies: Currencies = lambda: (DEFAULT_CURR
       BatchInvalid: with every fault that was found.
     """
     read = partial(_read_table, cache(currencies))
+    # A file in an unknown encoding is still accepted if all the text that would be sent is ASCII.
     return source.read(read, is_ascii=lambda row: (row.account + row.settings.labels).isascii())
 
 
@@ -156,7 +169,7 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
     source = table.source
     layout = layout_of(table)
     if layout.is_ledger_export:
-        table.require_units(layout)
+        table.require_units(layout)  # If another tool has converted the export, 1250 may mean 12.50 or 1250.00.
     reading = Reading(source.is_csv, is_exact=layout.is_ledger_export, has_decimals=source.has_decimals)
     records = partial(account_records, table, layout, reading)
 
@@ -164,11 +177,15 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
         found = (record for _, record in records() if isinstance(record, dict))
         return (str(record[name]) for record in found for name in ACCOUNTS.amounts if name in record)
 
-    amounts = Amounts(amount_cells, stated=source.mark, is_exact=reading.is_exact)
+    # An amount such as 1,250 is ambiguous. Unless the user has named the decimal mark, `Amounts` infers it from all
+    # amounts of the file.
+    decimal_mark = source.mark  # from --decimal-mark, or ""
+    amounts = Amounts(amount_cells, stated=decimal_mark, is_exact=reading.is_exact)
     reader = _RowReader(reading, reading_in_0_2_0(reading, table.text), amounts, currencies)
     rows: list[NewAccount] = []
     faults: list[Fault] = []
-    ends_with_account = False  # a last row with `created_at` is an account and not a total, whatever its name
+    # A spreadsheet may end with a row "Total". But a row with `created_at` is a real account, whatever its name.
+    ends_with_account = False
     for line, record in records():
         try:
             if isinstance(record, ValueError):
@@ -185,8 +202,14 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
         faults += _heading_faults(rows, table, layout, currencies)
     if faults:
         raise BatchInvalid(sorted(faults, key=lambda fault: fault.line), rows)
-    # If early builds of 0.2.0 read two rows as the same name, they refused the file. So they opened no account under
-    # that name, and it can be forgotten.
+    return _without_shared_old_names(rows)
+
+
+def _without_shared_old_names(rows: Sequence[NewAccount]) -> list[NewAccount]:
+    """Clear `in_0_2_0` where early builds of 0.2.0 read several rows as one name, such as "ann" and " ann".
+
+    Those builds refused such a file for its duplicate, so there is no earlier import to look for.
+    """
     names = Counter(row.in_0_2_0 or row.account for row in rows)
     return [attrs.evolve(row, in_0_2_0="") if names[row.in_0_2_0] > 1 else row for row in rows]
 
@@ -194,16 +217,16 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
 class _RowReader:
     """Parses the rows of one file. Each method raises ValueError for an invalid cell.
 
-    `reading` has today's rules for parsing a cell. `in_0_2_0` has those of early builds of 0.2.0, or is None if they
-    give the same result.
+    `reading` has today's rules for parsing a cell. `old_reading` has those of early builds of 0.2.0, or is None if
+    they give the same result.
     """
 
-    def __init__(self, reading: Reading, in_0_2_0: Reading | None, amounts: Amounts, currencies: Currencies) -> None:
+    def __init__(self, reading: Reading, old_reading: Reading | None, amounts: Amounts, currencies: Currencies) -> None:
         self._reading = reading
-        self._in_0_2_0 = in_0_2_0
+        self._old_reading = old_reading
         self._amounts = amounts
         self._currencies = currencies
-        self._cached_csv_amount = lru_cache(REMEMBERED_CELLS)(self._csv_amount)
+        self._cached_decimal_amount = lru_cache(REMEMBERED_CELLS)(self._decimal_amount)
         self._cached_settings = lru_cache(REMEMBERED_CELLS)(lambda cells: self._settings(dict(cells)))
 
     def read(self, line: int, record: Record) -> NewAccount:
@@ -223,8 +246,9 @@ class _RowReader:
             settings = self._settings(dict(cells))
         balance = self._money("initial_balance", record.get("initial_balance"), settings.currency)
         _check_balance(balance, settings)
-        in_0_2_0 = "" if settings.id_values else name_in_0_2_0(cell, account, self._in_0_2_0)
-        has_balance = "initial_balance" in record or bool(settings.code)
+        # The early builds of 0.2.0 could not import a currency or settings, so a row that has any needs no old name.
+        in_0_2_0 = "" if settings.id_values else name_in_0_2_0(cell, account, self._old_reading)
+        has_balance = "initial_balance" in record or bool(settings.code)  # `code` is "" for the default currency.
         return NewAccount(line, account, balance, has_balance, in_0_2_0, settings)
 
     def _settings(self, record: Record) -> Settings:
@@ -265,17 +289,19 @@ class _RowReader:
             if cell is None:
                 return 0
             if self._reading.has_decimals:
-                return self._cached_csv_amount(str(cell), currency, is_bound)
-            return _json_amount(cell, is_bound)
+                return self._cached_decimal_amount(str(cell), currency, is_bound)
+            return _minor_units_amount(cell, is_bound)
         except ValueError as error:
             hint = f" (for no {column}, write none)" if is_bound else ""
             raise ValueError(f"{column}: {error}{hint}") from None
 
-    def _csv_amount(self, cell: object, currency: Currency, is_signed: bool) -> int:
+    def _decimal_amount(self, cell: object, currency: Currency, is_signed: bool) -> int:
         # CSV may have an apostrophe before a negative number, so that spreadsheets do not take it for a formula.
         written = self._amounts.read(str(cell).removeprefix("'") if is_signed else str(cell), signed=is_signed)
-        # A currency symbol in the cell must be checked against the code that the bank has given its default currency.
-        return written.minor_units(self._currencies()[0] if written.signs and currency.is_default else currency)
+        if written.signs and currency.is_default:
+            # The cell has a currency sign, such as € or EUR. To check it, ask the bank for its default currency's code.
+            currency = self._currencies()[0]
+        return written.minor_units(currency)
 
 
 def _how_to_add(code: str, exponent: str, default: Currency) -> str:
@@ -302,7 +328,7 @@ def _parse_spend_until(cell: object) -> int:
         raise ValueError(f"spend_until: {error}") from None
 
 
-def _json_amount(cell: object, is_signed: bool) -> int:
+def _minor_units_amount(cell: object, is_signed: bool) -> int:
     """Return minor units, which may be a JSON number or a text."""
     amount = int(cell) if isinstance(cell, str) and re.fullmatch("-?[0-9]{1,19}", cell) else cell
     lowest = -BALANCE_MAX if is_signed else 0
@@ -324,6 +350,7 @@ def _check_balance(balance: int, settings: Settings) -> None:
 
 
 def _missing_balances(rows: Sequence[NewAccount]) -> Iterator[Fault]:
+    """Yield a fault for each empty opening balance, if any row in the default currency states one."""
     if any(row.has_balance and not row.settings.code for row in rows):
         for row in rows:
             if not row.has_balance:

@@ -104,15 +104,16 @@ def submit(
 def _try_fast_path(client: Client, write: _FastWrite[Done], timeout_s: float | None) -> Done | None:
     """Send the write, and return its result or raise its error. None means that nothing was sent."""
     driver, options = client._driver, client._options
-    # The fast path encodes the write at once. But other drivers must see its fields, and a node in this process takes
-    # a write without decoding it.
+    # The fast path encodes the write to bytes at once. That suits only a `SyncDriver` with a remote node: other drivers
+    # need the write's fields, and a node in this process takes the write as an object.
     if type(driver) is not SyncDriver or options.local_node is not None:
         return None
     call = write.call()
     if call is None:
         return None
     limit_s = options.limit_s(timeout_s)
-    # The general method decides about a write that contains the client's access token (sending/own_token.py).
+    # The caller may have put its access token into a field by mistake. Leave such a write to the general method, which
+    # checks for that (sending/own_token.py).
     if options.token.is_secret() and options.token.text.encode() in call.body:
         return None
     give_up_at = real_monotonic() + limit_s

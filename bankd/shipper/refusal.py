@@ -1,12 +1,20 @@
-"""Turn a verdict into an error for the operator, and into the note (`Replacement`) that blocks a folder's writes.
+"""Tell the operator why a copy of a bank may not accept writes, and decide when it may again.
 
 Suppose a bank was restored on a new host, and has accepted payments there. If someone opens the old *folder* (the data
-directory of an embedded bank), it lacks those payments, and must be refused. This module words such refusals, and
-decides when a folder's note is lifted.
+directory of an embedded bank), it lacks those payments, and could spend the same money again. So it is refused.
 
-The *verdict* says whether a bank is up to date with its backup archive (verdict.py). A *timeline* is one gapless
-history in the archive, and a *head* is a timeline that no other supersedes. An operator picks one of several heads with
-`bankctl backup keep`, and `marks.choice` records the last such choice.
+A *refusal* is a `Replacement` object, which says what other bank has replaced this one. The caller (joining.py) saves
+it as a file in the folder, and a saved refusal is called the *note*. The note blocks all writes until it is lifted.
+
+Each function takes the comparison of the bank with its backup archive, to which the bank *ships* (uploads) its log. A
+*timeline* is one gapless history in the archive, and a *head* is a timeline that no other supersedes. Several heads are
+a *fork*. An operator resolves it with `bankctl backup keep`, and `comparison.marks.choice` records the last such
+`keep`. The comparison ends in a verdict (verdict.py):
+
+    CURRENT     the bank has all writes of a head
+    OUTDATED    it lacks writes of every head, and has no unshipped write of its own
+    DIVERGED    it lacks writes of every head, and has an unshipped write
+    REPLACED    a `keep` has discarded its timeline
 
 The operator may act on an error minutes later, when either copy of the bank may have accepted more payments. So no
 advice assumes that a copy has stayed idle.
@@ -32,8 +40,12 @@ def refusal_at_opening(comparison: ArchiveComparison) -> Replacement | None:
     """Return why the folder must not open, or None if it may."""
     if comparison.may_open:
         return None
-    # `successor` is the head of a bank that was restored from this one, and has taken over.
-    return refusal_while_running(comparison) or _superseded_by(comparison.successor or comparison.heads[-1], comparison)
+    if (refusal := refusal_while_running(comparison)) is not None:
+        return refusal
+    # Even a CURRENT folder is refused once a bank that was restored from it has opened. That bank's head is the
+    # `successor`. Without one, the folder lacks writes of every head, and the refusal names the newest.
+    other_head = comparison.successor or comparison.heads[-1]
+    return _superseded_by(other_head, comparison)
 
 
 def refusal_while_running(comparison: ArchiveComparison) -> Replacement | None:
@@ -46,33 +58,46 @@ def refusal_while_running(comparison: ArchiveComparison) -> Replacement | None:
     choice = comparison.marks.choice
     site = next((timeline.site for timeline in comparison.timelines if timeline.number == choice.kept), None)
     kept = f"timeline {choice.kept} from {site or 'an unknown host'}"
-    return _note(comparison, choice.kept, f"{kept} was kept in its place at {rfc3339(choice.time_ns)}")
+    return _new_refusal(comparison, choice.kept, f"{kept} was kept in its place at {rfc3339(choice.time_ns)}")
 
 
 def conflict_of(comparison: ArchiveComparison) -> NodeError | None:
-    """Return the error for `bank.backup.wait` if a restore might yield another history, however much is shipped."""
-    if (replacement := refusal_while_running(comparison)) is not None:
-        return error_of(replacement, comparison)
-    if comparison.verdict is Verdict.OUTDATED and comparison.is_dormant:  # an idle copy, which uploads nothing
+    """Return the error that `bank.backup.wait` must raise, or None.
+
+    `wait` promises that a restore would bring back this bank's writes. In the three cases below, a restore might yield
+    the history of another copy, however much this bank ships.
+    """
+    if (refusal := refusal_while_running(comparison)) is not None:
+        return error_of(refusal, comparison)
+    if comparison.verdict is Verdict.OUTDATED and comparison.is_dormant:
+        # Another copy has carried the history on. This one is idle, and ships nothing.
         return error_of(_superseded_by(comparison.heads[-1], comparison), comparison)
     if comparison.is_forked:
+        # The fork may not show in the archive yet. So name `heads_after`: the heads that there will be after this bank
+        # has shipped all that it has. KEEP is the advice to choose one of them.
         return fork_error(comparison.heads_after, f"{KEEP}; {comparison.decision}")
     return None
 
 
 def error_of(replacement: Replacement, comparison: ArchiveComparison) -> BankReplaced:
-    if not comparison.folder:  # The bank is a server, and not embedded.
-        # The error tells the operator which timeline to `keep`. It must not name one that a copy has continued, because
-        # that would keep the copy instead of this bank.
-        own = comparison.own_or_former if comparison.verdict is Verdict.REPLACED else comparison.own
-        return replacement.error_of_server(None if own is None else own.number)
+    """Return the exception for a refusal. It names the `keep` command to run if this bank is the real one after all."""
+    if not comparison.folder:
+        # The bank is a server, so the command needs the number of its timeline. Suppose it has shipped to timeline 3.
+        # Once a copy has appended other writes to 3, `own` is None, while `own_or_former` is still 3.
+        if comparison.verdict is Verdict.REPLACED:
+            # This verdict means that a `keep` has discarded `own_or_former`, so that is the timeline to bring back.
+            to_keep = comparison.own_or_former
+        else:
+            # Keeping a former timeline would choose the copy. For None, the error advises to begin a new timeline.
+            to_keep = comparison.own
+        return replacement.error_of_server(None if to_keep is None else to_keep.number)
     if comparison.may_open:  # The archive would let the folder open, but an earlier note still blocks it.
         replacement = attrs.evolve(replacement, why=f"its file {REPLACED} says that {replacement.why}")
     return replacement.error_of_folder(comparison.folder)
 
 
 def loss_of(head: Timeline, comparison: ArchiveComparison) -> str:
-    """Say which writes of a head a bank gives up, because it was restored from an older file."""
+    """Return the warning for a bank that was restored from a backup file, and gives up the later writes of `head`."""
     since = "that state" if comparison.restored_point is None else rfc3339(comparison.restored_point.time_ns)
     return (
         f"this bank was restored to an older state, and gives up the writes of timeline {head.number} after {since}, "
@@ -82,10 +107,15 @@ def loss_of(head: Timeline, comparison: ArchiveComparison) -> str:
 
 
 def is_lifted(note: Replacement, comparison: ArchiveComparison) -> bool:
-    """Return whether a folder's refusal note is obsolete. An empty archive, or an older copy, never lifts a note."""
+    """Return whether a folder's note is obsolete, so that the folder may accept writes again.
+
+    `may_open` alone is not enough. An archive that was emptied, or put back to an older copy of itself, knows nothing
+    of the other bank, and would let the folder open. So an operator must have decided, or the folder have caught up.
+    """
     if not comparison.may_open:
         return False
     choice = comparison.marks.choice
+    # A `keep` counts if it is newer than the note, or if it has discarded the other bank's timeline.
     has_person_decided = choice.time_ns > note.as_of_ns or note.timeline in choice.dropped
     return has_person_decided or _has_caught_up(note, comparison)
 
@@ -93,34 +123,53 @@ def is_lifted(note: Replacement, comparison: ArchiveComparison) -> bool:
 def _has_caught_up(note: Replacement, comparison: ArchiveComparison) -> bool:
     """Return whether the folder now has the other bank's writes, because that bank's files were copied over it.
 
-    Such a copy does not delete the refusal note. But it brings along `left_at`, where that bank's shipper stopped.
+    Copying leaves the note in place. But it overwrites `left_at`, the folder's record of where it last shipped to.
+
+    The checks form a chain. The archive is the one that caused the note, and has not been rolled back, so it still
+    shows the other bank. The folder has last shipped to that bank's timeline, or to a later one. And the folder has
+    every write of a head, so its files are not a stale copy.
     """
     if note.archive != comparison.archive or comparison.left_at is None or not comparison.heads:
         return False
-    if comparison.left_at.timeline < note.timeline or newest_time_ns(comparison.timelines) < note.as_of_ns:
+    if comparison.left_at.timeline < note.timeline:  # The folder is still on a timeline before the other bank's.
         return False
+    if newest_time_ns(comparison.timelines) < note.as_of_ns:  # The archive has been rolled back.
+        return False
+    # `has_all` is also true if the evidence is inconclusive. To lift a note, it must be proven.
     return any(comparison.is_proven(head) and comparison.has_all(head) for head in comparison.heads)
 
 
 def _superseded_by(other: Timeline, comparison: ArchiveComparison) -> Replacement:
-    """Return the refusal note for a bank whose history has continued elsewhere, in the timeline `other`."""
+    """Return the refusal for a bank whose history has continued elsewhere, in the timeline `other`.
+
+    The branches differ only in what they tell the operator.
+    """
     where = f"bank on {other.site or 'an unknown host'}"
     extent = f"timeline {other.number}, up to {rfc3339(other.end.time_ns)}"
     if other.origin is not None and comparison.is_later_restore(other):
+        # The other bank comes from a later restore. It has taken over by opening, even if it has paid nothing yet.
         began = f"began timeline {other.number} at {rfc3339(other.origin.start.seen_ns)}"
-        return _note(comparison, other.number, f"a restored {where} {began}")
+        return _new_refusal(comparison, other.number, f"a restored {where} {began}")
     has_never_shipped = comparison.left_at is None
-    # A rewind is a restore to an earlier moment. Until it has shipped, a `keep` or another restore overrules it.
     if comparison.is_overruled_rewind or (comparison.has_keep_since_restore and has_never_shipped):
+        # This folder was restored, but before it shipped anything, an operator chose another bank. There are two cases:
+        # - The folder is a *rewind*: it was restored to an earlier moment, to drop the later writes on purpose. It
+        #   would be allowed to open without them, but a `keep` or the opening of another restore has overruled that.
+        # - The folder is any other restore from this archive, and a `keep` has followed.
         why = f"the {where} was kept or has taken over since this folder was restored, in {extent}"
-        return _note(comparison, other.number, why)
+        return _new_refusal(comparison, other.number, why)
     if comparison.restore_note is not None and has_never_shipped:
+        # This folder was restored from the archive too early: the other bank was still accepting payments.
         why = f"the {where} has written since this folder was restored, in {extent}"
-        return attrs.evolve(_note(comparison, other.number, why), advice=_RESTORE_AGAIN)
-    return _note(comparison, other.number, f"the {where} has writes that this folder lacks, in {extent}")
+        return attrs.evolve(_new_refusal(comparison, other.number, why), advice=_RESTORE_AGAIN)
+    # Otherwise the folder is simply a copy that another has overtaken.
+    return _new_refusal(comparison, other.number, f"the {where} has writes that this folder lacks, in {extent}")
 
 
-def _note(comparison: ArchiveComparison, timeline: int, why: str) -> Replacement:
+def _new_refusal(comparison: ArchiveComparison, other_timeline: int, why: str) -> Replacement:
     return Replacement(
-        f"{why}; {comparison.decision}", comparison.archive, timeline, newest_time_ns(comparison.timelines)
+        why=f"{why}; {comparison.decision}",  # `decision` names the verdict, and the rules that led to it.
+        archive=comparison.archive,
+        timeline=other_timeline,
+        as_of_ns=newest_time_ns(comparison.timelines),
     )

@@ -141,6 +141,7 @@ def to_cells(value: object, layout: Layout, naming: Naming) -> Cells | ValueErro
     """Return an object's values in the order of the layout's columns, with None for an absent key, or an error."""
     if not isinstance(value, dict):
         return ValueError(f"this is not a JSON object with {words(layout.required)}")
+    # Translate the file's keys into the layout's column names. `naming` holds the user's --column and --ignore flags.
     if naming.renamed or not value.keys() <= set(layout.columns):
         keys = [naming.key(key) for key in value]
         if wrong := find_unknown_columns(keys, layout, naming.ignored):

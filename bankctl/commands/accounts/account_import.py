@@ -60,10 +60,12 @@ def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flag
     ledger = Lookups(context)
     read = partial(read_accounts, currencies=ledger.currencies)
     try:
-        # Release 0.3.0 parsed some workbook cells differently. Rows that it has imported must keep their old values.
+        # Release 0.3.0 parsed some workbook cells differently. Rows that it has imported must keep their old values,
+        # or they would get new request ids, and no longer count as retries.
         if readings.rows_in_0_3_0:
             source = choose_accounts_reading(readings, read, ledger, context.printer.warn)
         accounts = read(source)
+        # A workbook cell with a locale-specific format is an error, or only a warning if its account exists already.
         if source.format_faults:
             check_account_formats(source.format_faults, accounts, ledger, context.printer.warn)
     except BatchInvalid as error:
@@ -74,8 +76,9 @@ def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flag
     _warn_of_expired_credit(context, accounts)
     if id_prefix := context.id_prefix:
         accounts = [attrs.evolve(row, id_prefix=id_prefix) for row in accounts]
+    # The tally counts the outcomes, shows the progress, and decides when to stop sending and how to exit.
     tally = Tally(context, file, len(accounts), "this was a dry run" if dry_run else RESUME_HINT)
-    as_of = choose_index(context, LINEARIZABLE) if dry_run else None
+    as_of = choose_index(context, LINEARIZABLE) if dry_run else None  # the log index that a dry run reads at
     run = Import(context, accounts, tally, as_of)
     head = None if as_of is None else head_of(as_of)
     context.printer.listing(Listing("rows", COLUMNS, run.results(), line_of, head, is_wide=bool(run.compared)))
@@ -87,7 +90,8 @@ def import_accounts(context: CommandContext, *, file: str, dry_run: bool, **flag
 def _warn_of_expired_credit(context: CommandContext, accounts: Sequence[NewAccount]) -> None:
     """Warn that expired credit is spendable during the import.
 
-    No single write can open an account with both a balance and a `spend_until` (see account_sender.py).
+    Suppose a row has a balance of 10.00, and a `spend_until` that has passed. No single write can set both, so the
+    money can be spent between the write that opens the account and the update.
     """
     now_ns = time.time_ns()
     if ended := [row.account for row in accounts if row.has_two_writes and row.settings.spend_until <= now_ns]:
@@ -107,8 +111,8 @@ class Import:
         self.dry = None if as_of is None else DrySender(context, as_of.index)
         # `compared` lists the columns in which existing accounts are compared with their rows. A setting that no row
         # states is not compared.
-        stated_combinations = {row.settings.stated for row in accounts}
-        stated = {name for names in stated_combinations for name in names}
+        column_sets = {row.settings.stated for row in accounts}  # `stated` has the columns that a row fills in.
+        stated = {name for names in column_sets for name in names}
         self.compared = ["currency", *(name for name in SETTINGS if name in stated)] if stated else []
         self._context = context
         self._accounts = accounts
@@ -120,19 +124,21 @@ class Import:
         self._updated: set[str] = set()
 
     def results(self) -> Iterator[Row]:
+        """Send the accounts chunk by chunk, and yield a row of output for each."""
         if self._accounts:
             self._prepare()
         for start, chunk in self._tally.chunks(self._accounts):
+            # An `Opening` holds a row and whether its account may be updated. `_open` stores the outcomes in it.
             openings = [Opening(row, row.account not in self._updated) for row in chunk]
             self._open(openings)
             described = [self._describe(opening) for opening in openings]
-            self._tally.add([(str(row["status"]), error) for row, error in described])
-            for number, (sent, (row, error)) in enumerate(zip(chunk, described, strict=True), start + 1):
-                if row["account"] != sent.account:  # Release 0.2.0 parsed this id differently.
-                    self._context.printer.warn(f"an earlier bankctl has opened {sent.account!r} as {sent.in_0_2_0!r}")
+            self._tally.add([(str(output["status"]), error) for output, error in described])
+            for number, (row, (output, error)) in enumerate(zip(chunk, described, strict=True), start + 1):
+                if output["account"] != row.account:  # Release 0.2.0 has imported this row under another spelling.
+                    self._context.printer.warn(f"an earlier bankctl has opened {row.account!r} as {row.in_0_2_0!r}")
                 reason = None if error is None or error.reason == NOT_SENT.reason else error.reason
-                currency = currency_values(sent.settings.currency.code, sent.settings.currency.exponent)
-                yield {**row, "row": number, "initial_balance": sent.initial_balance, "error": reason, **currency}
+                currency = currency_values(row.settings.currency.code, row.settings.currency.exponent)
+                yield {**output, "row": number, "initial_balance": row.initial_balance, "error": reason, **currency}
 
     def _prepare(self) -> None:
         """Read the last log index, and compare the existing accounts with their rows. Raises BankError."""
@@ -156,8 +162,9 @@ class Import:
         settings.
         """
         rows = [row for row in self._accounts if row.has_two_writes]
-        # A single write cannot leave an account without its settings, so it is enough to try one such row.
-        rows = rows or [row for row in self._accounts if row.is_leg][:1]
+        if not rows:
+            # An `open` leg opens the account with its settings or not at all, so it is enough to try one such row.
+            rows = [row for row in self._accounts if row.is_leg][:1]
         for start in range(0, len(rows), CHUNK_ROWS):
             requests = map(transaction_of, rows[start : start + CHUNK_ROWS])
             if self._context.bank.dry_run(requests, timeout_s=self._context.at_most_s(LOOK_UP_S)).denied:
@@ -177,30 +184,33 @@ class Import:
 
     def _describe(self, opening: Opening) -> tuple[Row, BankError | None]:
         """Return the output values for the outcome of a row, and its error, or None if it succeeded."""
-        outcome = opening.outcome
-        update = opening.update
+        outcome = opening.outcome  # of the write that opens the account
+        update = opening.update  # the outcome of the second write, or None if none was due
         name = opening.row.account
         differs = ",".join(self._differences.get(name, ())) or None
         if isinstance(outcome, BankError):
             if outcome.reason != EXISTS:
                 return {"account": name, "status": self._refused(outcome)}, outcome
+            # A retry of this row would have succeeded. So a request with another id has opened the account.
             how = " with other settings" if differs else ", and was opened in another way"
             return {"account": name, "status": f"exists already{how}", "differs": differs}, outcome
         is_repeated = self._is_repeated(outcome)
-        row: Row = {
+        output: Row = {
             "account": outcome.account if isinstance(outcome, Account) else name,
-            "index": outcome.index if is_repeated or self.dry is None else None,
+            "index": outcome.index if is_repeated or self.dry is None else None,  # A predicted write has no index.
         }
         if isinstance(update, BankError):
-            return {**row, "status": self._would(f"opened without its settings: {error_words(update.reason)}")}, update
+            status = self._would(f"opened without its settings: {error_words(update.reason)}")
+            return {**output, "status": status}, update
         if not is_repeated:
-            return {**row, "status": self._would("opened")}, None
+            return {**output, "status": self._would("opened")}, None
+        # An earlier run has opened the account. If it stopped between the two writes, this run has made the second.
         if update is not None and not self._is_repeated(update):
-            return {**row, "status": self._would("given its settings")}, None
+            return {**output, "status": self._would("given its settings")}, None
         if differs:
             status = "already opened but changed since"
-            return {**row, "status": status, "repeated": True, "differs": differs}, AccountExists(OTHER_SETTINGS)
-        return {**row, "status": "already opened", "repeated": True}, None
+            return {**output, "status": status, "repeated": True, "differs": differs}, AccountExists(OTHER_SETTINGS)
+        return {**output, "status": "already opened", "repeated": True}, None
 
     def _refused(self, error: BankError) -> str:
         return error_words(error.reason) if self.dry is None else f"would be refused: {error_words(error.reason)}"

@@ -3,6 +3,16 @@
 A transaction is a list of "legs", such as transfers or changes of settings, that take effect atomically. Other commands
 share `send_transaction`. A result is "repeated" if its id was recorded before this command, so that nothing changed
 now.
+
+A leg passes through four forms: the text of a --leg option, the parsed `TypedLeg`, the `MadeLeg` that is ready to send
+(a pair of the client's `Leg` and its currency), and the `Transfer` that reports its outcome, whatever its kind.
+
+The client's results also use the word for numbers. Legs are numbered from 1:
+
+    Transaction.legs    the legs themselves, as `Transfer` objects
+    Transaction.leg     the number of the leg that caused a refusal, or 0
+    Transfer.leg        this leg's own number
+    Transfer.legs       how many legs its transaction has, or 0 if it is the only one
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -48,6 +58,9 @@ from bankd.client.toolkit.causes import Background, refused_words
 from bankd.errors import BankError, Exit, IdConflict, TransferRefused
 from bankd.types import LegKind, ReadMode, Reason
 
+# A transaction is printed as one record with the columns HEAD, and then a row for each leg with the columns LEGS.
+# Tables omit a column with `in_table=False`, and a narrow one moves those with `below_if_narrow` below the row.
+
 # The fields of a transaction that apply to all its legs.
 SHARED: Final = (
     Column("memo", EXACT_TEXT),
@@ -65,10 +78,12 @@ HEAD: Final = (
     REPEATED,
     *SHARED,
 )
+# What a leg's line of text says about refunds: which transfer it reverses, and how much has been reversed.
 REFUND_COLUMNS: Final = (
     Column("reverses", EXACT_TEXT, below_if_narrow=True),
     Column("reversed", MONEY, below_if_narrow=True),
 )
+# The first part of LEGS. The rows of a hold (commands/holds) begin with the same columns.
 LEG_COLUMNS: Final = (
     Column("tx_id", EXACT_TEXT, "TX ID"),
     Column("status", STATUS),
@@ -83,9 +98,11 @@ LEG_COLUMNS: Final = (
     *optional_columns(EXACT_TEXT, below_if_narrow=True),  # memo, reference and reverses
     Column("reversed", MONEY, below_if_narrow=True),
     *optional_columns(EXACT_TEXT, newer_fields=True, below_if_narrow=True),
-    *leg_columns(EXACT_TEXT),
-    *OTHER_KINDS,
+    *leg_columns(EXACT_TEXT),  # the leg's number, value date, labels and flags
+    *OTHER_KINDS,  # for legs that are not transfers, such as holds and updates of accounts
 )
+# Newer columns go at the end, so that no released column moves. These are for paying from several sources and for
+# expiring credit (spending), for filling several targets in turn (waterfall), and for card payments.
 LEGS: Final = (*LEG_COLUMNS, *SPENDING_COLUMNS, *WATERFALL_COLUMNS, *CARD_COLUMNS)
 PERIODS: Final = (Column("last_day", WORD), Column("time", TIME, "CLOSED"), Column("index", INT))
 
@@ -102,13 +119,14 @@ def submit(
     confirm: bool | None,
     yes: bool,
 ) -> Exit:
-    typed = parse_legs(leg)
+    leg_texts = leg  # The parameter is named after the option --leg, which is given once for each leg.
+    typed = parse_legs(leg_texts)
     warn_of_value_dates(context.printer, [value_date, *(one.values["value_date"] for one in typed)])
     with before_sending("transaction", tx_id):
         built_legs = make_legs(context, "submit", typed, tx_id)
     irreversible = [
         f"Leg {number} cannot be undone: {text}"
-        for number, (text, one) in enumerate(zip(leg, typed, strict=True), 1)
+        for number, (text, one) in enumerate(zip(leg_texts, typed, strict=True), 1)
         if one.kind in (LegKind.CURRENCY, LegKind.CLOSE_PERIOD)
     ]
     if irreversible and wants_confirmation(context, confirm=confirm, yes=yes):
@@ -171,7 +189,10 @@ def try_legs(context: CommandContext, built_legs: Sequence[MadeLeg], tx_id: str,
 
 
 def as_recorded(context: CommandContext, transaction: Transaction) -> Transaction | None:
-    """Read a transaction again, since only the record says what is released and still held. Return None on failure."""
+    """Read a transaction back from the ledger, or return None if that fails.
+
+    Unlike the response to the write, the ledger's record says how much of a hold was released, and how much is left.
+    """
     with suppress(BankError, CommandFailed):
         return context.bank.get_transaction(
             transaction.tx_id, at_least=transaction.index, timeout_s=context.at_most_s(LOOK_S)
@@ -220,13 +241,15 @@ def send_transaction(
 def refusal(context: CommandContext, transaction: Transaction, *, is_repeated: bool) -> CommandFailed:
     """Return the failure for a transaction that the ledger refused, now or when it first saw the id."""
     assert transaction.error is not None, "only a transaction that took effect has no error"
-    # `transaction.leg` is the number of the refused leg, from 1 on. If it is 0, take the first leg.
-    leg = transaction.legs[max(transaction.leg, 1) - 1]
+    refused_number = max(transaction.leg, 1)  # If the refusal names no leg, take the first.
+    leg = transaction.legs[refused_number - 1]
     background = find_background(context, leg)  # reads what helps to explain the refusal, such as the accounts
     which = ""
     if len(transaction.legs) > 1:
         unpadded_action = " ".join(action(leg).split())
         which = f"leg {transaction.leg} of {len(transaction.legs)} ({unpadded_action}): "
+    # `cause` has a text for every reason that a leg can be to blame for, except LIMIT_EXCEEDED, for which it returns
+    # "". That reason means that a balance would overflow.
     why = cause(leg, known=background) or "a balance would not fit in 64 bits"
     failure = attrs.evolve(
         failure_of(transaction.error),
@@ -271,7 +294,7 @@ def show(context: CommandContext, found: Transaction) -> Exit:
 
 
 def listing_of(context: CommandContext, transaction: Transaction, *when: str, is_repeated: bool = False) -> Listing:
-    """Return a transaction with its legs. As text it has a line for each, unless it has only one.
+    """Return a transaction for printing. As text, it is a headline and a line per leg. A lone leg is in the headline.
 
     `when` has texts for the end of the first line, such as the latency or the time of recording.
     """
@@ -295,8 +318,10 @@ def listing_of(context: CommandContext, transaction: Transaction, *when: str, is
         what = action(leg)
         verdict = outcome(leg, known=find_background(context, leg))
         lines = [""]
-        if batch := batch_of(leg):
-            what = f"the record of the batch {batch}"
+        # `bankctl batch --batch-id` records a marker in the ledger, so that the id cannot be reused for other payments.
+        # The marker is a transaction with one `check` leg, which would puzzle a user who looks it up.
+        if batch_id := batch_of(leg):
+            what = f"the record of the batch {batch_id}"
             lines = [
                 "It moved no money, and binds this batch id to one list of payments.\n"
                 "To see which rows are paid, send the file with the same flags and --dry-run."
@@ -326,6 +351,6 @@ def line_of(context: CommandContext, leg: Transfer, head: Row) -> str:
     own = {key: value for key, value in row_of(leg).items() if value != head.get(key)}
     has_cause = leg.reason not in (Reason.OK, Reason.OTHER_LEG_REFUSED)
     refused = [outcome(leg, known=find_background(context, leg))] if has_cause else []
-    digits_max = len(str(leg.legs))
-    number = str(leg.leg).rjust(digits_max + 2)  # indented by two spaces
+    leg_number, leg_count = leg.leg, leg.legs
+    number = str(leg_number).rjust(len(str(leg_count)) + 2)  # aligned, and indented by two spaces
     return "   ".join([f"{number}  {action(leg)}", *refused, *named_values((*SHARED, *REFUND_COLUMNS), own)])

@@ -12,9 +12,11 @@ client's result objects.
 Calls complete through callbacks instead of having a task each, because a server handles many at a time.
 
 Callers choose their ids (K4), with one exception. A CreateAccount without a request_id gets one here. Otherwise a lost
-connection could turn a success into "Account already exists" when the client sends the call again. The caller's next
-call gets another id, so it is told that the account exists (K8). If a node denies that id because the caller has an id
-prefix, the gateway takes the prefix from the denial, and sends the call again.
+connection could turn a success into "Account already exists" when the gateway's client retries. If the caller itself
+repeats the call, that gets another id, so it is told that the account exists (K8).
+
+A caller may be restricted to ids with a certain prefix. A node then denies the generated id, and names the prefix. The
+gateway sends the call again, with an id that has it.
 
 Limits: fields of a newer bank.v1 are dropped from a TransferRequest and its response, and kept in all other messages.
 """
@@ -50,8 +52,8 @@ from bankd.wire.reads import Read
 from bankd.wire.requests import Write, decode_request
 from bankd.wire.transactions import version_of_legs
 
-# The GetBalance request that tests a token. Even a node without a leader answers this stale read. So it is sent with
-# `binds=False`, which keeps the client from pinning that node's cluster id.
+# The GetBalance request that tests a token. The client normally pins the cluster id of the node that answers it. But
+# even a node without a leader answers this stale read, so it is sent with `binds=False`, which turns the pinning off.
 TOKEN_PROBE: Final = encode_get_balance(OPENING_ACCOUNT, Stale())
 HISTORY_CALLS: Final = frozenset({Method.LIST_TRANSFERS, Method.LIST_CHANGES})
 
@@ -122,7 +124,8 @@ class TransactionRow(BatchRow[bytes]):
     @classmethod
     def fitting(cls, rows: Sequence[Self]) -> int:
         """Return how many of the first rows fit into one request of at most GATHERED_LEGS_MAX legs."""
-        return sum([legs <= GATHERED_LEGS_MAX for legs in accumulate([row.legs for row in rows])])
+        running_totals = accumulate([row.legs for row in rows])
+        return sum([total <= GATHERED_LEGS_MAX for total in running_totals])
 
     def single_call(self) -> ClientCall[list[bytes]]:
         return self.batch([self]).call()

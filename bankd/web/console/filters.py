@@ -39,8 +39,8 @@ def read_filter(visit: Visit) -> PaymentConditions:
         until=None if last == date.max else last + timedelta(days=1),
         state=outcome,
         amount=amount.minor_units if amount else None,
-        where=amount.is_in if amount else None,  # This also compares the currency.
-        leg_amount=visit.whole("leg"),
+        where=amount.is_in if amount else None,  # a test of each payment, which also compares the currency
+        leg_amount=visit.whole("leg"),  # in minor units; a single leg must have moved exactly this much
         text=" ".join(word.strip(_PUNCTUATION) or word for word in words.split()),
         reference=visit.text("reference"),
         labels=read_label(visit.text("label")),

@@ -1,10 +1,16 @@
-"""Add payments to the figures of a turnover, thousands at a time, with numpy.
+"""Sum up payments for a turnover report, thousands at a time, with numpy.
 
-turnover.py feeds the payments in, and reads out the *figures*: opening balance, debits, credits, and the count of
-debits and credits. Arrays are indexed by account number. A *line* of the report adds up a group of accounts.
+The report gives four *figures* for each account over a period: the opening balance, the debits, the credits, and the
+count of debits and credits. A *line* of the report adds up a group of accounts. turnover.py feeds the payments in, and
+reads the figures out. Arrays are indexed by account number.
 
-The boundaries of a period cut time into *parts*: part 0 is all that comes before the period, and the last part all that
-comes after it. A payment is recorded in one part, and counts in the same one unless its value date says otherwise.
+The boundaries of the period cut time into *parts*. A report on January and February, split by month, has these:
+
+    part 0    |    part 1    |    part 2    |    part 3
+    before  1 Jan          1 Feb          1 Mar  after
+
+A payment *counts* in the part in which it was recorded, unless it has a value date. One that was recorded on 5 January
+with the value date 30 December counts in part 0. So it belongs in the opening balances, and is no debit or credit.
 
 The figures of a report are returned as Python integers, and are exact even beyond 64 bits.
 """
@@ -43,6 +49,9 @@ def map_pairs(function: Callable[[int, int], int], firsts: array[int], seconds: 
 class WideSums:
     """A column of sums that may exceed 64 bits. The low 32 bits and the high bits of amounts are added separately.
 
+    Each sum is `(high << 32) + low`. Both *halves* are int64, so `low` can grow far beyond 32 bits before its excess
+    must be carried over to `high`.
+
     In most banks all amounts fit into 32 bits. The high column is then not written, so the OS allocates no pages for
     it.
     """
@@ -63,7 +72,7 @@ class WideSums:
             self._added = 0
 
     def halves(self, indexes: slice) -> tuple[_Column, _Column]:
-        """Return the high and the low halves after the carry, so that thousands can be added without overflow."""
+        """Return (high, low), with each low half reduced to 32 bits, so that the caller can sum many within int64."""
         return self._high[indexes] + (self._low[indexes] >> _LOW_BITS), self._low[indexes] & _LOW_MASK
 
     def values(self, indexes: slice | list[int]) -> list[int]:
@@ -86,68 +95,82 @@ class TurnoverColumns:
     ) -> None:
         self._times = np.array([one.time_ns for one in boundaries], np.uint64)
         self._days = np.array([day_number(one.date) for one in boundaries], np.int64)
-        self._parts = len(boundaries) - 1  # within the period
+        self._part_count = len(boundaries) - 1  # within the period
         self._line_of = np.asarray(line_of)
         self._recorded, self._counts = np.zeros(len(line_of), np.int64), np.zeros(len(line_of), np.int64)
         self._recorded[: len(recorded)] = recorded
-        # `_corrections` turns the opening balances by record time into those by value date.
+        # An account's opening balance is `_recorded` plus `_corrections`, which is the net amount of the payments whose
+        # value dates move them across the start of the period.
         self._corrections, self._debits, self._credits = [WideSums(len(line_of)) for _ in range(3)]
         # 1 for each account with a payment that is backdated to before the period.
         self._has_earlier_payment = np.zeros(len(line_of), np.uint8)
-        # A flattened matrix with one sum per line and part.
-        self._changes = WideSums(lines * self._parts if self._parts > 1 else 0)
+        # Credits less debits, as a flattened matrix: each line has one sum for each part within the period.
+        self._changes = WideSums(lines * self._part_count if self._part_count > 1 else 0)
 
     def add(self, payments: Payments) -> None:
         sources, targets = np.asarray(payments.sources, np.int64), np.asarray(payments.targets, np.int64)
         amounts = np.asarray(payments.amounts, np.int64)
         has_moved = (np.frombuffer(payments.statuses, np.uint8) == int(Reason.OK)) & (amounts != 0)
-        # Find the part in which each payment was recorded, and the part in which it counts. Timestamps are stored once
-        # per run of payments, so `repeat` expands them.
-        run_rows = np.diff(payments.first_rows, append=len(amounts))
-        recorded_in = self._times.searchsorted(np.asarray(payments.times, np.uint64), "right").repeat(run_rows)
+        # Find the part in which each payment was recorded. The number of a part is the number of boundaries up to its
+        # time, which `searchsorted` counts. Consecutive payments with one timestamp form a *run*, which stores it once.
+        run_lengths = np.diff(payments.first_rows, append=len(amounts))
+        part_of_run = self._times.searchsorted(np.asarray(payments.times, np.uint64), "right")
+        recorded_in = part_of_run.repeat(run_lengths)
+        # `dated_rows` are the payments with a value date, and `days` are those dates.
         counted_in = recorded_in.copy()
         counted_in[np.asarray(payments.dated_rows, np.intp)] = self._days.searchsorted(payments.days, "right")
 
-        # A value date that moves a payment across the start of the period changes the opening balances.
-        dated_back, dated_ahead = (counted_in == 0) & (recorded_in > 0), (counted_in > 0) & (recorded_in == 0)
+        # Correct the opening balances. A payment that is dated back to before the period is missing from `_recorded`,
+        # so apply it. One that was recorded before the period but counts later is included there, so undo it.
+        dated_back = (counted_in == 0) & (recorded_in > 0)
+        dated_ahead = (counted_in > 0) & (recorded_in == 0)
         for rows, sign in ((has_moved & dated_back, 1), (has_moved & dated_ahead, -1)):
             if rows.any():
                 self._corrections.add(sources[rows], amounts[rows], -sign)
                 self._corrections.add(targets[rows], amounts[rows], sign)
-        if (rows := has_moved & dated_back).any():
+        rows = has_moved & dated_back
+        if rows.any():
             self._has_earlier_payment[sources[rows]] = self._has_earlier_payment[targets[rows]] = 1
 
         # The payments that count within the period are its debits and credits.
-        rows = has_moved & (counted_in > 0) & (counted_in <= self._parts)
-        amounts, parts = amounts[rows], counted_in[rows] - 1
+        rows = has_moved & (counted_in > 0) & (counted_in <= self._part_count)
+        amounts = amounts[rows]
+        part_offsets = counted_in[rows] - 1  # `_changes` has no place for part 0.
         for accounts, sums, sign in ((sources[rows], self._debits, -1), (targets[rows], self._credits, 1)):
             sums.add(accounts, amounts)
             np.add.at(self._counts, accounts, 1)
-            if self._parts > 1:
-                self._changes.add(self._line_of[accounts] * self._parts + parts, amounts, sign)
+            if self._part_count > 1:
+                self._changes.add(self._line_of[accounts] * self._part_count + part_offsets, amounts, sign)
 
     def figures(self, numbers: slice | list[int]) -> Iterator[Figures]:
         """Return the opening balance, the debits, the credits and their count, for each of these accounts."""
-        openings = zip(self._recorded[numbers].tolist(), self._corrections.values(numbers), strict=True)
-        others = (self._debits.values(numbers), self._credits.values(numbers), self._counts[numbers].tolist())
-        return zip([recorded + correction for recorded, correction in openings], *others, strict=True)
+        balances = zip(self._recorded[numbers].tolist(), self._corrections.values(numbers), strict=True)
+        openings = [recorded + correction for recorded, correction in balances]
+        debit_sums = self._debits.values(numbers)
+        credit_sums = self._credits.values(numbers)
+        return zip(openings, debit_sums, credit_sums, self._counts[numbers].tolist(), strict=True)
 
     def add_up(self, numbers: range, opened: int) -> tuple[bytes, list[tuple[int, Figures, int]]]:
         """Add up these accounts by line.
 
-        Return a flag for each account that says whether the report lists it, and (line, figures, number of accounts)
-        for each line. Line 0 has the accounts that the query does not select, which are never listed. Accounts from the
-        number `opened` on were opened after the period, and are listed only if one of their figures is not 0.
+        Only the accounts that the report lists are added. Line 0 has those that the query does not select, which are
+        never listed. `opened` is how many accounts existed when the period ended. A newer account is listed only if one
+        of its figures is not 0, as after a backdated payment.
+
+        Return a byte for each account, which is 1 if it is listed, and (line, figures, number of accounts) per line.
         """
         span = slice(numbers.start, numbers.stop)
         opened_later = slice(max(numbers.start, opened), numbers.stop)
-        is_listed = self._line_of[span] != 0
+        line_of = self._line_of[span]  # This and `is_listed` are indexed by an account's offset within `span`.
+        is_listed = line_of != 0
         has_figures = np.array([*map(any, self.figures(opened_later))], bool)
-        is_listed[opened_later.start - span.start :] &= has_figures
-        # Sort the listed accounts by line, so that `reduceat` can sum each line as one contiguous segment.
+        first_later_offset = opened_later.start - span.start
+        is_listed[first_later_offset:] &= has_figures
+        # Sort the listed accounts by line. If their lines are then [1, 1, 4], `line_starts` is [0, 2], and `reduceat`
+        # sums a column from each start up to the next.
         offsets = np.flatnonzero(is_listed)
-        offsets = offsets[self._line_of[span][offsets].argsort(kind="stable")]
-        lines, line_starts, accounts = np.unique(self._line_of[span][offsets], return_index=True, return_counts=True)
+        offsets = offsets[line_of[offsets].argsort(kind="stable")]
+        lines, line_starts, account_counts = np.unique(line_of[offsets], return_index=True, return_counts=True)
 
         def sum_by_line(high: _Column, low: _Column) -> list[int]:
             halves = (np.add.reduceat(half[offsets], line_starts).tolist() for half in (high, low))
@@ -160,14 +183,17 @@ class TurnoverColumns:
         debit_sums = sum_by_line(*self._debits.halves(span))
         credit_sums = sum_by_line(*self._credits.halves(span))
         figures = zip(openings, debit_sums, credit_sums, counts, strict=True)
-        return is_listed.tobytes(), [*zip(lines.tolist(), figures, accounts.tolist(), strict=True)]
+        return is_listed.tobytes(), [*zip(lines.tolist(), figures, account_counts.tolist(), strict=True)]
 
     def with_dated_payments(self, numbers: range) -> list[int]:
-        """Of accounts that were opened after the period, return those with a payment that counts in it or before it."""
+        """Return the accounts with a payment that is backdated into the period, or to before it.
+
+        All of `numbers` must have been opened after the period, so that only a value date can put a payment there.
+        """
         span = slice(numbers.start, numbers.stop)
         offsets = np.flatnonzero(self._counts[span] + self._has_earlier_payment[span]).tolist()
         return [numbers[offset] for offset in offsets]
 
     def changes(self, line: int) -> tuple[int, ...]:
         """Return the credits less the debits of a line in each part, or nothing if the period is not split."""
-        return tuple(self._changes.values(slice(line * self._parts, (line + 1) * self._parts)))
+        return tuple(self._changes.values(slice(line * self._part_count, (line + 1) * self._part_count)))

@@ -70,8 +70,11 @@ class Health:
             return "the node shuts down"
         if expired := why_expired(node.encryption.first_expiry()):
             return expired
-        if (replaced := node.write_gate.shortage) is not None:  # Another bank has replaced this one.
-            return f"the node {replaced.text}"
+        # A `Shortage` is a status that says why a node refuses writes. The write gate's is not about disk or memory: it
+        # is set only if another copy of the bank, such as one restored from a backup, has replaced this one.
+        replaced_status = node.write_gate.shortage
+        if replaced_status is not None:
+            return f"the node {replaced_status.text}"
         if raft.is_refilling:
             return "the node lost data, and a leader sends it again"
         if not raft.configuration.members:

@@ -91,7 +91,7 @@ class Chain(list[Entry]):
 class Log:
     """The entries of one node after its base index. A snapshot has replaced the earlier ones.
 
-    Up to the base, the log equals the committed chain; `logs` and `disks` check that.
+    Up to the base, the log equals the committed chain; the checkers in logs.py and disks.py verify that.
     """
 
     __slots__ = ("_chain", "_configurations", "_entries", "base_index")
@@ -119,7 +119,7 @@ class Log:
     def has(self, index: LogIndex, term: Term) -> bool:
         """Whether the log has this entry.
 
-        The term is enough: logs that agree on it are equal up to there (see `logs`).
+        By Raft's Log Matching property, which logs.py checks, an index and a term identify an entry.
         """
         return index <= self.last_index and self.term_at(index) == term
 

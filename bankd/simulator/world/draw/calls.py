@@ -23,9 +23,10 @@ from bankd.types import BALANCE_MAX, BATCH_TRANSFERS_MAX, AccountId, TxId
 CLIENTS: Final = (1, 2, 4, 8, 30, 100, 100, 100)
 ACCOUNTS: Final = (2, 3, 6, 20)
 OPERATIONS: Final = (50, 300, 1_000, 2_000)
-SHORT_NS: Final = 20_000_000_000  # A run that is shorter than this has proportionally fewer calls.
 ROWS_MAX: Final = (1, 1, 1, 5, 60)
 BALANCES: Final = (0, 100, 10_000, BALANCE_MAX // 3)
+
+SHORT_NS: Final = 20_000_000_000  # A run that is shorter than this has proportionally fewer calls.
 OPENING_NS: Final = 200 * MS  # The calls that open the accounts begin before this time.
 BURST_PPM: Final = 700_000  # In this share of the runs, the clients call in bursts.
 BURSTS_NS: Final = (MS // 10, 5 * MS, 100 * MS)  # All clients of a burst call within one of these times.
@@ -99,8 +100,8 @@ class Caller:
     def __init__(self, stream: Stream, accounts: list[AccountId]) -> None:
         self.stream = stream
         self.accounts = accounts
-        self._rows: list[DrawnTransfer] = []  # These rows were sent before.
-        self._ids = 0
+        self._sent_rows: list[DrawnTransfer] = []  # a sample, for reusing their ids and asking for their outcomes
+        self._id_count = 0
         self.balance_max = stream.pick(BALANCES)
         self.rows_max = stream.pick(ROWS_MAX)
         self.move_ppm = stream.pick(MOVE_PPM)
@@ -113,8 +114,8 @@ class Caller:
         if stream.chance(self.move_ppm):
             return self.move()
         mode = stream.pick(tuple(READ_MODES.values()))
-        if stream.chance(PPM // 4) and self._rows:
-            return OutcomeOf(stream.pick(self._rows)[0], mode)
+        if stream.chance(PPM // 4) and self._sent_rows:
+            return OutcomeOf(stream.pick(self._sent_rows)[0], mode)
         return Balance(self.account(), mode)
 
     def opening(self, account: AccountId) -> Open:
@@ -130,9 +131,10 @@ class Caller:
         stream = self.stream
         source = self.account()
         fields = source, self.target(source), self.amount()
-        if self._rows and stream.chance(self.reuses_id_ppm):
-            before = stream.pick(self._rows)
-            return before if stream.chance(SAME_FIELDS_PPM) else (before[0], *fields)
+        if self._sent_rows and stream.chance(self.reuses_id_ppm):
+            earlier_row = stream.pick(self._sent_rows)
+            reused_id = earlier_row[0]
+            return earlier_row if stream.chance(SAME_FIELDS_PPM) else (reused_id, *fields)
         row = (self.new_id(), *fields)
         self._keep(row)
         return row
@@ -150,11 +152,11 @@ class Caller:
         return self.stream.between(1, max(1, self.stream.pick((10, self.balance_max // 4, self.balance_max))))
 
     def new_id(self) -> TxId:
-        self._ids += 1
-        return TxId(f"t{self._ids}")
+        self._id_count += 1
+        return TxId(f"t{self._id_count}")
 
     def _keep(self, row: DrawnTransfer) -> None:
-        if len(self._rows) < ROWS_REMEMBERED_MAX:
-            self._rows.append(row)
+        if len(self._sent_rows) < ROWS_REMEMBERED_MAX:
+            self._sent_rows.append(row)
         else:
-            self._rows[self.stream.below(ROWS_REMEMBERED_MAX)] = row
+            self._sent_rows[self.stream.below(ROWS_REMEMBERED_MAX)] = row

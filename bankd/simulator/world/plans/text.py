@@ -1,7 +1,8 @@
 """Write a plan as text, and read it back. Each thing that a person may want to remove or change has its own line.
 
-A plan lists the nodes, settings, faults and client calls of a simulated run. `safety` is the length of the phase with
-faults.
+A plan lists the nodes, settings, faults and client calls of a simulated run. In this example, faults happen in the
+first 40 seconds (`safety`). Then all nodes but n3 are repaired (`stays-down`). `traits` describes a node's clocks and
+event loop, and `move` is a batch of transfers.
 
     # what the run once showed
     seed 42
@@ -15,10 +16,11 @@ faults.
     at 2.1s for 1.5s crash n3 power operations=3
     stays-down n3
 
-`#` begins a comment. Faults and calls are written in the order of their times; lines of one kind keep the order of the
-plan. `loads(dumps(plan)) == plan` for every plan. Every setting is written, also a default, so a saved text stays the
-same run when a default changes. Only `old-version` and `idle` are left out if they have their defaults. What a text
-leaves out has its default.
+`#` begins a comment. The faults and the calls are interleaved by time, but neither list is reordered, so that
+`loads(dumps(plan)) == plan` for every plan.
+
+A setting that a text leaves out gets its default. But `dumps` writes even the settings that have their defaults, so
+that a saved text stays the same run when a default changes. The exceptions are `old-version` and `idle`.
 
 `EVERY_LINE` in tests/simulator/world/plans/test_text.py is a plan with every kind of line.
 
@@ -31,8 +33,10 @@ leaves out has its default.
 - `idle` is how long the cluster runs on after the last call. Another node is asked to lead for that time.
 - transaction_text.py explains the calls `submit` and `ask`.
 
-The word of a fault and its fields follow from its class (words.py), so a new fault needs nothing here. Plans of gossip
-clusters are written in the same way (`gossip/plan.py`).
+A fault's line is derived from the name and the fields of its class, so a new fault needs no code. words.py converts
+single values: for example, `words.name` writes a name as one word, and `words.read_name` parses it. Plans of gossip
+clusters (`gossip/plan.py`) use `PlanFormat`, too. They are of another class, so the code cannot assume that a plan has
+`traits` or `operations` (the calls of clients).
 """
 
 import re
@@ -64,6 +68,7 @@ class PlanInvalid(NodeError):
 
 # Saved plans and the output of `bankd sim --json` use these words for classes that have other names now.
 RELEASED_WORDS: Final = {"leadership-transfer": "hand-over", "role-change": "change", "broken-links": "broken"}
+# The syntax of each call, for error messages. KIND is a read mode, such as `linearizable` or `stale`.
 CALLS: Final = {
     "open": "ACCOUNT BALANCE [REQUEST-ID]",
     "move": "[caller=NAME] TX-ID SOURCE TARGET AMOUNT [memo=TEXT] [reference=TEXT] [reverses=TX-ID] [currency=CODE], "
@@ -73,7 +78,7 @@ CALLS: Final = {
     "outcome": "TX-ID KIND",
     "ask": f"{'|'.join(QUESTIONS)} KIND [NAME=VALUE ...]",
 }
-ROW_WORDS: Final = 4  # A transfer without texts has this many words.
+ROW_WORDS: Final = 4  # A *row* is one transfer of a `move`. It begins with TX-ID SOURCE TARGET AMOUNT.
 TEXTS: Final = ("memo", "reference", "reverses", "currency")  # These are the optional string fields of a transfer.
 
 
@@ -91,7 +96,13 @@ def fault_text(fault: attrs.AttrsInstance) -> str:
 
 
 class PlanFormat(Generic[P]):
-    """The text format for one class of plans. `lines` maps the first word of a line to the field that it sets."""
+    """The text format for one class of plans.
+
+    Args:
+      plan: the attrs class of the plans.
+      faults: the union of the classes of their faults.
+      lines: maps the first word of each setting's line to the plan's field, such as "safety" to "safety_ns".
+    """
 
     def __init__(self, plan: type[P], faults: UnionType, lines: Mapping[str, str]) -> None:
         self.plan = plan
@@ -101,22 +112,23 @@ class PlanFormat(Generic[P]):
 
     def dumps(self, plan: P) -> str:
         """Return the text of a plan. It ends with a newline."""
-        # The last of these lines is `stays-down`, which goes after the faults and calls.
-        *settings, stays_down = (self._line(word, getattr(plan, field)) for word, field in self.lines.items())
-        lines = [*settings, *_traits(plan), *_timed_lines(plan), stays_down]
+        settings = {word: self._line(word, getattr(plan, field)) for word, field in self.lines.items()}
+        stays_down = settings.pop("stays-down")
+        lines = [*settings.values(), *_traits(plan), *_timed_lines(plan), stays_down]
         return "\n".join(filter(None, lines)) + "\n"
 
     def _line(self, word: str, value: object) -> str:
         """Return the line of one setting, or "" if it is left out."""
+        field = self.lines[word]
         match value:
-            case int() if value == self.fields[self.lines[word]].default and word in ("old-version", "idle"):
+            case int() if value == self.fields[field].default and word in ("old-version", "idle"):
                 return ""
             case int():
-                return f"{word} {words.number(self.lines[word], value)}"
-            case tuple() | frozenset():
+                return f"{word} {words.number(field, value)}"
+            case tuple() | frozenset():  # of nodes
                 names = value if isinstance(value, tuple) else sorted(value)
                 return " ".join([word, *map(words.name, names)]) if names else ""
-            case _:
+            case _:  # an attrs object with a group of settings, such as `network`
                 return " ".join([word, *words.fields_of(value)])  # type: ignore[arg-type]
 
     def loads(self, text: str) -> P:
@@ -156,7 +168,7 @@ class Reader(Generic[P]):
 
     def __init__(self, format_: PlanFormat[P]) -> None:
         self._format = format_
-        self._fields: dict[str, object] = {}  # These fields come from lines that may occur only once.
+        self._values: dict[str, object] = {}  # the values read so far, by the name of the plan's field
         self._traits: dict[NodeId, NodeTraits] = {}
         self._faults: list[object] = []
         self._operations: list[Operation] = []
@@ -176,34 +188,34 @@ class Reader(Generic[P]):
             case ["traits", node, *rest] if "traits" in self._format.fields:
                 self._take_traits(self._known_node(words.read_name(node)), rest)
             case [kind, *rest]:
-                self._take_field(kind, rest)
+                self._take_setting(kind, rest)
 
     def _take_traits(self, node: NodeId, rest: Sequence[str]) -> None:
         if node in self._traits:
             raise WordInvalid(f"the traits of {node} were given above")
-        make: Callable[..., NodeTraits] = NodeTraits
+        make: Callable[..., NodeTraits] = NodeTraits  # The type checker cannot verify parsed arguments.
         self._traits[node] = make(**words.read_fields(NodeTraits, "traits", rest))
 
-    def _take_field(self, kind: str, rest: Sequence[str]) -> None:
+    def _take_setting(self, kind: str, rest: Sequence[str]) -> None:
         field = self._format.lines.get(kind)
         if field is None:
             raise WordInvalid(f"no line begins with {kind!r}")
-        if field in self._fields:
+        if field in self._values:
             raise WordInvalid(f"{kind} was given above")
         type_: Any = self._format.fields[field].type
         if type_ is int:
             if len(rest) != 1:
                 raise WordInvalid(f"{kind} takes one word, not {len(rest)}")
-            self._fields[field] = words.read_number(field, rest[0])
+            self._values[field] = words.read_number(field, rest[0])
         elif attrs.has(type_):
             settings = words.read_fields(type_, kind, rest)
             try:
-                self._fields[field] = type_(**settings)
+                self._values[field] = type_(**settings)
             except ValueError as error:
                 raise WordInvalid(f"{kind}: {error}") from None
-        else:
+        else:  # The line lists nodes. `nodes` declares them, and the other lines may name only those.
             names = [NodeId(words.read_name(word)) for word in rest]
-            self._fields[field] = tuple(names) if field == "nodes" else frozenset(map(self._known_node, names))
+            self._values[field] = tuple(names) if field == "nodes" else frozenset(map(self._known_node, names))
 
     def _take_fault(self, kind: str, rest: Sequence[str], **timing: int) -> None:
         if kind not in self._format.faults:
@@ -231,15 +243,19 @@ class Reader(Generic[P]):
                     self._known_node(node)
 
     def _known_node(self, node: str) -> NodeId:
-        nodes: Any = self._fields.get("nodes", ())
+        nodes: Any = self._values.get("nodes", ())
         if node not in nodes:
             raise WordInvalid(f"{node} is not one of the nodes ({' '.join(nodes) or 'which must come first'})")
         return NodeId(node)
 
     def plan(self) -> P:
-        fields, given = self._format.fields, self._fields
-        needed = {field: word for word, field in self._format.lines.items() if fields[field].default is attrs.NOTHING}
-        missing = [word for field, word in needed.items() if field not in given]
+        """Build the plan after the last line. Raises PlanInvalid if a setting without a default is missing."""
+        fields, given = self._format.fields, self._values
+        missing = [
+            word
+            for word, field in self._format.lines.items()
+            if fields[field].default is attrs.NOTHING and field not in given
+        ]
         if missing:
             raise PlanInvalid(f"the text ends without {' and '.join(missing)}")
         if self._traits:
@@ -260,6 +276,7 @@ def request_words(request: Request) -> list[str]:
             named = [words.name(request_id)] if request_id is not None else []
             return ["open", words.name(account), str(balance), *named]
         case plans.Move():
+            # A `Move` stores its rows as columns. An optional column is empty if no row uses it, so pad it for `zip`.
             texts = [request.texts[name] or ("",) * len(request.tx_ids) for name in TEXTS]
             rows = zip(request.tx_ids, request.sources, request.targets, request.amounts, *texts, strict=True)
             caller = [f"caller={words.name(request.caller)}"] if request.caller else []
@@ -280,13 +297,14 @@ def _row_words(tx_id: TxId, source: AccountId, target: AccountId, amount: int, *
 
 
 def read_request(kind: str, rest: Sequence[str]) -> Request:
+    """Parse a call. `kind` is its first word, such as "move", and `rest` has the others. Raises WordInvalid."""
     match kind, rest:
         case "open", [account, balance, *named] if len(named) <= 1:
             request_id = TxId(words.read_name(named[0])) if named else None
             return Open(AccountId(words.read_name(account)), words.read_count(balance), request_id)
-        case "move", [first, *others] if first.startswith("caller=") and (rows := _rows(others)) is not None:
+        case "move", [first, *others] if first.startswith("caller=") and (rows := _split_rows(others)) is not None:
             return _move(rows, words.read_name(first.removeprefix("caller=")))
-        case "move", _ if (rows := _rows(rest)) is not None:
+        case "move", _ if (rows := _split_rows(rest)) is not None:
             return _move(rows)
         case "submit", [_, *_]:
             return read_submit(rest)
@@ -303,36 +321,38 @@ def read_request(kind: str, rest: Sequence[str]) -> Request:
 
 def _move(rows: Sequence[Sequence[str]], caller: str = "") -> plans.Move:
     """Build a batch of transfers. Each row has the words TX-ID SOURCE TARGET AMOUNT, and then any NAME=TEXT."""
-    given = [dict(word.split("=", 1) for word in row[ROW_WORDS:]) for row in rows]
-    memos, references, reverses, currencies = (
-        tuple(words.read_name(texts.get(name, "")) for texts in given) for name in TEXTS
-    )
+    texts_by_row = [dict(word.split("=", 1) for word in row[ROW_WORDS:]) for row in rows]
+    columns = {name: tuple(words.read_name(texts.get(name, "")) for texts in texts_by_row) for name in TEXTS}
     return plans.Move(
-        tuple(TxId(words.read_name(row[0])) for row in rows),
-        tuple(AccountId(words.read_name(row[1])) for row in rows),
-        tuple(AccountId(words.read_name(row[2])) for row in rows),
-        tuple(words.read_count(row[3]) for row in rows),
-        memos,
-        references,
-        reverses,
-        currencies,
-        caller,
+        tx_ids=tuple(TxId(words.read_name(row[0])) for row in rows),
+        sources=tuple(AccountId(words.read_name(row[1])) for row in rows),
+        targets=tuple(AccountId(words.read_name(row[2])) for row in rows),
+        amounts=tuple(words.read_count(row[3]) for row in rows),
+        memos=columns["memo"],
+        references=columns["reference"],
+        reverses=columns["reverses"],
+        currencies=columns["currency"],
+        caller=caller,
     )
 
 
-def _rows(rest: Sequence[str]) -> list[list[str]] | None:
-    """Split the words into those of each transfer. Return None if the last transfer is incomplete."""
+def _split_rows(rest: Sequence[str]) -> list[list[str]] | None:
+    """Split the words into those of each transfer. Return None if the last transfer is incomplete.
+
+    There is no separator. In `t1 a b 5 memo=x t2 b a 7`, the second row begins at `t2`, because the first has its four
+    words, and `t2` is not an optional field.
+    """
     rows: list[list[str]] = []
     for word in rest:
-        if rows and (len(rows[-1]) < ROW_WORDS or _is_next_text(word, rows[-1])):
+        if rows and (len(rows[-1]) < ROW_WORDS or _is_new_optional_field(word, rows[-1])):
             rows[-1].append(word)
         else:
             rows.append([word])
     return None if rows and len(rows[-1]) < ROW_WORDS else rows
 
 
-def _is_next_text(word: str, row: Sequence[str]) -> bool:
-    """Whether a word gives a text that this row does not have yet."""
+def _is_new_optional_field(word: str, row: Sequence[str]) -> bool:
+    """Whether a word is an optional field, such as `memo=x`, that this row does not have yet."""
     name, equals_sign, _ = word.partition("=")
     if not equals_sign or name not in TEXTS:
         return False
