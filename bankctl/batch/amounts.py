@@ -130,7 +130,7 @@ class Amounts:
         if not mark:
             raise ValueError(ambiguous(minus + number))
         # An inferred mark needs the second clue. As a decimal mark, it fits only currencies with three decimals or
-        # more. As a thousands separator, it fits only the exponent 0.
+        # more. As a thousands separator, it fits only the exponent 0, unless the file is only compared.
         if match[1] == mark:
             exponents = EXPONENTS if self.stated else EXPONENTS[GROUP_DIGITS:]
             # A leading zero removes the ambiguity: 01.250 cannot have a thousands separator.

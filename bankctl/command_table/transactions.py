@@ -242,7 +242,7 @@ velocity limits count the excess as they do for `hold capture --beyond-hold`. Af
 prevents a second charge**."""
 
 RELEASE_ALL_ABOUT: Final = """\
-Needs the role admin. Revoke the caller first, or it can place new holds meanwhile. The command asks before it
+Usually run by an admin. Revoke the caller first, or it can place new holds meanwhile. The command asks before it
 releases anything. If it is interrupted, run it again: it releases the holds that are still open."""
 
 UPDATE_ACCOUNT: Final = Command(

@@ -74,7 +74,7 @@ class Entry:
     marked: int = 0  # an amount with a mark such as DR, which has the same meaning in every column
     fees: Sequence[int] = ()  # one for each column of fees
     fee_direction: str = ""
-    is_total: bool = False  # its reference is a word such as Total
+    is_total: bool = False  # its reference is a word such as Total, and is not in the ledger
     may_be_total: bool = False  # it counts as the total if it is the last row, and equals the sum of the others
     is_only_fee: bool = False  # it has a fee, but no amount
     unread: Sequence[object] = ()  # the other cells, among which a running balance may be
