@@ -159,7 +159,7 @@ NEEDS = [
     (
         leg("transfer", "rich", "shop-1", reverses="t#2"),
         "the account 'rich' (ask its owner for this refund, or reverse only legs that paid your accounts, "
-        "less any cashback",
+        "less the refunded share of any cashback)",
     ),
     (leg("hold", "rich", "shop-1"), "the account 'rich'"),
     (leg("capture", "rich", "poor"), "the account 'rich' or 'poor'"),
