@@ -8,8 +8,8 @@ user states the decimal mark. They are also accepted if two clues agree: the oth
 is the decimal one, and the result is how that currency is usually written. That is 1.250 for a currency with three
 decimals or more, and 1,250 for one without decimals.
 
-`bankctl reconcile` pays nothing, so one clue is enough for it: the mark that the other amounts show, or else a currency
-without decimals.
+`bankctl reconcile` pays nothing, so one clue is enough for it to read 1,250 as 1250: the decimal mark that the other
+amounts show, or else a currency without decimals.
 
 In this module, a "sign" is a currency symbol or code, such as € or EUR. A "mark" is a point or a comma. The "exponent"
 of a currency is its number of decimals.
@@ -33,7 +33,8 @@ GROUP_DIGITS: Final = 3  # between two thousands separators
 EXPONENTS: Final = range(EXPONENT_MAX + 1)
 
 # Matches a point that may start the decimals, as in €.47 and $.47 USD, and captures the digits after it. It does not
-# match Fr.47, ₹.47, €. 47 or €.47,00, where the point belongs to the currency sign.
+# match Fr.47, ₹.47, €. 47 or €.47,00, where the point belongs to the currency sign. Its parts are: any text without
+# digits, a symbol other than ₹, the point, the digits, and a check that no further group of digits follows.
 _CENTS_AFTER_SYMBOL: Final = re.compile(r"[^0-9]*[^\w\s.₹]\.([0-9]++)(?!.?[0-9])")
 _AMBIGUOUS: Final = re.compile(r"[1-9][0-9]{0,2}([.,])[0-9]{3}")  # 1.250 or 1,250
 _DECIMALS: Final = re.compile(r"([.,])([0-9]+)\Z")
@@ -122,15 +123,20 @@ class Amounts:
         return Written(text, number, units, decimals, signs, exponents)
 
     def _disambiguate(self, number: str, minus: str) -> tuple[str, range]:
-        """Return a spelling of the number that cannot be misread, and the exponents for which that is certain."""
+        """Return a spelling of the number that cannot be misread, and the exponents for which that is certain.
+
+        With a point as the decimal mark, 1.250 becomes 01.250, and 1,250 becomes 1250. Raises ValueError if the number
+        is ambiguous and no decimal mark is known. `minus` is used only in that message.
+        """
         match = _AMBIGUOUS.fullmatch(number)
         if match is None:
             return number, EXPONENTS
         mark = self.stated or self._inferred_mark
         if not mark:
             raise ValueError(ambiguous(minus + number))
-        # An inferred mark needs the second clue. As a decimal mark, it fits only currencies with three decimals or
-        # more. As a thousands separator, it fits only the exponent 0, unless the file is only compared.
+        # If the decimal mark was only inferred, the currency must confirm the reading. A number that is read as having
+        # three decimals needs a currency with three or more. A number that is read as having a thousands separator
+        # needs a currency without decimals, unless the file is only compared.
         if match[1] == mark:
             exponents = EXPONENTS if self.stated else EXPONENTS[GROUP_DIGITS:]
             # A leading zero removes the ambiguity: 01.250 cannot have a thousands separator.

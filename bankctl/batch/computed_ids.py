@@ -16,13 +16,14 @@ different prefix the file is a new batch.
 The input of the hash must never change, because the ledger stores the ids. It covers:
 - Accounts, amounts, written ids, and the HASHED columns. An amount counts as the file has it: CSV in hundredths, JSON
   in minor units. So the ids do not depend on the accounts' currencies, or on whether the accounts exist yet.
-- No other column, and no future one. With or without its value dates and labels a file has the same ids, and the ledger
-  itself prevents a second payment. But adding a HASHED column changes the ids. There are four, so the file can have
-  been sent in at most 15 other forms, one for each set of them that was left out.
-- There is one exception. If these ids are on record with value dates that the file does not have, it is the same
-  payments for another day. Then the hash covers the value dates, too.
+- No other column, and no future one. So a file keeps its ids if the user adds value dates or labels, and the ledger
+  itself prevents a second payment.
 
-`sent_before` looks these variants up in the ledger, and chooses the ids to use.
+A file can have other ids in two cases. `sent_before` looks these variants up in the ledger, and chooses the ids to use.
+- The user has added a HASHED column, such as memos, after sending the file. That changes the ids. There are four such
+  columns, so the file can have been sent in at most 15 other forms, one for each set of them that was left out.
+- The ledger has the file's ids, but with other value dates. The file then makes the same payments for another day, and
+  needs new ids. Only in this case does the hash cover the value dates, too.
 """
 
 from collections.abc import Collection, Iterable, Sequence

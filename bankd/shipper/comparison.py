@@ -122,7 +122,15 @@ class ArchiveComparison:
         return self.row_of(head) not in LACKS_WRITE
 
     def row_of(self, head: Timeline) -> Row:
-        """Return the rule that decides whether the bank has all writes of a head."""
+        """Return the rule that decides whether the bank has all writes of a head.
+
+        The first question is whether the head is part of the bank's own history. If it is not, the bank lacks its
+        writes, unless the bank was just restored and the restore explains the difference. The restore's note decides
+        that, or without a note the times do.
+
+        If damage hides the head's last write, finding the head's stamp in the bank is enough for a "yes". If that stamp
+        gives no evidence, a "no" becomes NO_STAMP (unknown).
+        """
         has_stamp = self.recorded.get(head.number)  # None means unknown
         lacks_stamp = has_stamp is False
         is_damaged = head.end.last_write == UNKNOWN_DIGEST
@@ -146,8 +154,11 @@ class ArchiveComparison:
     def _row_by_history(self, head: Timeline) -> Row | None:
         """Return the rule for a head that is part of the bank's own history, or None for any other head.
 
-        `own` may be a guess. If it has grown beyond the checkpoint, and nothing proves that the bank has those writes,
-        a conclusion from it is NO_STAMP (unknown).
+        The head is part of that history if it ends with the bank's last write (SAME_WRITES). It also is if it is the
+        bank's own timeline, an earlier one that the own timeline continues, or that of an idle copy (OWN_HISTORY).
+
+        But `own` may be only a guess. If that timeline has grown beyond the checkpoint, and nothing proves that the
+        bank has those writes, the result is NO_STAMP (unknown) instead of OWN_HISTORY.
         """
         own = self.own
         archived = self._newest_archived
@@ -435,8 +446,9 @@ class ArchiveComparison:
         """
         is_overruled = self.verdict is Verdict.REPLACED or (self.has_keep_since_restore and self.left_at is None)
         is_new_from_file = self.restore_note is None and self.left_at is None  # An operator chose that file on purpose.
-        # With `may_open`, the folder was refused only by its own note that it has been replaced. The archive does not
-        # show that replacement, so it is older than the note.
+        # If `may_open` is true, the archive has nothing against this folder. The folder was then refused only because
+        # its own note says that it has been replaced. An archive that does not show the replacement is older than the
+        # note, so a restore from that archive must not take the folder's place.
         return not (self._has_unshipped_write or is_overruled or is_new_from_file or self.may_open)
 
     @property

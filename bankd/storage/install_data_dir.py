@@ -178,13 +178,14 @@ def finish_replacement(disk: Disk, path: Path) -> None:
     names = disk.listdir(path)
     if NEXT not in names:
         return
-    # A process that was killed during this function may have left renames that are not durable. Sync the targets first,
-    # so that after a crash a file may have two names, but always has one.
+    # A process that was killed during this function may have left renames that are not durable. Sync the directories
+    # that files move into before those that they leave. A loss of power may then leave a file in both directories, but
+    # cannot lose it.
     former_directories = [path / name for name in names if name.startswith(FORMER)]
     for directory in (*former_directories, path, path / NEXT):
         disk.fsync_dir(directory)
     successor = read_identity(disk, path / NEXT)
-    present = read_identity(disk, path)
+    present = read_identity(disk, path)  # the old identity until the end of step 2, and the new one after step 3
     # Without a META in next/, either step 1 was interrupted or step 3 is done, and only the removal is left.
     if successor is not None:
         if present is not None and present != successor:  # step 2

@@ -55,9 +55,10 @@ def submit_transfers(request: ledger_pb2.SubmitTransfersRequest) -> SubmitTransf
 
 
 def with_origin(command: Signed, origin: entry_pb2.Origin) -> Signed:
-    """Return the command with its *origin* applied, which the node that authorized the caller has added (K34).
+    """Return the command with the fields of `origin` added (rule K34 in docs/reference/rules.md).
 
-    The origin has the caller's name, and `unforced`: the accounts whose rules this caller may not skip with `force`.
+    The node that authorized the caller attaches an *origin* to the request. It has the caller's name, and `unforced`:
+    the accounts whose rules this caller may not skip with `force`.
     """
     if isinstance(command, SubmitTransactions):
         return SubmitTransactions(command.transactions, origin.caller, frozenset(map(AccountId, origin.unforced[:])))
@@ -90,6 +91,6 @@ def submit_transfers_request(
 
 
 def clear_columns(request: ledger_pb2.SubmitTransfersRequest) -> None:
-    """Leave only the fields that this release does not know."""
+    """Clear all known fields in place, so that the caller can measure the size of the unknown ones."""
     for name in request.DESCRIPTOR.fields_by_name:
         request.ClearField(name)

@@ -75,10 +75,12 @@ from bankd.wire.turnover import PATTERNS_MAX
 # strings contain none, so a row has at most one for each column, and three for protobuf tags. The limit is twice that.
 _CONTROLS: Final = bytes(range(32))
 _CONTROLS_MAX: Final = 2 * (len(REQUIRED) + len(OPTIONAL) + 3) * BATCH_TRANSFERS_MAX + UNKNOWN_BYTES_MAX
-# The same for transactions. A leg may have two sets of labels, with six control bytes a label, and 100 further ones.
+# The same for transactions. A leg may have two sets of labels. Allow six control bytes for each label, and 100 for the
+# leg's other fields.
 _LEG_CONTROLS_MAX: Final = (2 * 6 * LABELS_MAX + 100) * BATCH_LEGS_MAX
 _DRY_CONTROLS_MAX: Final = _LEG_CONTROLS_MAX + 50 * DRY_RUN_KEYS_MAX  # with the values that a dry run carries
-# The same for a turnover. An account group with one pattern has up to nine, and the tenth leaves room for the splits.
+# The same for a turnover report. An account group with one pattern has up to nine control bytes. A tenth byte for each
+# pattern leaves room for the request's splits.
 _GROUP_CONTROLS_MAX: Final = 10 * PATTERNS_MAX
 
 
@@ -198,7 +200,8 @@ def decode_submit_transfers(versions: Versions, body: bytes) -> Write | Refusal:
         return _too_many_controls(BATCH_TRANSFERS_MAX, "transfers")
     raw = wrap_command(Method.SUBMIT_TRANSFERS, body)
     request = parse_wrapped(raw, versions.now).submit_transfers
-    # Check the row count before touching any row: a few kilobytes, compressed, can hold millions.
+    # Check the row count before touching any row: a few kilobytes, compressed, can hold millions. Each row takes at
+    # least a byte, so a short body needs no count.
     if len(body) > BATCH_TRANSFERS_MAX and (refusal := validate_row_count(commands.count_rows(request))):
         return refusal
     command = commands.submit_transfers(request)

@@ -32,7 +32,11 @@ _LONG_LIST: Final = 15  # As the size in a list's header, this means that the re
 
 
 def is_larger(content: bytes, file: pq.ParquetFile, limit_bytes: int) -> bool:
-    """Whether the rows of this file take more than the limit. Raises as pyarrow does."""
+    """Whether the rows of this file take more than the limit. Raises as pyarrow does.
+
+    The row count and the page headers are checked first, because that needs no decompression. After that, decompressing
+    a page is safe. The texts are then measured column by column, until their sum exceeds the limit.
+    """
     metadata = file.metadata
     groups = [metadata.row_group(number) for number in range(metadata.num_row_groups)]
     rows = max(metadata.num_rows, sum(group.num_rows for group in groups))

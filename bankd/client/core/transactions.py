@@ -5,8 +5,8 @@ the concatenation of its encoded transactions, which is how protobuf encodes a r
 
 A response has only the outcome of each transaction (`TransactionDone`). So the client builds the results from the legs
 that it has sent, as the ledger records them: each leg becomes a *row* of the history, represented by `Transfer`. A
-single leg has the id of its transaction, and several have ids such as "order-7#2" (rule K23). For speed, a row is
-filled in as an `unfrozen_transfer`, and then frozen by a change of its class.
+single leg has the id of its transaction, and several have ids such as "order-7#2" (K23 in docs/reference/rules.md).
+For speed, a row is filled in as an `unfrozen_transfer`, and then frozen by a change of its class.
 
 A `TransactionRow` is something else: one caller's transaction as an item of a batch (batches.py).
 """
@@ -162,6 +162,7 @@ class TransactionBatch:
         return commands.SubmitTransactions(self.transactions)
 
     def validate(self) -> None:
+        """Refuse nothing, because `transaction_row` has validated each transaction already."""
         return None
 
     def call(self) -> ClientCall[list[Transaction]]:
@@ -212,7 +213,7 @@ def leg_batches(valid: commands.SubmitTransfers, requests: Sequence[object], fir
         transaction = TransactionRequest([make_leg.transfer(source, target, amount, **values)], tx_id)
         if isinstance(request, TransferRequest):
             transaction = attrs.evolve(transaction, value_date=request.value_date, labels=request.labels)
-        # The id is set, so `make_id` is never called.
+        # The id is set, so `make_id` is never called, and `str` is only a placeholder.
         rows.append(_numbered_row(first_row + offset, transaction, make_id=str))
     return [LegBatch(sent) for sent in gather(rows, LEGS_MAX)]
 
@@ -309,8 +310,11 @@ def _numbered_row(number: int, request: TransactionRequest, make_id: Callable[[]
 def _result(sent: commands.Transaction, done: TransactionDone, exponents: Mapping[str, int]) -> Transaction:
     """Build a transaction's result from its request and its outcome. Raises ProtocolError if the two do not fit.
 
-    `done.reason` is None for an id conflict. `done.leg` is the refused or differing leg, counted from 1, or else 0.
-    `exponents` has the decimal places of each currency.
+    There are three outcomes. `done.reason` is OK for a success, None for an id conflict, and anything else for a
+    refusal. In a refusal, one row gets that reason, and all other rows get OTHER_LEG_REFUSED.
+
+    `done.leg` is the refused or differing leg, counted from 1, or else 0. `done.beyond`, if not empty, says how much
+    each leg took in excess of its hold. `exponents` has the decimal places of each currency.
     """
     reason, count = done.reason, len(sent.legs)
     if done.beyond and len(done.beyond) != count:

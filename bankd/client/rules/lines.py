@@ -98,11 +98,15 @@ def _paying_and_reserving(legs: Sequence[Transfer]) -> tuple[list[Transfer], lis
 
 
 def _with_whole_total(line: Payment, holds: Mapping[str, Hold]) -> Payment:
-    """Give a prefix's line the totals of the whole payment. Its state and texts still come from its own legs."""
+    """Give a prefix's line the totals of the whole payment. Its state and texts still come from its own legs.
+
+    A transaction that both paid and reserved has two lines for the whole bank, too. The totals then come from the
+    matching one: the holds for a line that only reserves, and the other legs for any other line.
+    """
     legs = WHOLE_BANK.counted_legs(line.transaction.legs)
     tx_id = line.tx_id
     paying, reserving = _paying_and_reserving(legs)
-    if reserving and any(map(has_moved, legs)):  # The whole bank sees two lines, too.
+    if reserving and any(map(has_moved, legs)):
         is_hold_line = any(leg.kind is LegKind.HOLD for leg in line.legs) and not line.moved
         if is_hold_line:
             legs = reserving
@@ -141,7 +145,8 @@ def _make_line(
     totals = totals_of(sums)
     moved = any(map(has_moved, legs))
     state = state_of(legs, own_holds, main_sum.currency, buyers) if transaction.ok else PaymentState.REFUSED
-    # The captures of an open hold have lines of their own, and a refund must count only there.
+    # While a hold is open, each of its captures has a line of its own. A refund of a capture counts in that line, and
+    # must not count in the hold's line as well.
     charges = [] if state is PaymentState.HELD else charges_of(legs, own_holds)
     # The texts, the value date and the counterparty come from the legs that contribute an amount. If there are none, as
     # when a transaction only opens an account, fall back to the other legs.
@@ -270,7 +275,11 @@ def holds_of(legs: Sequence[Transfer], holds: Mapping[str, Hold]) -> Mapping[str
 
 
 def sums_of(legs: Sequence[Transfer], holds: Mapping[str, Hold]) -> list[Sum]:
-    """Add up some legs. While any hold is open, each hold counts with what it still holds, and else with its amount."""
+    """Add up some legs, which placed `holds`.
+
+    If any of the holds is open, each counts with what it still reserves. If all have ended, each counts with its full
+    amount.
+    """
     return add_up(legs, _amount_function(holds))
 
 

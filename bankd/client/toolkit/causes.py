@@ -90,7 +90,8 @@ class Wording:
     def cause(self, done: Transfer, missing: tuple[str, ...] = (), known: Background = NOTHING_KNOWN) -> str:
         """Return what made the ledger refuse a row, or "" if there is no more to say than the reason.
 
-        `missing` has the accounts that did not exist, if the caller has looked them up.
+        The branches handle the refusals whose text depends on more than the reason. The table at the end has one text
+        for each other reason. `missing` has the accounts that did not exist, if the caller has looked them up.
         """
         source = done.source
         available = self.money(done, done.available or 0)
@@ -254,7 +255,7 @@ def used_text(use: LimitUse, money: Callable[[int], str]) -> str:
 
 
 def beside_balance(source: Account | None) -> str:
-    """Return the words that qualify what the source had, such as " available", if that was not its balance."""
+    """Return the words to append to "ann had 5.00" if that amount is not the balance, because of holds or a floor."""
     if source is None:
         return ""
     if source.held:

@@ -186,8 +186,8 @@ class Mesh:
     def _handle(self, message: GossipMessage) -> None:
         """Merge the claims of a message from another member, then act on its body."""
         known = self._state.members.get(message.sender)
-        # A sender in the table counts as unknown if it is dead or has left. Any other sender does if no member has
-        # mentioned it yet.
+        # The sender counts as unknown in two cases: the table lists it as dead or as having left, or it is not in the
+        # table and no member has mentioned it yet.
         was_unknown = (not known.is_live) if known is not None else (message.sender not in self._unconfirmed)
         self._unconfirmed.confirm(message.sender)
         sender = self._merger.merge_sender(message.claims[0])
@@ -221,8 +221,9 @@ class Mesh:
     def _handle_own_name(self, claim: Claim, body: Body) -> None:
         """Handle a message whose sender has this node's name.
 
-        It is this node's own if a seed's address leads back here. Otherwise another node uses the name,
-        and the ack says so.
+        If the message has this node's directory id, too, the node has sent it to itself, because a seed's address leads
+        back here. It is ignored. Otherwise another node uses the same name. An ack, which carries this node's claim,
+        shows that node the conflict.
         """
         if claim.directory_id == self._state.local.claim.directory_id:
             return

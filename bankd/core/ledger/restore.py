@@ -143,7 +143,11 @@ class LedgerBuilder:
         )
 
     def _find_write_index(self, head: StateHead) -> int:
-        """Return the log index of the last client write. If only a history file could show it, use the last entry."""
+        """Return the log index of the last client write.
+
+        If that write may be in a history file, its index is not known here. Return the applied index then, which is an
+        upper bound.
+        """
         last_transfer_index = self._transfers.find_write_index()
         last_request_index = self._openings.find_write_index()
         if last_transfer_index is None or last_request_index is None:

@@ -13,11 +13,14 @@ connection or a change of leader, the leader asks again, and a snapshot with the
 stopped. Only one chunk is in flight to a follower, so that a snapshot does not fill the link and the disks.
 
 `Replication` calls these functions. The *driver*, the I/O code around Raft, reads the chunks (`ChunkWanted`, then
-`send_chunk`). The leader finishes a snapshot that it has begun to send, even when it has a newer one. The driver keeps
-the snapshot readable, and `compactable_index` keeps the entries after it, so that a slow follower never has to start
-over (R16). On a slow link, it also keeps them while they are sent. A follower no longer delays compaction (B1) if it is
-silent, if its snapshot makes no progress for long, or if it falls much further behind after the snapshot. It gets a
-newer snapshot later.
+`send_chunk`).
+
+The leader finishes a snapshot that it has begun to send, even when it has a newer one. So that a slow follower never
+has to start over (R16), the driver keeps the snapshot readable, and `compactable_index` keeps the entries after it. On
+a slow link, these entries are also kept after the snapshot has arrived, while the follower catches up on them.
+
+The log must stay bounded (B1). So a follower no longer delays compaction if it is silent, if its snapshot makes no
+progress for long, or if it falls much further behind after the snapshot. It gets a newer snapshot later.
 
 Source: paper section 7, InstallSnapshot RPC; thesis 5.1 for offsets chosen by the receiver.
 
@@ -87,6 +90,9 @@ def compactable_index(state: State, followers: Mapping[NodeId, Progress], active
 
 def _kept_after(state: State, progress: Progress, *, is_active: bool) -> LogIndex | None:
     """Return the index after which the log is kept for a follower, or None if it does not delay compaction.
+
+    While a snapshot is being sent and makes progress, that is the snapshot's index. Afterwards it is the follower's
+    match index, as long as the follower is receiving data over a slow link and its lag stays within the limit.
 
     On a slow link, heartbeats wait behind each chunk for seconds, so the follower is not active although it receives
     data. If the log were dropped meanwhile, the follower would need one snapshot after another.

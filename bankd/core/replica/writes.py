@@ -6,7 +6,7 @@ entries.
 
 Invariant: a queued write is in no log, so it can be refused as UNAVAILABLE.
 Invariant: a proposed write is answered with its outcome or with "outcome unknown", never with a refusal.
-Invariant: `count` is the number of calls that have no answer yet.
+Invariant: `count` is the number of `WriteCall` objects, queued or proposed, that have no answer yet.
 
 See docs/reference/rules.md for K21.
 """
@@ -44,7 +44,7 @@ class Writes:
         self.queued_bytes = 0
         self.queued_calls = 0  # calls of clients; one `WriteCall` may merge several
         self.count = 0
-        self.last_proposed_ns = 0  # when this node proposed the last of its entries that it has applied
+        self.last_proposed_ns = 0  # the `proposed_ns` of the last `ProposedEntry` that was applied
 
     def queue(self, call: WriteCall) -> None:
         self.queued.append(call)
@@ -86,9 +86,10 @@ class Writes:
         self.count += entry.waiting
 
     def take_unresolved(self, committed: Iterable[Entry]) -> list[ReplyTo]:
-        """This node no longer leads: remove and return every proposed write whose outcome it may never see.
+        """Give up the proposed writes after this node has lost its leadership, and return where to send their answers.
 
-        Writes in one of the `committed` entries, which are not applied yet, keep waiting: their outcome is near.
+        The node may never learn their outcomes. The exception is the writes in `committed`, the entries that are
+        committed but not applied yet. Those writes keep waiting, because their outcomes will soon be known.
         """
         kept: dict[LogIndex, ProposedEntry] = {}
         for entry in committed:

@@ -77,7 +77,11 @@ class LogSpans:
                 self._began(message.to, message.entries, message.entries[-1].index, now_ns)
 
     def add_call(self, call: Context, index: LogIndex, began_ns: int) -> None:
-        """Add the child spans for a call's entry. Skip writes that began before the call, which is then a retry."""
+        """Add a child span to `call` for each node that stores the entry at `index`.
+
+        If a node is still writing the entry, `_ended` emits its span later. A write that began before the call gets no
+        span: the call is then a retry, and an earlier call has caused that write.
+        """
         for node_id in self._in_flight:
             store = self._find(node_id, index)
             if store is None or store.began_ns < began_ns:

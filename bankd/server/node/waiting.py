@@ -57,7 +57,7 @@ log = logging.getLogger("bankd.node.joining")
 # Only a node with data refuses for these reasons. Others, such as those of TLS, say nothing about a bank.
 REFUSALS_OF_A_BANK: Final = frozenset({NODE_ID_REUSED, NODE_ID_TAKEN, PROGRAM_TOO_OLD, "WRONG_CLUSTER"})
 FIRST_ANSWER_S: Final = 1.5  # A silent address must delay a first start by less than 2 s, also on a busy machine.
-LISTEN_S_MIN: Final = 3.0  # Members of a running bank dial each second, so they have had time to call.
+LISTEN_S_MIN: Final = 3.0  # how long to listen before `bankd begin` counts; members of a bank dial each second
 HELLO_S_MAX: Final = 5.0
 CONNECTIONS_MAX: Final = 64  # at a time; each lasts for one Hello
 QUOTED_CHARS_MAX: Final = 300  # of another node's refusal, so that ours fits into a first frame
@@ -112,6 +112,10 @@ class EmptyNode:
             self._health.waiting = None
 
     async def _wait(self) -> None:
+        """Ask the other nodes in rounds, until this node can join a bank or may begin one.
+
+        `bankd begin` counts only after LISTEN_S_MIN, so that the members of an existing bank can dial this node first.
+        """
         listen_until_s = trio.current_time() + LISTEN_S_MIN
         while True:
             self.admission = self._find_admission()
@@ -125,7 +129,7 @@ class EmptyNode:
             await self._ask_all(ANSWER_S)
 
     def _take_begin_file(self) -> bool:
-        """Return whether `bankd begin` has left its file, and delete it: the permission holds for one round."""
+        """Return whether `bankd begin` has left its file. Delete the file, so that it counts for this round only."""
         disk = self._environment.disk
         if BEGIN in disk.listdir(self._path):
             with suppress(DiskFailed):  # The command has just given up, and deleted the file.

@@ -101,7 +101,11 @@ class AllOrders:
         return False
 
     def _states_after(self, return_index: int, state: State) -> Iterator[State]:
-        """Yield the states in which this return can be passed. Those that have run the fewest calls come first."""
+        """Yield the states that result from passing this return, starting from `state`.
+
+        This is a breadth-first search over the other calls in progress. So the states that have run the fewest calls
+        come first.
+        """
         call = self.part.returns[return_index]
         if return_index > self.farthest:
             self.farthest, self.last = return_index, state
@@ -127,7 +131,9 @@ class AllOrders:
                     queue.append(after)
 
     def _covers(self, entered: State, state: State) -> bool:
-        """Whether running more calls turns `entered` into `state`. If so, the search need not enter `state`.
+        """Whether `state` can be reached from `entered` by running the calls that only `state` has run.
+
+        If so, searching from `entered` covers all that can follow `state`, and the search need not enter `state`.
 
         Only one order of these calls is tried. So True is certain, and a wrong False only costs time.
         """

@@ -7,7 +7,8 @@
 
 A note is indented to the column of its node (`raft_text` explains the words). Each column keeps its own last notes, so
 a busy node does not displace those of a quiet one. Heartbeats are not shown, because they would fill the page. The
-digest covers all notes, and a few numbers of every turn: equal plans give equal digests, in every process.
+digest covers all notes, and a few numbers from each iteration of a node's event loop. Equal plans give equal digests,
+in every process.
 """
 
 from collections import deque

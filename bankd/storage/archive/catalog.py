@@ -302,8 +302,8 @@ class Catalog:
     ) -> Work[Point]:
         """Complete an `end` that is known only from an object's name, as when the last log object is damaged.
 
-        Its times and its stamp come from the newest point that can still be read: one of `known`, or the end of the
-        second to last log object.
+        Its times and its *stamp*, the hash that identifies its last write, come from the newest point that can still be
+        read: one of `known`, or the end of the second to last log object.
         """
         first_indexes = yield from self.log_objects(number, 0 if current is None else current.last_object)
         if len(first_indexes) >= 2:
@@ -312,8 +312,8 @@ class Catalog:
                 known = [*known, previous.end]
         time_ns = max(point.time_ns for point in [*known, start or end])
         last_intact = max([point for point in known if point.digest], key=_point_order, default=end)
-        # A stamp identifies a write. If more than one entry follows the intact point, that may not be the last write.
-        # `earlier_stamp` is the same stamp, without the claim to be the last.
+        # Unless `end` directly follows the intact point, the entries in between may have newer writes. Then use
+        # `earlier_stamp`, which identifies the same write, but does not claim that it is the last one.
         stamp = last_intact.stamp if last_intact.index + 1 == end.index else last_intact.earlier_stamp
         return attrs.evolve(end, time_ns=time_ns, stamp=stamp, write_seen_ns=last_intact.write_seen_ns)
 
@@ -326,15 +326,19 @@ class Catalog:
     def _last_object(
         self, number: int, current: Current | None, damages: list[str], may_stop_at_hole: bool
     ) -> Work[tuple[int, LogSummary | None]]:
-        """Return the first index of the last log object (0 if there is none), and its summary (None if damaged)."""
+        """Return the first index of the last log object (0 if there is none), and its summary (None if damaged).
+
+        The object is normally found by listing the log. With `may_stop_at_hole`, and a store that cannot list just a
+        range of names, `_follow_log` is tried first. Its result counts only if it reaches the end that CURRENT records.
+        """
         if may_stop_at_hole and current is not None and not self.store.lists_ranges:
             last = yield from _catch_damage(self._follow_log(number, current.last_object or current.end.index + 1), [])
             if last is not None and last.end.index >= current.end.index:
                 return last.before.index + 1, last
         # List only from the object that CURRENT names. If that finds nothing, objects were lost, so list the whole log.
-        hint = 0 if current is None else max(current.last_object - 1, 0)
-        first_indexes = yield from self.log_objects(number, hint)
-        if hint and not first_indexes:
+        after = 0 if current is None else max(current.last_object - 1, 0)  # `log_objects` excludes `after` itself.
+        first_indexes = yield from self.log_objects(number, after)
+        if after and not first_indexes:
             first_indexes = yield from self.log_objects(number)
         if not first_indexes:
             return 0, None

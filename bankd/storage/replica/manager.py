@@ -78,9 +78,9 @@ from bankd.wire.snapshots.rows import encode_block
 # The snapshot bytes in one message; a follower writes and syncs them in some milliseconds.
 SENT_BYTES: Final = 512 << 10
 SPILLED_ROWS_PER_MEMORY_ROW: Final = 80  # This many spilled rows take as much memory as one row in memory.
-# A snapshot in progress skips pauses in order to do one slice of work for every ROWS_PER_SLICE new rows. A snapshot
-# that also writes a history file takes about 1,400 slices. So it ends within about 45,000 new rows, which is a sixth of
-# the next history file.
+# A snapshot in progress must do one slice of work for every ROWS_PER_SLICE new rows. If it falls behind, it runs
+# several slices without a pause. A snapshot that also writes a history file takes about 1,400 slices. So it ends
+# within about 45,000 new rows, which is a sixth of the next history file.
 ROWS_PER_SLICE: Final = 32
 CHUNKS_WAITING_MAX: Final = 16  # one for each follower, and one from the leader; the rest are repeated requests
 READERS_MAX: Final = 4  # open snapshots; one that is deleted meanwhile stays readable
@@ -263,7 +263,8 @@ class SnapshotManager:
     def _send(self, wanted: ChunkWanted) -> Work[None]:
         try:
             data = yield from self._read_part(wanted.snapshot, self._sent_bytes, wanted.offset)
-        except (SnapshotDamaged, SnapshotGone):  # gone: two newer ones were taken before the first chunk was asked for
+        except (SnapshotDamaged, SnapshotGone):
+            # A snapshot is gone if two newer ones were taken before its first chunk was read.
             self._post(ChunkRead(wanted, None))
         except _HistoryUnusable:
             self._post(ChunkRead(wanted, None, lacks_history=True))
@@ -397,6 +398,7 @@ class SnapshotManager:
     # Receiving
 
     def _receive(self, chunk: ChunkReceived) -> Work[None]:
+        """Write a chunk of the leader's snapshot, and install the snapshot after the last chunk."""
         snapshot = chunk.snapshot
         if snapshot.index <= self._received_index or snapshot.content_id == self._ignored_content_id:
             return  # The chunk was queued while its snapshot was being installed, or that snapshot is unusable here.
@@ -428,7 +430,11 @@ class SnapshotManager:
             yield from io_step(incoming.abandon)
 
     def _install(self, incoming: IncomingSnapshot) -> Work[None]:
-        """Restore the ledger from a fully received snapshot, seal the snapshot, and hand the ledger to the replica."""
+        """Restore the ledger from a fully received snapshot, seal the snapshot, and hand the ledger to the replica.
+
+        That needs memory for two ledgers. If the new one fits only alone, raise MustRestart instead. If it does not fit
+        at all, ignore the snapshot from now on.
+        """
         snapshot = incoming.snapshot
         spilled_rows = sum(file.kind.file_rows(self._file_rows) for file in incoming.files)
         rows = yield from _count_rows(incoming, spilled_rows)

@@ -267,7 +267,10 @@ class SnapshotStore:
         self._snapshots = sorted([*others, stored], key=lambda other: _log_position(other.ref), reverse=True)
 
     def _publish(self, draft: PendingFile, snapshot: SnapshotRef, header: SnapshotHeader) -> None:
-        """Make a snapshot durable under its name, and list it; delete older ones that are not kept."""
+        """Make a snapshot durable under its name, and list it. Then delete the files that are no longer needed.
+
+        These are the older snapshots that are not kept and, if this snapshot is the newest, unlisted history files.
+        """
         if header.cluster_version >= HISTORY_SINCE:
             refuse_older_programs(self._disk, self._directory.parent)
         name = file_name(header.index, header.term, header.cluster_version)

@@ -32,7 +32,8 @@ async def account(visit: Visit) -> Values:
     shown_account = visit.account
     conditions = read_filter(visit)
     is_filtered = any(conditions.values())
-    # With this index, the balance in the first line equals the one shown above the list.
+    # End the list at the index at which the account was read. The balance after the newest listed payment then equals
+    # the account's balance, which the page shows above the list.
     until_index = shown_account.index
     if visit.text("page"):  # In URLs from earlier releases, pages after the first carry the index as `at_index`.
         until_index = visit.whole("at_index") or until_index
@@ -112,7 +113,7 @@ def _balances_of_rows(account: Account, activity: Found[Payment]) -> Sequence[tu
 
 
 async def _balances_by_day(bank: BankClient, account: Account, days_back: range) -> Sequence[tuple[str, int]]:
-    """Return the balance at the end of days up to today. It is 0 before the account was opened."""
+    """Return (day, closing balance) for each of `days_back`, oldest first. It is 0 before the account was opened."""
     today = notation.today()
     opened = to_datetime(account.created_ns).date()
     points = []

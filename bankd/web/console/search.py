@@ -33,9 +33,12 @@ SHARE: Final = 0.15  # the fraction of the page's search time that one search ge
 EXACT_SHARE: Final = 0.5  # With this much time, a search by reference or label may cover the whole history.
 TOTALS_SHARE: Final = 0.75  # A search by a payment's total is slow, because the client must add up the legs itself.
 
-# These two patterns only decide whether to show a hint for text that could not be parsed. An amount is a word that
-# starts with a digit but is not the start of a UUID, or it has a decimal separator between digits.
+# These two patterns only decide whether to show a hint for text that could not be parsed.
+#
+# An amount has one of two forms. It is a word that starts with a digit, perhaps after symbols such as $, but not with
+# the eight hex digits of a UUID. Or it has a point or a comma between two digits.
 _LOOKS_LIKE_AMOUNT: Final = re.compile(r"(?:\A|\s)\W*\d(?![0-9a-fA-F]{7})|\d[.,]\d")
+# A date is a word about time, or a day of one or two digits followed by a month as a number or as an abbreviation.
 _LOOKS_LIKE_DATE: Final = re.compile(
     r"\b(?:last|ago|week|weekend|month|morning|evening|mon|tue|wed|thu|fri|sat|sun"
     r"|january|february|march|april|may|june|july|august|september|october|november|december)\b"
@@ -56,6 +59,12 @@ class Part:
 
 
 async def search(visit: Visit) -> Values:
+    """Return the values for the page of results of the search text `q`.
+
+    The whole text is first tried as an identifier. Then a day such as "yesterday" is split off, and the rest is tried
+    as an amount and as words of a memo. Only if nothing is found are combinations tried: a name with words, and words
+    with an amount.
+    """
     text = visit.text("q").strip()
     if len(text) > SEARCH_CHARS_MAX:
         raise ValueError(f"a search has at most {SEARCH_CHARS_MAX:,} characters")
@@ -118,8 +127,11 @@ class _Results:
     async def _named_accounts(self, name: str) -> None:
         """Search for accounts by name.
 
-        Ids in which a colon-separated part equals the name come first. Otherwise the customers 420 to 429 would hide
-        the customer 42. In `has_name` and in queries, "42:" matches only that whole part, and "42" also matches 420.
+        The results form three parts: the ids that have exactly this name, the other ids that begin with the text,
+        and the ids with a later name that begins with it. Exact names come first, or the customers 420 to 429 would
+        hide the customer 42.
+
+        In `has_name` and in queries, "42:" matches only that whole part, and "42" also matches 420.
         """
 
         def is_partial_match(account: Account) -> bool:

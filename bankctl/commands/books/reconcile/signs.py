@@ -43,6 +43,8 @@ ONLY_CREDITS: Final = "only credits are marked, as with CR, so the amounts witho
 # Japanese and Korean code pages have the sign of the currency at the byte 5C, which Python decodes as a backslash.
 _BACKSLASH_SIGNS: Final = {"JPY": "¥", "KRW": "₩"}
 _PLAIN: Final = re.compile(r"-?[0-9][0-9.,]*")
+# An amount such as .47. Group 1 is the text before the decimal mark, and group 2 is the rest, so a 0 fits between them.
+# Group 1 is empty, or ends with a sign, a parenthesis or a space, or ends with a symbol if one or two decimals follow.
 _WITHOUT_LEADING_ZERO: Final = re.compile(
     r"""
     \A (                                               # .47
@@ -54,6 +56,7 @@ _WITHOUT_LEADING_ZERO: Final = re.compile(
 )
 # A debit or credit mark at the end of a cell, but not at the end of a longer word. S and H are the German marks.
 _MARK: Final = re.compile(r"(?<![^\W\d])(DR|DB|CR|[DCSH])\.?\Z", re.IGNORECASE)
+# Splits a cell into the text before the first digit, the part from the first digit to the last, and the text after it.
 _AROUND_DIGITS: Final = re.compile(r"([^0-9]*)([0-9](?:.*[0-9])?)([^0-9]*)")
 _SIGN: Final = re.compile(r"[-+()]")
 _DASHES: Final = str.maketrans(dict.fromkeys("\N{MINUS SIGN}\N{EN DASH}", "-"))
@@ -94,10 +97,11 @@ def side_of(word: str) -> int | None:
 
 
 def with_leading_minus(cell: str, code: str) -> tuple[str, bool]:
-    """Return $(30.00), - $30.00 and $30.00 DR as -$30.00, and whether the cell has a mark such as DR.
+    """Rewrite a cell so that a negative amount has a leading minus. Also return whether it had a mark such as DR.
 
-    .47 becomes 0.47. A cell that is not understood comes back unchanged. `code` is the currency code, which is needed
-    so that a currency named CR is not taken for the credit mark.
+    For example, $(30.00), - $30.00 and $30.00 DR all become -$30.00. Besides, .47 becomes 0.47, and a lone dash becomes
+    0. A cell that is not understood keeps its signs and its mark. `code` is the currency code, which is needed so that
+    a currency named CR is not taken for the credit mark.
     """
     text = tidy(cell).removeprefix("'")  # The apostrophe tells a spreadsheet that -30 is not a formula.
     if code in _BACKSLASH_SIGNS:
@@ -163,7 +167,11 @@ def _signs_of_debits_and_credits(entries: Sequence[Entry], evidence: Evidence, w
 
 
 def _apply_directions(entries: Sequence[Entry], warn: Warn) -> None:
-    """Give the amounts the signs of their directions, unless they have signs: a debit must not be negated twice."""
+    """Negate the amounts whose direction is a debit. Raises BatchInvalid.
+
+    If any amount has a minus or a mark, the file writes its own signs, and a debit must not be negated twice. In that
+    case nothing is changed, and the signs are only checked against the directions.
+    """
     moving = [entry for entry in entries if (entry.amount or entry.marked) and not entry.is_total]
     if any(entry.amount < 0 or entry.marked for entry in moving):
         _check_signs_against_directions(moving, warn)
@@ -239,7 +247,8 @@ def _signs_of_fees(entries: Sequence[Entry], fees: Fees, evidence: Evidence, war
     for position, name in enumerate(fees.columns):
         figures = [entry.fees[position] for entry in entries]
         guess = guess_of_fees(name, figures, [entry.amount for entry in entries])
-        # Debited fees count as written, and credited fees negated. So the sum has the sign of a charged fee.
+        # The directions show how this column writes a charged fee. Add up the debited fees as they are written, and
+        # the credited fees negated. The sum is positive if charges are written as 3.00, and negative for -3.00.
         charged = -sum(entry.fees[position] * (side_of(entry.fee_direction) or 0) for entry in entries)
         if guess.is_doubtful and charged:  # The directions of the fees leave no doubt.
             guess = Guess(1 if charged > 0 else -1)

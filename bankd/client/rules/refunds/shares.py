@@ -5,9 +5,11 @@ each seller owes half a cent. If each leg were rounded alone, the sellers would 
 1, and the clearing account would not return to 0. So the legs are rounded together, as a flow in a graph:
 
 - Each leg is an edge from its source to its target, and carries its exact share.
-- One more edge leads from each account to PAYERS or to OTHERS, and carries the account's balance of these shares.
-- An account that alternates between paying and getting has a node for each phase. An edge carries its balance on.
-  Otherwise rounding could take a cent from a clearing account before a later leg brings it.
+- One more edge leads from each account to a sink, and carries the account's balance of these shares. The sink is PAYERS
+  for the accounts that get the refund, and OTHERS for the rest.
+- An account that alternates between paying and getting has a node for each such *phase*. An edge carries the account's
+  balance from each phase to the next. Otherwise rounding could take a cent from a clearing account before a later leg
+  brings it.
 
 The edges of each node add up to a whole number. So a node that has one edge with a fraction has a second one, and these
 edges form cycles. Moving money around a cycle changes no node's sum, and makes one more edge whole. No edge passes a

@@ -4,9 +4,10 @@ A *row* is the sequence number of a recorded transfer. A page is built in *parts
 node. history.py and the reader of history files make a `Plan` for the query, and offer candidate rows to a `Part`.
 
 Indexes *select* the rows of an account, of a few accounts, of a reference, of labels, and of value dates. All other
-conditions are tested on the selected rows. A query whose tests may fail for nearly all of them is a *scan*, and its
-page stops early after a fixed number of rows. Every other page is full, or is the last one. For example, in a
-search of one account for a word in the memo, the index selects the account's rows, and the word makes it a scan.
+conditions are tested on each selected row. A query is a *scan* if those tests may reject nearly all selected rows. For
+example, in a search of one account for a word in the memo, the index selects the account's rows, and the word makes it
+a scan. A page of a scan ends after a fixed number of examined rows, even if it is not full. A page of any other query
+is full, or is the last one.
 
 So the end of a page depends on the history alone: not on which rows are in memory, nor on the state of an index. The
 exceptions are a page that would time out (`full_pages.may_stop_early`), and a query with *hints*, which are the
@@ -143,6 +144,7 @@ class Part:
         self._next = row + self._rows.step
 
     def end(self) -> PartEnd:
+        """Return where the next part or page resumes, and whether the page is finished."""
         query = self._plan.query
         passed = abs(self._next - self._rows.start)
         scanned = query.scanned + (self._offers if self._plan.uses_index else passed)

@@ -118,7 +118,12 @@ class Holds:
             self._limits.pop(leg.source, None)
 
     def apply(self, index: int, steps: Sequence[Step]) -> None:
-        """Apply the legs of one log entry. Call this in log order, for each index that has a call."""
+        """Apply the legs of one log entry. Call this in log order, for each index that has a call.
+
+        The real order within the entry is not known. So new holds and transfers come first, then the changes of each
+        hold, and then the expiries. Velocity limits are checked after all of these. If the entry sets an account's
+        limits, none of that account's limits is checked in this entry.
+        """
         earliest, latest = self.times.at_index(index)
         settlements = defaultdict[str, list[Step]](list)  # extensions, captures and releases, by hold id
         limit_changes = defaultdict[AccountId, list[Leg]](list)
@@ -188,6 +193,7 @@ class Holds:
         self._update_sums(hold)
 
     def _capture_beyond(self, step: Step, index: int, latest_ns: int) -> None:
+        """End the hold if this capture with `beyond_hold` has certainly ended it. Otherwise make the hold doubtful."""
         hold = self._holds.get(step.leg.hold)
         if hold is None or _account_sides(step.leg) != _account_sides(hold.step.leg):
             return

@@ -94,7 +94,7 @@ class Expiries:
         for sender in senders:
             for tx_id, row in (await sender.entries.database.rows_named(_CHANGE_PREFIX)).items():
                 for hold, change in json.loads(row)["holds"].items():
-                    if tx_id in lost_ids:  # It must be resent again, and its amount counts only then.
+                    if tx_id in lost_ids:  # Its amount counts only after it is resent again (`record_changes`).
                         change["taken"] = 0
                     self._changes.setdefault(hold, {})[tx_id] = change
         for position, entry in enumerate(self._lost):
@@ -110,8 +110,11 @@ class Expiries:
     def _paid_ns(self, entry: Entry, hold: str) -> int:
         """Return the original time of a payment, to compare it with the time when the hold was due.
 
-        An earlier run may have overwritten that time. Its `changed:` row then proves that the hold was still open, so
-        the result is 0. A pending entry has no known time, and counts as paid after every expiry.
+        Two results stand in for a time that is not known:
+
+        - 0, which is before every expiry, if an earlier run has adapted the payment. Resending may have overwritten the
+          payment's time, but its `changed:` row proves that the hold was still open.
+        - _NEVER_NS, which is after every expiry, for a pending entry.
         """
         if entry.tx_id in self._changes.get(hold, ()):
             return 0
@@ -157,6 +160,7 @@ class Expiries:
         times = list(accumulate((entry.bank_ns for entry in lost), max))
         new = {}
         for hold, history in self._histories.items():
+            # A hold needs a release if resending places it again, and its original lifetime is over by now.
             is_placed_again = history.survivor is None and history.leg.kind is LegKind.HOLD
             is_overdue = not history.is_ended and history.due_ns <= max(self._now_ns, times[-1])
             is_stored = hold in stored and stored[hold]["after"] in lost_ids
@@ -164,8 +168,8 @@ class Expiries:
                 continue
             placing_payment = lost[history.position]
             if self._lost[placing_payment] is sender:
-                # The release follows the last payment before the hold was due, but never precedes one that found it
-                # open.
+                # Put the release before the first payment that was made after the hold became due. The search starts
+                # after the last payment that found the hold open, because that payment needs the hold.
                 release_position = bisect_left(times, history.due_ns, history.last_open_position + 1)
                 last_before = lost[release_position - 1]
                 accounts = {"source": history.leg.source, "target": history.leg.target}
@@ -218,7 +222,8 @@ class Expiries:
         """
         expired = {}
         for number, hold, leg in _legs_of_holds(entry):
-            await self._history_of(hold, leg, 0)
+            # `read` has seen only the lost payments, so the hold of a pending entry may have no history yet.
+            await self._history_of(hold, leg, position=0)
             self._now_ns = self._now_ns or await _bank_time_ns(self._bank, entry)
             if self._needs_adapting(hold, leg):
                 expired[number] = leg
@@ -291,9 +296,10 @@ async def expired_holds_captured_by(bank: Bank, entry: Entry) -> list[Hold]:
 
 
 def planned_expiries_captured_by(entry: Entry, planned: Mapping[str, list[str]]) -> list[str]:
-    """Return the lost holds that a pending entry captures, among those that a dry run would place and release again.
+    """Return those of the `planned` holds that a pending entry captures.
 
-    `planned` has their ids by the id of the transaction that placed them.
+    `planned` comes from the dry run of a repair. It has the lost holds that the real run would place again and then
+    release. It maps the id of each transaction that placed such holds to the ids of the holds.
     """
     if reservation := _charged_reservation(entry):
         return planned.get(reservation, [])

@@ -66,6 +66,7 @@ class Logs:
         if entry.index <= node.commit_index:
             raise node.violation("S4", f"rewrites entry {entry.index}, and {node.commit_index} is committed here")
         replaced = node.log.term_at(entry.index)
+        # `committed_in` has the term in which each entry was committed. It is a list that begins with entry 1.
         if self._chain.has(entry.index, replaced) and term_before_write >= self._chain.committed_in[entry.index - 1]:
             raise node.violation("S4", f"rewrites {entry.index}@{replaced}, which is committed elsewhere")
         if node.leads and node.log.last_term == node.leads:

@@ -1,12 +1,15 @@
 """Check that history files have the same bytes on every node, and are durable when a node lists them (D1, S3).
 
 A ledger *spills* its oldest transfers from memory to immutable history files. The ledger does no I/O itself: if a query
-needs spilled rows, it returns a `...Wanted` value, and its caller supplies the data. `in_doubt` returns those of the
-given ids that may be in a file.
+needs spilled rows, it returns a `...Wanted` value, and its caller supplies the data.
 
 The checkers keep one copy of each file. From it they read the transfers that a ledger no longer has in memory, without
-touching a node's disk. They do not read the node's id index either, but `in_doubt` must still report every id that the
-files have. The results are compared like everything else in a ledger (`states`, `reports`).
+touching a node's disk. states.py and reports.py compare these transfers like everything else in a ledger.
+
+A node also has an index of the ids in its files, whose method `in_doubt` returns those of the given ids that may be in
+a file. The checkers find rows without that index, so `check_ids` tests separately that it misses no id.
+
+See docs/reference/guarantees.md for D1, S1 and S3.
 """
 
 import hashlib
@@ -68,7 +71,8 @@ class HistoryFiles:
         self._disk = SimDisk(Stream(0, "copies of history files"))
         self._disk.mkdir(_DIRECTORY)
         self._copies: dict[HistoryFile, _Copy] = {}  # the files of transfers that were copied, from the first one on
-        self._rows: dict[str, dict[int, SpilledTransfer]] = {}  # by id: its row, its reversals, the rows of its hold
+        # For each id, by row number: the transfer with that id, its reversals, and the rows that changed it as a hold.
+        self._rows: dict[str, dict[int, SpilledTransfer]] = {}
         self._ids: list[TxId] = []  # by row; an expiry has none
         self._pages: dict[PageWanted, PageRead] = {}  # a cache, because most nodes have the same state at the end
 
@@ -83,6 +87,7 @@ class HistoryFiles:
         node.history_files = set(files)
 
     def _check_durable(self, node: NodeRecord, file: HistoryFile) -> None:
+        """Check that the file is intact on the node's disk, unless a fault has changed that disk. Copy it if needed."""
         content = node.read_history_file(file_name(file))
         if content is None or _content_id(content) != file.content_id or len(content) != file.size_bytes:
             if not self._cluster.is_tampered(node.name, Rot, OlderCopy, Wipe):
