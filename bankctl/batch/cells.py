@@ -25,14 +25,16 @@ DAY_FIRST, MONTH_FIRST = "day-first", "month-first"
 FIRST_SHORT_YEAR: Final = 1970  # Two-digit years are read as 1970 to 2069.
 AS_ISO: Final = "write it as 2026-11-30"
 
+# A time of midnight at the end: a separator, and then 0:00, 00:00:00, 00:00:00.000 or 12:00 AM.
 _MIDNIGHT: Final = re.compile(r"[T ,]+(?:0?0:00(?::00(?:\.0+)?)?|12:00(?::00)? ?AM)\Z", re.IGNORECASE)
+# A weekday at the start, short or in full, as in "mon. " or "monday, ".
 _WEEKDAY: Final = re.compile(r"\A(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*\.?,? ")
 # Three numbers or words, as in 30/11/2026 or nov 30, 2026.
 _PARTS: Final = re.compile(r"([0-9]+|[a-z]+)[-/., ]+([0-9]+|[a-z]+)[-/., ]+([0-9]+)\.?")
 _COMPACT: Final = re.compile(r"((?:19|20)[0-9]{2})([0-9]{2})([0-9]{2})")  # 20261130
 _NEXT_PAIR: Final = re.compile(r"[;|\n][^;|=]+=")  # a second label after a wrong separator, as in a=1;b=2
-_IN_DIGITS: Final = re.compile(r"([0-9]{1,2})[-/., ]+([0-9]{1,2})[-/., ]+[0-9]{4}\.?")
-_WITH_POINTS: Final = re.compile(r"([0-9]{1,2})\. ?([0-9]{1,2})\. ?([0-9]{4})\.?")
+_IN_DIGITS: Final = re.compile(r"([0-9]{1,2})[-/., ]+([0-9]{1,2})[-/., ]+[0-9]{4}\.?")  # 30/11/2026, 11-30-2026
+_WITH_POINTS: Final = re.compile(r"([0-9]{1,2})\. ?([0-9]{1,2})\. ?([0-9]{4})\.?")  # 30.11.2026, 3. 1. 2026.
 
 
 class UnclearOrder(ValueError):
@@ -42,10 +44,11 @@ class UnclearOrder(ValueError):
 class FileDates:
     """Reads the dates of one file. `cells` returns all of them, and is called only if one is ambiguous.
 
-    03.11.2026 is 3 November, unless another date can only have the month first, as 11.25.2026 and 11/25/2026 do. Then
-    it stays ambiguous. It is not read as 11 March: one mistyped or deleted row would change the days of all others.
+    03.11.2026 is 3 November, unless another date can only have the month first, as 11.25.2026 and 11/25/2026 do. In
+    such a file, 03.11.2026 stays ambiguous. It is not read as 11 March, because one mistyped or deleted row would then
+    change the days of all others.
 
-    `order` is that of --date-order. It decides only the dates that would be refused without it.
+    `order` is the value of --date-order. It decides only the dates that would be refused without that flag.
     """
 
     def __init__(self, cells: Callable[[], Iterable[object]], order: str | None) -> None:
@@ -61,6 +64,15 @@ class FileDates:
         return self._read_cached(cell) if isinstance(cell, str) else cell
 
     def _read(self, cell: str) -> str:
+        """Implement `as_iso` for a text. The first of these rules that applies decides:
+
+        1. An ambiguous date with points has the day first, unless another date of the file has the month first.
+           If --date-order says month-first, the date is refused instead.
+        2. Any other ambiguous date is read as --date-order says, if that flag is given.
+        3. A date with points that can mean only one day, such as 25.11.2026, is that day.
+
+        All other cells are returned unchanged, and `read_date` accepts or refuses them later.
+        """
         match = _WITH_POINTS.fullmatch(bare_date(cell))
         days = possible_days(*match.groups()) if match else set()
         if match and len(days) > 1 and MONTH_FIRST not in self._proven_orders:

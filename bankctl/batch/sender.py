@@ -59,9 +59,10 @@ class Sending:
         self.refused = 0  # steps that were refused, in this run or an earlier one
         self.repeated = 0  # payments that were made before, and moved nothing now
         self.first_paid_ns = 0  # when the earliest repeated payment was made; 0 if there is none
-        # These two say which id conflicts there were. The first ignores payments that were wholly refunded since.
-        self.has_other_labels = False  # a step differs from the recorded payment only in its labels
-        self.has_other_fields = False  # a step differs from it in another field
+        # A step has an id conflict if it differs from the payment that is recorded under its id. These two fields say
+        # which kinds of conflict there were.
+        self.has_other_labels = False  # Only the labels differ, and the payment was not wholly refunded since.
+        self.has_other_fields = False  # Another field differs.
         self.needs_upgrade = False  # the cluster does not know transactions
         self.sums = Sums()  # only if the file uses currencies or transactions
         self.refunds = Refunds(context, prepared.last_index)
@@ -93,7 +94,10 @@ class Sending:
                 yield from rows_of(step, result, missing, self.refunds, is_repeated=is_repeated)
 
     def _send(self, steps: Sequence[Step]) -> Sequence[Result]:
-        """Send a chunk, unless sending has stopped. Return a result for every step, even one that was not sent."""
+        """Send a chunk, unless sending has stopped. Return a result for every step, even one that was not sent.
+
+        If Ctrl-C interrupts the request, the steps may or may not be paid, so their outcome is reported as unknown.
+        """
         error = self._prepared.failure or Unavailable(NOT_SENT)
         try:
             if self._prepared.failure is None and self._tally.may_send:

@@ -18,8 +18,8 @@ from bankd.base.text.wrapping import width, wrap
 TABLE_BLOCK_ROWS: Final = 500  # column widths are found block by block and never shrink
 GAP: Final = "  "
 # The parts of a time that a narrow table may omit.
-FRACTION: Final = r"\.\d+"
-SECONDS: Final = r"(?<=[T ]\d\d:\d\d):[\d.]+"
+FRACTION: Final = r"\.\d+"  # ".250" of 12:30:45.250
+SECONDS: Final = r"(?<=[T ]\d\d:\d\d):[\d.]+"  # ":45.250" of it; the lookbehind matches the hours and minutes
 
 FormattedRow = tuple[Row, list[str]]  # a row and its cells
 
@@ -116,6 +116,7 @@ def arranged(columns: Sequence[Column], block: Sequence[FormattedRow], width_max
     table = with_only(index for index, column in enumerate(columns) if not (column.rare and is_empty(index)))
     if table.total_width > width_max:
         table = with_only(index for index in table.widths if not columns[index].below_if_narrow)
+    # Try these ways of shortening in order, and keep the first one with which the table fits.
     for is_brief, omitted in ((False, FRACTION), (True, ""), (True, FRACTION), (True, SECONDS)):
         if table.total_width > width_max:
             table = with_only(table.widths, is_brief=is_brief, omitted=omitted)

@@ -20,7 +20,9 @@ import attrs
 
 from bankd.values.json_result import Json, attributes_json, fields_json, json_result
 
-# Placeholders that mean "no reference". SEPA prescribes NOTPROVIDED, and SWIFT statements have NONREF.
+# Placeholders that mean "no reference". SEPA prescribes NOTPROVIDED, and SWIFT statements have NONREF. The others are
+# "not available", "no ref", "no reference", the German "nicht angegeben", "n/a", "none", "null", "nan", and six or more
+# zeros. Punctuation and spaces may surround the placeholder, and a text that has only those matches, too.
 _NO_REFERENCE: Final = re.compile(
     r"\W*(?:not[ _-]?(?:provided|available)|non?[ _-]?ref(?:erence)?|nicht ?angegeben|n[/.]?a|none|null|nan|0{6,})?\W*",
     re.IGNORECASE,
@@ -168,7 +170,8 @@ def explain(
 ) -> None:
     """Set `other_day` of each item whose difference was booked before or after the period.
 
-    The difference must be exactly one of these payments, or the sum of the earlier ones, the later ones, or all.
+    `before` and `after` are the bookings outside the period. Only those with the item's reference count. The difference
+    must equal the sum of the later ones, of the earlier ones, or of both, or else the amount of a single one.
     """
     # For each reference, its bookings before the period and its bookings after the period.
     nearby: dict[str, tuple[list[Booking], list[Booking]]] = defaultdict(lambda: ([], []))

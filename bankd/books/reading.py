@@ -181,7 +181,10 @@ async def _currency(client: Client, code: str | None, turnover: Turnover, option
 
 
 def _code_in_use(turnover: Turnover, default: Currency) -> str:
-    """Return the code of the default currency if that is in use, and else of the only other one."""
+    """Return the code of the currency in use. The default currency wins if it is in use, or if none is.
+
+    Raises CurrencyNeeded if only other currencies are in use, and there are several.
+    """
     # The default currency always has one account, from which opening balances are paid.
     used = [
         line.currency

@@ -97,6 +97,7 @@ class ImportClock:
         self._asked_ns = time_ns
 
     def _move_to(self, time_ns: int) -> None:
+        """Advance the node's clock. First check that no write has overrun, and expire the holds that become due."""
         end_ns = _end_of_quarter_hour(self._now_ns)
         # Ask the node only if the clock leaves this quarter of an hour, and writes may have reached its end.
         if end_ns <= min(time_ns, self._now_ns + OVERRUN_NS_MAX):
@@ -235,6 +236,7 @@ class _ImportDriver(SyncDriver):
     async def run_batches(self, batches: Iterable[Batch[T]], timeout_s: float, pace: Pace = USUAL_PACE) -> list[T]:
         now_ns = self._clock._read_ns()
         checked = (self._checked(batch, now_ns) for batch in batches)
+        # A sequence is checked whole before any of it is sent. Any other iterable stays lazy.
         return await super().run_batches(list(checked) if isinstance(batches, Sequence) else checked, timeout_s, pace)
 
     def _checked(self, batch: Batch[T], now_ns: int) -> Batch[T]:

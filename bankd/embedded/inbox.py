@@ -101,6 +101,7 @@ class Inbox:
         """Queue a call, and return a function that waits for its response. Return None if the call needs a socket."""
         if needs_connection(call):
             return None
+        # Every call except a balance read marks this thread as busy, which keeps other threads from `peek_balance`.
         if call.method is not _GET_BALANCE:
             self._last_caller = get_ident(), real_monotonic() + BUSY_THREAD_S
         direct_call = DirectCall(call, deadline_s)
@@ -169,7 +170,7 @@ class Inbox:
         """Submit the calls in the queue, and those that follow soon."""
         self._is_serving = True
         until_s = real_monotonic() + SERVE_S_MAX
-        wait_s = 0.0
+        wait_s = 0.0  # The first look at the queue does not block. The thread lingers only after a call.
         while self._submit_next(wait_s):
             wait_s = self._linger_s(until_s)
             if wait_s <= 0:

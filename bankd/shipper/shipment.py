@@ -2,7 +2,9 @@
 
 A *timeline* is one gapless history in the backup archive. It has an ORIGIN object, *log objects* (runs of log entries),
 *bases* (snapshots), and a CURRENT object that says how far it reaches. A *ticket* is the sequence number of a caller
-that waits for its writes to be archived. core.py has the three jobs that use this state: read, ship and save_base.
+that waits for its writes to be archived. A ticket is *confirmed* when its caller is told that they are.
+
+core.py has the three jobs that use this state: read, ship and save_base.
 """
 
 from collections import deque
@@ -48,13 +50,14 @@ class Shipment:
     has_ended: bool = False  # The bank cannot continue this timeline.
     goals: deque[Goal] = attrs.field(factory=lambda: deque(maxlen=GOALS_MAX))  # not confirmed yet, ascending
     intact_for_ticket: int = 0  # the newest ticket that was issued before the last successful `is_stored` check
-    # The host and folder that shipped the last client write, for CURRENT. An idle copy must not put its own here.
+    # The host and folder that shipped the last client write, for CURRENT. A copy of the bank that has had no client
+    # write must not replace them with its own host and folder.
     site: Site | None = None
     read_at_s: float = -inf  # the start time of the last successful read into the buffer
     put_at_s: float = -inf  # the start time of the last upload of a log object; -inf: none yet
     renewed_at_s: float = -inf  # when CURRENT was last written; -inf makes the next write due
-    at_base: Point | None = None  # the state at about the base; None: not looked up yet
-    objects_since_base: int = 0
+    at_base: Point | None = None  # the bank's state at or near `base`; None: not looked up yet
+    objects_since_base: int = 0  # the log objects after `base`. This and `at_base` decide when a new base is due.
 
     @property
     def position(self) -> Position:
@@ -83,7 +86,11 @@ class Shipment:
         return other is not None and other.timeline == self.timeline and other.end.index > self.buffer.stored.index
 
     def skip_to(self, position: Position) -> None:
-        """Skip ahead to `position`, up to which another process of the same folder has already shipped."""
+        """Skip ahead to `position`, up to which another process of the same folder has already shipped.
+
+        If the buffer has passed through the same state, only its entries up to there are dropped. Otherwise the buffer
+        starts again at `position`.
+        """
         if self.buffer.digest_at(position.end.index) == position.end.digest:
             self.buffer.drop_through(position.end)
         else:  # Nothing is confirmed until a read shows that the bank had this state.

@@ -35,8 +35,9 @@ REQUEST_BYTES_MAX: Final = 3584 * 1024
 HELLO_BYTES_MAX: Final = 4096  # the longest frame before a valid Hello
 # A node always has room for a frame this small, even from a caller without rights.
 SMALL_FRAME_BYTES_MAX: Final = 16 * 1024
-# An unfinished frame shows that its sender is alive each time so many more bytes of it have arrived. Single bytes do
-# not count: after a damaged length, pings and small responses would seem to be the body of one endless frame.
+# While a large frame arrives, every PROGRESS_BYTES of it count as a sign that the sender is alive. Fewer bytes must not
+# count. Suppose that a length field is damaged, and is far too large. The pings and small responses that follow are
+# then taken for the body of that frame, and would keep the broken connection alive.
 PROGRESS_BYTES: Final = 16 * 1024
 
 FLAG_HOPPED: Final = 1  # forwarded once by a node: never forwarded again
@@ -161,8 +162,8 @@ class FrameDecoder:
         """Consume received bytes, and return the frames that are now complete, in order.
 
         Raises:
-          ProtocolError: the stream is corrupt, and every later call raises too. Frames before the fault in the
-            same receive are dropped with it: to their callers the connection was lost.
+          ProtocolError: the stream is corrupt, and every later call raises too. Intact frames before the fault
+            in the same `data` are dropped as well. Their callers see only a lost connection.
         """
         if self._fault is not None:
             raise ProtocolError(self._fault)
@@ -191,6 +192,7 @@ class FrameDecoder:
         return frames
 
     def _skip(self, data: bytes, crc_before: int) -> list[Frame]:
+        """Do as `feed` does while a request is skipped: add its bytes to the checksum, and drop them."""
         dropped, rest = data[: self.missing_bytes], data[self.missing_bytes :]
         self._skipped_crc = crc32c(dropped, crc_before)
         self.missing_bytes -= len(dropped)

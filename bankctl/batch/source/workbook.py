@@ -53,7 +53,12 @@ AS_TEXT: Final = "format the column as text, and type the value again"
 
 _LINE_BREAK: Final = re.compile(r"[\r\n]+")
 _ZEROS: Final = re.compile(r"0+")  # the number format that shows 101 as 000101
-# The parts of a number format: a currency with its locale, text in quotes, what shows no text, and other characters.
+# One part of a number format. The three groups capture what the cell shows besides its number. The alternatives are:
+# - a currency with its locale, such as [$€-407], which shows €
+# - text in quotes
+# - other brackets, such as [Red], which show nothing
+# - `_` or `*` and the next character, which only pad the cell
+# - any other character, except white space, a backslash, and the placeholders and punctuation of the number
 _FORMAT_PART: Final = re.compile(r'\[\$([^]-]*)[^]]*]|"([^"]*)"|\[[^]]*]|[_*].|([^\s\\0#?.,()+-])')
 _SURROGATE: Final = re.compile(r"[\ud800-\udfff]")  # An _xHHHH_ escape can produce a lone surrogate.
 # What a damaged file raises. `zipfile` has RuntimeError for a part with a password, or with a feature that it lacks.
@@ -153,7 +158,11 @@ def _headings(row: Row, naming: Naming) -> Texts:
 
 
 class _Converter:
-    """Converts one sheet, and notes what its amounts say about their units."""
+    """Converts one sheet, and notes what its amounts say about their units.
+
+    With `layout.is_external_statement`, the sheet is a statement of a bank or a processor, which `bankctl reconcile`
+    only compares with the ledger. Nothing of it is paid, so most faults are left to that command, in `cell_faults`.
+    """
 
     def __init__(self, sheet: Sheet, source: Source, layout: Layout, warn: Warn) -> None:
         """Prepare the conversion of a sheet. Raises BatchInvalid if the sheet has no header."""
@@ -197,6 +206,12 @@ class _Converter:
         return content
 
     def _convert_row(self, row: Row) -> Texts:
+        """Return the texts of a row, and record its faults.
+
+        A data row with faults becomes an empty line. Its faults go to `_faults`, or to `rows_in_0_3_0` if that release
+        may have sent the row. An external statement differs in two ways: the total row of a table is left out, and a
+        visible row with faults keeps the raw text of its cells.
+        """
         if row.number <= self._header_line:
             return _headings(row, self._naming)
         if self._layout.is_external_statement and (table := self._totals.table_of(row)) is not None:
@@ -250,12 +265,16 @@ class _Converter:
                 except ValueError as error:
                     self._count_toward_limit(len(str(cell.value)))
                     fault = Fault(row.number, f"{name}: cell {row.name_of(column)} {error}")
-                    if number := self._text_in_0_4_0(name, cell, row.number):
-                        texts[column] = number
+                    # If 0.4.0 accepted the cell, the row may be paid already. So keep the text that it sent, and let
+                    # the caller decide whether to report the fault.
+                    if old_text := self._text_in_0_4_0(name, cell, row.number):
+                        texts[column] = old_text
                         self.format_faults.setdefault(row.number, fault)
                     else:
                         faults.append(fault)
-            else:  # An older version may have sent this column, and computed the ids from its plain numbers.
+            else:
+                # The column is not used now. But an older release may have sent it, and computed the ids of the rows
+                # from its plain numbers.
                 texts[column] = _one_line((cell.plain or cell).value)
         if unnamed:
             message = f"cell {row.name_of(unnamed[0])} has a value, and its column has no name"

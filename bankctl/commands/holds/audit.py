@@ -2,11 +2,12 @@
 
 A hold reserves money, which counts as `held` at its source and as `incoming` at its target. The audit checks that both
 figures of each account equal the sums of its open holds (guarantee M8), and that the captured, released, expired and
-held parts of each hold add up to its amount (M9).
+held parts of each hold add up to its amount (M9). See docs/reference/guarantees.md for both.
 
 The audit lists the open holds and sums them by account. Then it lists the accounts and compares. Each page is read at a
 different log index, so before using a page, the audit applies the changes to holds up to that index to its sums. A hold
-is "covered" once the listing has passed its id. Changes to other holds are skipped, because a later page includes them.
+is *covered* once the listing has passed its id. A change to a hold that is not covered yet is skipped, because a later
+page shows the hold with that change.
 
 The time grows with the open holds, the accounts and the concurrent changes. The memory grows with the accounts that
 have holds. Ended holds exist only in the history. To check them too, `Replay` follows every hold from its first row.
@@ -93,7 +94,11 @@ class HoldAudit:
             self._replay.find_unlisted()
 
     def may_find_held_money(self) -> bool:
-        """Return whether the accounts must be listed. Without open holds, it is enough to check the bank's totals."""
+        """Return whether the accounts must be listed.
+
+        They need not be if no open hold was found, and the bank's totals show no held or incoming money either. The
+        accounts then count as checked.
+        """
         if self._held:
             return True
         found = self._context.bank.sum_balances(read=LINEARIZABLE, timeout_s=self._left_s())
@@ -123,7 +128,10 @@ class HoldAudit:
             self._add(row, change_of_held(row), compared_until)
 
     def _rows_until(self, index: int) -> Iterator[Transfer]:
-        """Yield the rows that changed a hold since the previous page. A replay starts at the beginning of the log."""
+        """Yield the rows that changed a hold after the previous page, up to `index`.
+
+        The first page has no previous one, and needs no rows. Only a `Replay` then gets all rows since the log began.
+        """
         previous_index = self._index
         self._index = index
         if previous_index < index and (previous_index or self._replay):

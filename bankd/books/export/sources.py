@@ -161,6 +161,7 @@ class BackupSource:
         return head
 
     def blocks(self, begin: int, end: int) -> Iterator[HistoryBlock]:
+        """Yield the blocks from the one with row `begin` to the end of the backup. `end` does not stop them."""
         spilled = self._history.spilled()
         for file in of_kind(self._snapshot.header.files, RowKind.TRANSFERS):
             reader = self._history.reader(file)

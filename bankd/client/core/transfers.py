@@ -83,6 +83,7 @@ class TransferRow(BatchRow[Transfer]):
         return SubmitTransfers([self.idempotency_key], [self.source], [self.target], [self.amount], optional)  # type: ignore[list-item]
 
     def read(self, done: TransfersDone) -> list[Transfer]:
+        """Return the result of `command`. A plain success is built here, and any other outcome by `TransferBatch`."""
         if done.details or done.outcomes[0] != _OK:
             return self.batch([self]).read(done)
         sent = self.idempotency_key, self.source, self.target, self.amount
@@ -121,6 +122,7 @@ class FastTransfer(NamedTuple):
         return TransferBatch(columns_of((self.tx_id,), (self.source,), (self.target,), (self.amount,), (texts,)))
 
     def _decode(self, body: bytes) -> list[Transfer]:
+        """Return the result in a response. A plain success is built here, and any other outcome by `TransferBatch`."""
         if (committed := decode_committed(body)) is None:
             return _decode_and_read(self.batch().read, 1, body)
         index, time_ns, exponents = committed

@@ -9,7 +9,7 @@ every `seek_periods`, it pings
   have forgotten each other;
 - one of the dead members, while it remembers them.
 
-If a node answers that was dead or unknown here, this node sends it the whole table, and the two halves become one.
+If an ack comes from a dead or unknown member, this node sends that member the whole table, and the two halves merge.
 """
 
 from collections.abc import Sequence
@@ -48,6 +48,7 @@ class Discovery:
         self._seeds.setdefault(address)
 
     def begin_period(self) -> None:
+        """Look for members every `seek_periods`, or in every period while this node is joining or knows no live one."""
         self._periods_left -= 1
         is_urgent = not self._state.live_count or self._local.is_joining
         if self._periods_left > 0 and not is_urgent:

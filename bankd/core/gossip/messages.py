@@ -153,6 +153,7 @@ def merge_claims(known: Claim, claim: Claim) -> Claim:
     later = claim if _is_later(claim, known) else known
     if claim.state is known.state and claim.suspected_by == known.suspected_by:
         return later
+    # Of equal states, the higher `suspected_by` wins, only so that all members choose the same claim.
     worse = claim if (claim.state, claim.suspected_by) > (known.state, known.suspected_by) else known
     return worse if later is worse else attrs.evolve(later, state=worse.state, suspected_by=worse.suspected_by)
 

@@ -2,8 +2,9 @@
 
 1. The leader refuses new proposals, so that the target can catch up.
 2. When the target's log is durable up to the leader's last entry, the leader sends `TimeoutNow`. The target campaigns
-   immediately, and voters accept the campaign although they still hear a leader. The leader waits until a membership
-   change is committed: the change may have to be reverted, and only this leader can do that (R13).
+   immediately, and voters accept the campaign although they still hear a leader.
+   While a membership change is uncommitted, the leader holds `TimeoutNow` back. The change may have to be reverted, and
+   only this leader can do that (R13).
    A target with a long backlog of committed entries applies them first (`Election.on_timeout_now`). If no target is
    named, the leader prefers a voter without a backlog.
 3. The target's vote request has a newer term, and the old leader steps down. If that does not happen within an
@@ -57,7 +58,7 @@ class LeadershipTransfer:
         if self.target is None or self._timeout_now_sent:
             return
         state = self._state
-        if state.configurations.newest.index > state.log.commit_index:
+        if state.configurations.newest.index > state.log.commit_index:  # A membership change is uncommitted.
             return
         if self._replication.progress[self.target].match_index == state.log.last_index:
             state.send(TimeoutNow(self.target, state.node_id, state.term))

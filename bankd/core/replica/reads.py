@@ -17,7 +17,8 @@ says how fresh the state must be. The *driver* is the I/O code around the replic
 7. A long page of a listing is read in several *parts*. After each, the read waits behind the others (`with_part`).
 
 Invariant: a linearizable read is answered only after a round that started after the read arrived.
-Invariant: at most FAR_IN_FLIGHT_MAX rounds are in progress, and at most one round without calls waits for its index.
+Invariant: at most FAR_IN_FLIGHT_MAX (core/distance.py) rounds are in progress.
+Invariant: of the rounds that have no calls and only update the age, at most one waits for its index (`refresh`).
 Invariant: `count` is the number of calls that have no answer yet.
 
 Source: Ongaro's thesis (2014), 6.4.
@@ -95,7 +96,7 @@ class IndexWait:
     index: LogIndex
     order: int
     calls: list[Waiter] = attrs.field(order=False)
-    started_ns: int | None = attrs.field(order=False, default=None)  # when its round started
+    started_ns: int | None = attrs.field(order=False, default=None)  # when their round started; None: no round
 
 
 class Reads:
@@ -248,7 +249,8 @@ class Reads:
     ) -> ReadDone | Refusal | SpilledRead | None:
         """Answer a read for which the driver has read history files.
 
-        Return None if the ledger needs more calls of `prepare` before it can answer the query.
+        If the driver has read a page, the answer is built from that page. If it has read rows or balances, the ledger
+        gets them, and the query is run again. Return None if the ledger needs more calls of `prepare` before that.
         """
         if isinstance(read.wanted, PageWanted | BlocksWanted):
             assert isinstance(read.result, PageRead), f"{read.result} is no page"

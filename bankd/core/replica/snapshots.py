@@ -10,8 +10,8 @@ ledger that later entries do not change, so that it can be written in the backgr
 Snapshots are due at the same indexes on every node (`snapshot_policy`). They are written one at a time. If another one
 becomes due meanwhile, its state is frozen immediately and written next. If a third one becomes due before that, it
 replaces the second. So a slow disk skips snapshots, but never takes them at other indexes. Requested snapshots, and
-replacements for a damaged newest one, have the state at the time when they start. They do not change when the next one
-is due.
+replacements for a damaged newest one, have the state at the time when they start. These extra snapshots do not shift
+the indexes at which the regular ones are due.
 
 Writing a snapshot also *spills* the oldest transfers: it writes them to immutable history files. Once the snapshot is
 durable, `forget` evicts them from memory, in steps. The next snapshot is written only after that. So no transfer is
@@ -92,6 +92,10 @@ class Snapshots:
         return min(index for index, _ in self._calls) <= self._applier.applied_index
 
     def ask(self, call: SnapshotCall, answer: AnswerCall) -> None:
+        """Answer a call with the newest snapshot if that covers the requested index, or else let the call wait.
+
+        If `call.at_least` is 0, the requested index is the applied one. A node that has applied nothing refuses.
+        """
         newest = self.newest
         applied = self._applier.applied_index
         index = call.at_least or applied

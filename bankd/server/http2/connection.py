@@ -214,7 +214,7 @@ class Http2Connection:
         if not self.finished:
             self.finished = self._going_away = True
             self._accepts_streams = False
-            if self._greeting and not self.greeted:
+            if self._greeting and not self.greeted:  # Nothing was sent yet, and the client may not speak HTTP/2.
                 self._greeting = b""
                 self.write(_http1_error(why))
             else:
@@ -254,7 +254,11 @@ class Http2Connection:
             self._fail_unread()
 
     def respond(self, stream: Stream, frames: ResponseFrames, data: bytes) -> None:
-        """Send a whole response. Nearly always the windows have room for it."""
+        """Send a whole response: its headers, `data` and its trailers.
+
+        Nearly always, one write of prebuilt frames is enough. The general path is needed if the data exceeds a window
+        or a frame, if the request has not ended, or if these are the connection's first headers (see `_NO_TABLE`).
+        """
         size = len(data)
         has_room = size <= self._send_window and size <= self._initial_window + stream.credit
         if has_room and size <= self._frame_bytes_max and stream.client_ended and self._has_sent_fields:
@@ -379,7 +383,10 @@ class Http2Connection:
         # Other frames are ignored: unknown ones, and GOAWAY, after which the client closes the connection.
 
     def _take_fields(self, flags: int, number: int, fields: Fields | None) -> None:
-        """Handle the headers of a stream. `fields` is None if the request is malformed."""
+        """Handle a header block. `fields` is None if the request is malformed.
+
+        The block opens a stream if its id is new and odd, and the final GOAWAY has not been sent.
+        """
         if number <= self._last_stream or not number & 1 or not self._accepts_streams:
             self._take_later_fields(flags, number, fields)
             return
@@ -414,7 +421,11 @@ class Http2Connection:
             self._take_late_frame(number)
 
     def _take_late_frame(self, number: int) -> None:
-        """Refuse data or fields for a closed stream (6.1), unless they may have crossed a reset from this side."""
+        """Answer data or fields for a closed stream with a reset (6.1).
+
+        If this side has reset the stream, the client may have sent the frame before it saw that reset, so the frame is
+        ignored. Only the highest reset stream is remembered, so this applies to all streams up to `_last_reset`.
+        """
         self._check_was_open(number)
         if self._last_reset < number <= self._last_stream:
             self._send_reset(number, ErrorCode.STREAM_CLOSED)
@@ -488,6 +499,10 @@ class Http2Connection:
         self.write(encode_frame(SETTINGS, ACK, 0))
 
     def _take_ping(self, flags: int, body: bytes) -> None:
+        """Acknowledge a PING, or handle the client's ACK of the PING that `go_away` has sent.
+
+        The ACK of a BANDWIDTH_PING is delayed in `_pong`, unless the ACK of an earlier one was still waiting there.
+        """
         if len(body) != PING_BYTES:
             raise Broken(ErrorCode.FRAME_SIZE_ERROR, f"a ping of {len(body)} bytes")
         if not flags & ACK:

@@ -87,7 +87,7 @@ class Effect:
 
 
 class Contradiction(Exception):
-    """No order can explain these calls' answers. `promise` is the id of the broken guarantee."""
+    """No order can explain these calls' answers. `promise` is the broken guarantee (docs/reference/guarantees.md)."""
 
     def __init__(self, promise: str, text: str, *calls: HistoryCall) -> None:
         super().__init__(text)
@@ -131,7 +131,13 @@ class IdAnswers:
 
 
 def effects_of(part: Part) -> list[Effect]:
-    """Derive what each call of a part must have done. Raises Contradiction."""
+    """Derive what each call of a part must have done. Raises Contradiction.
+
+    1. For each id, note which calls have sent it, and merge all answers that mention it.
+    2. Attribute each id to the first call that sent it with the recorded fields. If no answer gives these fields, the
+       first sender of each variant may have decided the id.
+    3. Make one effect for each read of a balance, and one for each call to which ids were attributed.
+    """
     _check_accounts(part)
     ids: dict[Key, IdAnswers] = {}
     for call in part.calls:
@@ -234,8 +240,8 @@ def _write_effect(
 ) -> Effect:
     """Build the effect of the rows that this call is taken to have decided.
 
-    The effect happened after the last lookup that missed one of the ids was called, and before the first answer that
-    mentions one of them returned.
+    The effect happened after the start of this call, and after the start of every lookup that missed one of its ids. It
+    happened before any answer that mentions one of these ids returned.
     """
     known = [ids[key] for _, key, _ in rows]
     for id_answers in known:

@@ -123,6 +123,7 @@ class Process:
         self.peers = Peers(machine.name, opened, replica, believed_starts, ended, tells_clock=machine.tells_clock)
         self._machine = machine
         self._context = context
+        # `_later(delay_ns, action, *arguments)` schedules a call, which is dropped if this process has ended by then.
         self._later = partial(machine.later, self)
         disk_later = partial(machine.disk_later, self)
         self._writer = LogWriter(opened.wal, machine.disk, disk_later, self._write_completed)
@@ -202,7 +203,7 @@ class Process:
             self._turn_later(self._machine.turn_ns)
 
     def _handle(self, call: ClientCall) -> None:
-        """Handle a call, or forward it if only the leader can."""
+        """Pass a call to the replica. A node that does not lead forwards the calls that need the leader."""
         if call.method in LEADER_ONLY and not self.replica.leads:
             self._forward(call)
             return

@@ -64,7 +64,7 @@ class KeyLock(Generic[S]):
                         around_commit.enter_context(self._sender.as_pending(ahead[0]))
                         ahead = await self._finish_under_lock(session, ahead)
                     else:
-                        for claim in claims:
+                        for claim in claims:  # These are this caller's own claim, and those of later callers.
                             await entries.end_claim(session, self._keys, claim)
                         yield session
                         return
@@ -88,6 +88,8 @@ class KeyLock(Generic[S]):
 
         Doing this under the lock only saves work: otherwise every caller that waits for a busy key would send the same
         entry.
+
+        The commit that follows releases the lock. If this caller has had to release it before, it also claims its keys.
         """
         if len(ahead) == 1:
             await self._sender.finish_within(session, ahead[0])

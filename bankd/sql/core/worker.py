@@ -27,7 +27,8 @@ POLL_S: Final = 1.0
 HEAD_START_NS: Final = 10**9  # The process that has added an entry usually sends it within this time.
 PAUSE_S_MAX: Final = 300.0  # A failing entry is retried after 1, 2, 4 and so on seconds, up to this.
 CHECK_INTERVAL_S: Final = 60.0
-# If another sender has recorded an entry's refusal, its caller has this long to fetch it before it is logged.
+# An entry's refusal may be recorded by another sender than the caller that added the entry. That caller then has this
+# long to fetch the refusal, before `report_refusals` logs it.
 FETCH_NS: Final = 60 * 10**9
 ROUNDS_MAX: Final = 10  # of one `flush`; handlers or other processes may add entries forever
 WATCH_S: Final = 30.0  # The watchdog's interval. A task that is still running after a whole interval is logged.
@@ -45,7 +46,11 @@ LIMITS: Final = {
 async def flush_with_follow_ups(sender: Sender[S], keys: frozenset[str] | None) -> bool:
     """Finish the entries of these keys, or all, and then their follow-ups. Return whether none is pending.
 
-    What an `on_refused` handler adds is left for the next call. It is often another attempt, which would fail now, too.
+    Each round finishes the entries that are pending, and their handlers may add entries for the next round. With
+    `keys`, the first failure raises Pending. Without `keys`, an entry that fails is `stuck`, and is not tried again.
+
+    The rounds stop once an `on_refused` handler has added an entry, which is left for the next call. Such an entry is
+    often another attempt, which would fail now, too.
     """
     left = await _remaining_ids(sender, keys)
     stuck = set[str]()
@@ -178,7 +183,10 @@ class Worker(Generic[S]):
         self._work = _Work(self._work.number + 1, description)
 
     async def step(self) -> float:
-        """Do the work that is due, and return the seconds until the next step."""
+        """Send the pending entries, and then run the check if it is due. Return the seconds until the next step.
+
+        The check's scan of the bank stops after about POLL_S, so that it does not hold up the sending.
+        """
 
         def on_failure(entry: Entry) -> None:
             self._pause(entry)
@@ -204,6 +212,7 @@ class Worker(Generic[S]):
         return POLL_S
 
     def _is_due(self, entry: Entry) -> bool:
+        """Return whether to try an entry now. `flush` asks just before it tries, so this also tells the watchdog."""
         self._note_work(f"finishing {entry.tx_id}")
         is_new = 0 <= time.time_ns() - entry.added_ns < HEAD_START_NS
         is_paused = entry.tx_id in self._pauses and time.monotonic() < self._pauses[entry.tx_id].ends_s

@@ -172,7 +172,10 @@ class LogReader:
         return self.base_index > covered_index
 
     def read_segment(self, path: Path, data: bytes, *, is_last: bool) -> None:
-        """Read the next segment. `is_last` means that no file follows it."""
+        """Read the next segment: check its name and header, check that it continues the log, and apply its batches.
+
+        `is_last` means that no file follows it. During the checks, `self.end` is still the previous segment's end.
+        """
         self.check_name(path)
         header = self._read_header(path, data)
         if self.end is not None and not self.end.is_sealed:
@@ -228,7 +231,7 @@ class LogReader:
 
     def _check_continues(self, path: Path, header: SegmentHeader) -> None:
         """Report damage unless the segment begins at the index, batch and checksum at which the log ends so far."""
-        batch, running_crc = 1, 0
+        batch, running_crc = 1, 0  # where a new log begins
         if self.end is not None:
             batch, running_crc = self.end.position.number, self.end.position.running_crc
         elif header.sequence > 1:  # the earlier segments were deleted
@@ -243,7 +246,7 @@ class LogReader:
     ) -> SegmentEnd | None:
         """Apply the batches of one segment, and return its end. Return None if corruption hides the end."""
         position: BatchPosition | None = first
-        last_batch_offset = 0
+        last_batch_offset = 0  # 0 means no batch yet, because a segment begins with its header.
         is_sealed = False
         for scanned in scan(data, first):
             match scanned:
@@ -284,6 +287,7 @@ class LogReader:
         return None
 
     def _append(self, entry: Entry) -> str | None:
+        """Apply an entry, which replaces all entries from its index on. The result is that of `_apply`."""
         if not FIRST_INDEX <= entry.index <= self.next_index:
             return f"an entry at index {self.next_index} or before, not at {entry.index}"
         term_before = self._term_at(LogIndex(entry.index - 1))
@@ -291,7 +295,7 @@ class LogReader:
             return f"an entry of term {term_before} or later, not of {entry.term}"
         if entry.index <= self.base_index:  # it replaces entries of a deleted segment
             self._begin_after(LogIndex(entry.index - 1), Term(0))
-        if entry.index < self._first_needed:
+        if entry.index < self._first_needed:  # The entry is not kept. Only its index and term are.
             self._begin_after(entry.index, entry.term)
         else:
             del self.entries[entry.index - self.base_index - 1 :]

@@ -40,6 +40,7 @@ from bankd.types import ClusterId, DirectoryId, LogIndex, NodeId
 from bankd.wire.peers.raft_codec import COUNTER_MAX
 from bankd.wire.protobuf import is_address, known, parse
 
+# A letter or a digit, followed by letters, digits, ".", "_" or "-", with at most NODE_ID_BYTES_MAX characters in all.
 _NODE_ID: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._-]{{0,{NODE_ID_BYTES_MAX - 1}}}")
 _STATES: Final[Mapping[int, MemberState]] = {int(state): state for state in MemberState}
 _ROLES: Final[Mapping[int, MemberRole]] = {int(role): role for role in MemberRole}

@@ -174,6 +174,10 @@ class Part:
 def select(original: Transaction, refund: Refund) -> Part:
     """Return the legs that a refund is about.
 
+    These are the legs of the party that `account` or `prefix` names. They are all legs if the refund names no
+    party, or one that stands for the whole payment. With a `payer`, two kinds of legs are left out as `staying`: the
+    payer's incomes, and refunds of earlier payments.
+
     Raises:
       NotAllowed: the caller does not see all legs, and the refund needs them.
       InvalidArgument: the part cannot be paid back without the other legs, or the payer's price is unknown.
@@ -199,7 +203,10 @@ def select(original: Transaction, refund: Refund) -> Part:
 
 
 def needs_pro_rata(part: Part, refund: Refund) -> bool:
-    """Whether it is ambiguous which legs pay back an amount, either with or without the `staying` legs."""
+    """Whether an amount alone leaves open which legs pay it back (see `Part.has_order`).
+
+    The part is tested twice: as it is, and with its `staying` legs put back. True means that either lacks an order.
+    """
     stands_for_all = refund.party.stands_for(part.original.legs)
     if not part.has_order:
         return True
@@ -208,7 +215,10 @@ def needs_pro_rata(part: Part, refund: Refund) -> bool:
 
 
 def _part_of(whole: Part, party: Party) -> Part:
-    """Narrow `whole` to the legs of a party. Raises InvalidArgument if these cannot be refunded alone."""
+    """Narrow `whole` to the legs of a party, unless the party stands for the whole payment.
+
+    Raises InvalidArgument if the party's legs cannot be refunded alone.
+    """
     if party.stands_for(whole.legs):
         return whole
     part = attrs.evolve(whole, party=party)

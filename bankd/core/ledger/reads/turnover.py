@@ -67,7 +67,7 @@ _UNSELECTED_GROUP: Final = -1  # the group of those accounts
 _selection_of: Final = attrgetter("groups", "prefix", "within")
 
 _Wanted = BalancesWanted | PaymentsWanted
-_Steps = Iterator[_Wanted | None]
+_Steps = Iterator[_Wanted | None]  # Each yield ends a step. None means that nothing is needed from the driver.
 
 
 @attrs.define(eq=False)
@@ -109,7 +109,7 @@ class Tally:
         self._accounts, self._transfers, self._past = accounts, transfers, past
         self._index = LogIndex(question.at_index)
         self._since, self._until = question.since or _BEGINNING, question.until or _NO_END
-        self._account_count = accounts.first_opened_at(self._index + 1)
+        self._account_count = accounts.first_opened_at(self._index + 1)  # the accounts that exist at `_index`
         self._line_of = array("i")  # by account number: the number of its line
         self._is_listed = bytearray()  # by account number: whether the report includes it
         self.group_of = array("h")  # by account number; append-only, so tallies with the same selection share it
@@ -118,8 +118,8 @@ class Tally:
         self._totals: dict[int, _Line] = {}  # by currency
         self._unmatched: list[str] = []
         self._late_openings: list[str] = []
-        self._wanted: PaymentsWanted | None = None
-        self._read: PaymentsRead | None = None
+        self._wanted: PaymentsWanted | None = None  # the spilled rows that the driver is asked for
+        self._read: PaymentsRead | None = None  # the driver's answer, from `supply` until the next step adds it
         self._steps = self._run()
 
     def step(self) -> _Wanted | None:
@@ -281,7 +281,7 @@ class Tally:
         return TurnoverPage(tuple(lines), totals, unmatched, next_after, self._index, late_openings=late)
 
     def _page_of_groups(self, query: GetTurnover) -> tuple[list[TurnoverLine], str]:
-        begin = int(query.after or 0)
+        begin = int(query.after or 0)  # For groups, the cursor is a position in `_shown`.
         end = begin + min(query.limit, PAGE_CHANGES_MAX // (len(query.splits) + 1))
         lines = [self._result_of_line(line, self._columns.changes(line.number)) for line in self._shown[begin:end]]
         return lines, str(end) if end < len(self._shown) else ""
@@ -357,10 +357,10 @@ class Turnovers:
 
     def page(self, query: GetTurnover, applied_index: LogIndex, time_ns: int) -> TurnoverPage | _Wanted:
         """Return the answer, or what is needed from history files. `applied_index` and `time_ns` are those of now."""
-        while (found := self.step(query, applied_index, time_ns)) is False:
+        while (outcome := self.step(query, applied_index, time_ns)) is False:
             pass
-        if found is not True:
-            return found
+        if outcome is not True:  # It is a request to read history files.
+            return outcome
         if (progress := query.progress.get(self)) is None:  # `at_index` is not applied yet.
             return TurnoverPage(index=applied_index)
         page: TurnoverPage = progress.tally.page(query)
@@ -380,7 +380,8 @@ class Turnovers:
     def _closing_of(self, until: Boundary | None) -> Closing | None:
         """Return the first closing of the books that made the figures before `until` final, or None.
 
-        The ledger refuses value dates on closed days (K46), so no entry after that closing can change the report.
+        That closing must cover the period's last day, and be recorded no earlier than the period's end. The ledger
+        refuses value dates on closed days (K46), so no entry after that closing can change the report.
         """
         if until is None or not until.date:
             return None

@@ -41,7 +41,7 @@ class AccountIndex:
     _transfers: Transfers
     rows: int = 0  # the first row that is not indexed yet
     _rows_of: "list[array[int] | None]" = attrs.field(factory=list)  # by account; None: no transfer yet
-    _first: dict[int, int] = attrs.field(factory=dict)
+    _first: dict[int, int] = attrs.field(factory=dict)  # by account: the position of its first row in memory, if not 0
     _checkpoints: "dict[int, array[int]]" = attrs.field(factory=dict)
 
     def catch_up(self, number: int) -> bool:
@@ -75,7 +75,7 @@ class AccountIndex:
     def _add_checkpoints(self, number: int, checkpoints_max: int) -> int:
         """Add at most `checkpoints_max` of an account's missing checkpoints. Return how many were missing before."""
         rows, first = self._rows(number), self._first.get(number, 0)
-        wanted = (len(rows) - first) // BALANCE_EVERY + 1
+        wanted = (len(rows) - first) // BALANCE_EVERY + 1  # one before the first row, and one after each full run
         if wanted == 1:  # The only checkpoint would be `first_balance`, which `Transfers` already has.
             return 0
         checkpoints = self._checkpoints.setdefault(number, array("q", [self._transfers.first_balance(number)]))

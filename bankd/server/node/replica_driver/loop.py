@@ -8,8 +8,8 @@ A turn has no await, and whatever it hands on is queued without blocking, within
 
 Under load, this sleep batches the work: all events that other tasks post before the loop runs again join one turn.
 While at most one call is waiting, there is nothing to batch, so `post_now` takes the turn in the caller's task. That
-saves one pass of the scheduler at every hop. A single-node cluster commits with its own sync, so `post_now` also takes
-the turn that responds.
+saves one pass of the scheduler at every hop. In a single-node cluster, a sync within that turn commits the write.
+`post_now` then takes a second turn, which sends the response.
 
 While a leader gathers writes for its next entry, the receiver *defers* clients: it lets their calls pile up, and reads
 them together (io/receiver.py). They are batched already, so `post_now` then takes the turn however many calls wait.
@@ -42,8 +42,8 @@ from bankd.server.turns.ticks import NEVER_NS
 from bankd.server.turns.turns import EffectHandler, Turns
 
 INLINE_CALLS_MAX: Final = 1
-# These limits say how long a sync may block the event loop. The alternative is a hand-over to the thread and back,
-# which costs as much CPU time as the rest of a transfer.
+# These limits say how long a sync may block the event loop. A slower sync is handed to the log's writer thread.
+# That hand-over and the way back cost as much CPU time as the rest of a transfer.
 SYNC_S_MAX_ALONE: Final = 0.005  # For a single call: half of the shortest heartbeat interval.
 SYNC_S_MAX_BUSY: Final = 0.001  # For when other calls could be served in that time.
 # Timers are set this much late, because converting to seconds may round down to just before the tick.
@@ -97,6 +97,7 @@ class ReplicaLoop:
         self._ask_for_turn()
 
     def _ask_for_turn(self) -> None:
+        """Wake the loop's task. During the first turn of `post_now`, have that method take a second one instead."""
         if self._is_posting:
             self._needs_turn = True
         else:

@@ -62,7 +62,7 @@ class Host:
         self._clock = Clock(NodeTraits(drift_ppm=self._stream.between(-drift_ppm_max, drift_ppm_max)))
         self._starts = 0
         self._absences = 0  # faults that keep the process down; they may overlap
-        self._pauses = 0
+        self._pauses = 0  # faults that suspend the process; they may overlap, too
         self._turns_ns: list[int] = []  # the delay of a turn under each active `Busy` fault
         self._waiting: list[GossipMessage] = []
         self._turn_is_due = False
@@ -180,6 +180,7 @@ class Host:
         self._turn_soon()
 
     def _turn_soon(self) -> None:
+        """Take a turn now, or after a random delay under a `Busy` fault. A paused process waits until it resumes."""
         mesh = self.mesh
         if mesh is None or self._pauses or self._turn_is_due:
             return
@@ -197,6 +198,7 @@ class Host:
                 self._turn(mesh)
 
     def _turn(self, mesh: Mesh, *, time_first: bool = False) -> None:
+        """Take one turn. With `time_first`, the timers also fire before the waiting messages are handled."""
         context = self._context
         now_ns = self._clock.monotonic_ns(context.queue.now_ns)
         if time_first:
@@ -214,6 +216,7 @@ class Host:
         self._set_timer(mesh, now_ns)
 
     def _set_timer(self, mesh: Mesh, now_ns: int) -> None:
+        """Wake the process when the mesh is due, unless a timer is already set for that time or an earlier one."""
         delay_ns = self._clock.in_world_ns(max(mesh.due_ns - now_ns, 1))
         wakes_ns = self._context.queue.now_ns + delay_ns
         if not self._timer_at_ns or wakes_ns < self._timer_at_ns:

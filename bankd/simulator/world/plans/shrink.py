@@ -67,7 +67,10 @@ class Shrinking(Generic[P]):
 
 
 def try_removing_chunks(items: Sequence[T], keeps: Callable[[Sequence[T]], bool]) -> None:
-    """Try to remove all items, then each half, each quarter, and so on. `keeps` gets the items that would be left."""
+    """Try to remove all items, then each half, each quarter, and so on.
+
+    `keeps` gets the items that would be left. If it returns True, the removal stands, and the search goes on from them.
+    """
     size = len(items)
     while size:
         start = 0
@@ -250,7 +253,7 @@ def simpler_values(values: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
 
 
 def parts(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
-    """Yield each half of the items, and then the items without one of them. No part is empty."""
+    """Yield the two halves of the items, and then every way to leave out a single item. No part is empty."""
     half = len(items) // 2
     if half:
         yield from (tuple(items[:half]), tuple(items[half:]))

@@ -3,8 +3,10 @@
 A leader cannot lead if it has not heard from a majority, itself included, for an election timeout, or if its disk has
 not completed a write for as long. The checker counts the leader's own ticks, because a suspended process cannot notice
 that time passes. It allows twice the time, since the last message may have been in transit. Any message in the leader's
-term counts as contact, except those about clocks. That is more than the product accepts,
-so the checker never blames it wrongly.
+term counts as contact, except those about clocks. The leader itself counts fewer kinds of messages, so the checker
+never blames a correct leader.
+
+See docs/reference/guarantees.md for V1.
 """
 
 from collections import deque
@@ -30,7 +32,7 @@ class Leadership:
     """One leader in one term. Its time is counted in ticks since its election."""
 
     term: Term
-    heard: dict[NodeId, int]  # when each other node was last heard
+    heard: dict[NodeId, int]  # the tick at which each other node was last heard; 0 at the election
     writes: deque[tuple[int, int]]  # the number and the first tick of each write in progress
     ticks: int = 0
 
@@ -64,7 +66,7 @@ class Leaders:
 
     def _check(self, node: NodeRecord, leadership: Leadership) -> None:
         oldest_allowed_tick = leadership.ticks - self._ticks_max
-        if oldest_allowed_tick <= 0:
+        if oldest_allowed_tick <= 0:  # The leader was elected too recently to have exceeded the limit.
             return
         heard = [node.name, *(name for name, tick in leadership.heard.items() if tick >= oldest_allowed_tick)]
         if not is_quorum(node.log.newest.members, heard):
