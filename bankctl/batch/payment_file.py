@@ -70,6 +70,7 @@ _NO_VALUE: Final = frozenset(
     {"null", "(null)", "\\n", "nan", "nat", "na", "<na>", "n/a", "none", "nil", "undefined", "-"}
     | {"#n/a", "#nv", "#ref!", "#value!", "#name?", "#div/0!", "#num!", "#null!"}
 )
+# Up to 16 digits, and optionally a point or comma with one or two decimals. Such a mark cannot separate thousands.
 _ORDINARY_AMOUNT: Final = re.compile(r"[0-9]{1,16}(?:[.,][0-9]{1,2})?")
 
 
@@ -83,7 +84,11 @@ def read_batch(source: Source, note_skipped: Callable[[int], None] = lambda line
 
 
 def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Payment]:
-    """Parse all payments of a table. Raises BatchInvalid."""
+    """Parse all payments of a table. Raises BatchInvalid.
+
+    First decide how cells are read, which depends on whether the file is recorded. Then parse each row, and collect
+    the faults. Last, run the checks that span rows, such as for missing legs, a total row and repeated ids.
+    """
     source = table.source
     ignored = table.source.naming.ignored
     is_recorded = has_records(table)
@@ -129,6 +134,7 @@ def read_payments(table: Table, note_skipped: Callable[[int], None]) -> list[Pay
                 payment = attrs.evolve(payment, labels=join_labels(payment.labels, source.labels))
             payments.append(payment)
         except ValueError as error:
+            # A row with the amount 0 (in `cells[2]`) fails to parse, too. --skip-zero-rows leaves such a row out.
             if is_recorded or isinstance(cells, ValueError) or not is_zero(cells[2], amounts):
                 faults.append(Fault(line, str(error)))
             elif source.skips_zero_rows:
@@ -182,7 +188,10 @@ def is_zero(cell: object, amounts: Amounts) -> bool:
 
 
 def find_total(payments: Sequence[Payment], source: Source) -> Fault | None:
-    """Return a fault if the last row is the sum of the others."""
+    """Return a fault if the last row looks like a spreadsheet's total row, and not like a payment.
+
+    Its amount must be the sum of the others. It must also lack an account, or pay one with a name such as "total".
+    """
     if len(payments) < 2:
         return None
     has_payer = "from" in source.naming.supplied  # --from gives every row a payer, even a total row.

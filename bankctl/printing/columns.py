@@ -144,7 +144,7 @@ YES_NO: Final = Kind(
     json=unchanged, cell=lambda value: "yes" if value else "no", csv=lambda value: "true" if value else "false"
 )
 
-# Tables have the code beside each amount.
+# The columns for a row's currency. Tables omit them, because they show the currency's code beside each amount.
 CURRENCY: Final = (
     Column("currency", WORD, in_table=False, rare=True),
     Column("exponent", SMALL_INT, in_table=False, rare=True),

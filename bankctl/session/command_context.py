@@ -305,6 +305,7 @@ def ask_token(host: Host) -> str:
 def parse_token(text: str, origin: str) -> str:
     """Return a token without surrounding whitespace. Raises ValueError, which names `origin` but never the text."""
     token = text.strip()
+    # `[!-~]` is any printable ASCII character except the space.
     if not token or len(token) > TOKEN_CHARS_MAX or not re.fullmatch(r"[!-~]+", token):
         raise ValueError(f"{origin} holds no token")
     return token

@@ -70,15 +70,15 @@ class SyncBackup(_BackupCalls):
         """Return when all writes that the bank acknowledged before this call can be restored from the archive.
 
         Call it before a step that cannot be taken back, such as a payout. It does not wait for `backup_interval_s`,
-        and concurrent calls share a put. It works in each process of a shared folder, and covers the writes of all of
-        them. An error undoes no write, and you may call it again.
+        and concurrent calls share one upload. If several processes share the bank's folder, it works in each process,
+        and covers the writes of all of them. An error undoes no write, and you may call `wait` again.
 
         Args:
           timeout_s: how long to wait. The default is the client's `timeout_s`.
 
         Raises:
           BackupBehind: the time ran out. The message says why, if that is known.
-          ArchiveForked: another bank ships to the archive, so a restore may give that one.
+          ArchiveForked: another bank ships to the archive, so a restore may give that bank's history.
           BankReplaced: another bank has taken this one's place, for example by a restore or by `bankctl backup keep`.
         """
         with self._pauses(timeout_s) as pauses:

@@ -76,7 +76,7 @@ class Answer(NamedTuple):
 class Shipper:
     """The three jobs. They raise as the `LogSource`, the `Catalog` and the `Joiner` do.
 
-    The shippers of processes that share a bank's folder also share `notes`, which say how far the last one has come.
+    The shippers of processes that share a bank's folder also share `notes`, which record the latest stored position.
 
     With `repair`, the shipper begins a new timeline. It also replaces damaged history files, and a damaged BANK, the
     object that says whose archive this is.
@@ -149,6 +149,7 @@ class Shipper:
     # Reading
 
     def read(self) -> Work[bool]:
+        """Add the bank's next page of entries to the buffer, and map new tickets to a log index (a `Goal`)."""
         shipment = self.shipment
         if shipment is None or shipment.has_ended or shipment.buffer.is_full:
             return False
@@ -178,6 +179,11 @@ class Shipper:
     # Shipping
 
     def ship(self) -> Work[bool]:
+        """Join a timeline if there is none. Otherwise do what is due: renew CURRENT, confirm tickets, put a log object.
+
+        The timeline is verified before any of these three. If it is damaged, fails that check, or has ended with
+        nothing left to do, the shipper leaves it, and the next round joins one again.
+        """
         if (shipment := self.shipment) is None:
             return (yield from self._join())
         if shipment.damage is not None:
@@ -296,7 +302,8 @@ class Shipper:
         return bool(waiting.size_bytes) and (is_urgent or is_awaited or is_time)
 
     def _is_renewal_due(self, shipment: Shipment, ticket: int) -> bool:
-        if not shipment.is_restorable or shipment.read_at_s == -inf:
+        """Whether to write CURRENT: every RENEW_S seconds, and before the ticket of `finish` is confirmed."""
+        if not shipment.is_restorable or shipment.read_at_s == -inf:  # -inf: no `read` has succeeded yet
             return False
         is_time = self._clocks.monotonic_s() >= shipment.renewed_at_s + RENEW_S
         return is_time or (ticket >= self._final_ticket and not self.is_finished)

@@ -196,7 +196,12 @@ class GroupActivities:
 
     @activity.defn(name=GROUP)
     async def try_group(self, group: Group, timeout_s: float) -> Outcomes:
-        """Try the payments once. Raises ApplicationError if none of them has ended."""
+        """Wait for a turn on the route, try the payments once, and return their outcomes (None: not ended).
+
+        If no payment has ended, raise ApplicationError, so that Temporal retries the activity. But if every payment is
+        stuck on an id conflict, give up from attempt CONFLICT_ATTEMPTS_MAX on: start a workflow for each payment, and
+        raise an error that is not retryable.
+        """
         payments = [Payment.from_dict(fields) for fields in group]
         route = self._routes[route_of(payments[0])]
         deadline = asyncio.get_running_loop().time() + timeout_s

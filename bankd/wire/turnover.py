@@ -6,6 +6,8 @@ query may add accounts up in named *groups*. A group selects accounts by *patter
 report then has each group's change in each part. The two ends of the period and the splits are its *boundaries*.
 
 Each `_fault_of_*` function returns an error message, or "" if its input is valid.
+
+See docs/reference/rules.md for K51.
 """
 
 from collections import Counter
@@ -39,7 +41,10 @@ TOO_MANY_CHANGES: Final = Refusal(
 
 
 def check_groups(_name: str, groups: Sequence[AccountGroup]) -> Refusal | None:
-    """Return a refusal if a group has an invalid or duplicate name, pattern or wildcard. Otherwise return None."""
+    """Return a refusal if a group has an invalid or duplicate name, pattern or wildcard. Otherwise return None.
+
+    `_name` is unused. It is the name of the field, which every check in call_table.py is given.
+    """
     wildcards = [pattern for group in groups for pattern in group.wildcards]
     patterns = [pattern for group in groups for pattern in group.patterns] + wildcards
     message = _fault_of_groups([group.name for group in groups], patterns) or _fault_of_wildcards(wildcards)
@@ -85,7 +90,11 @@ def check_together(query: GetTurnover) -> Refusal | None:
 
 
 def _fault_of_page(query: GetTurnover) -> str:
-    """Check the fields that choose what a page lists: accounts, the totals of groups, or the accounts of one group."""
+    """Check the fields that choose what a page lists.
+
+    Without `groups`, a page lists accounts. With `groups`, it lists their totals (`lists_groups`), unless `group` is
+    set. Then it lists the accounts of that group, or for "" the accounts that are in no group.
+    """
     if query.group is not None and not query.groups:
         return "group names one of the groups, and there are none"
     if query.group and query.group not in [group.name for group in query.groups]:

@@ -7,10 +7,11 @@ appears in the most rows, and reads its history newest first. An account's prior
 payer soon gives way to its quiet payees. If the file has many payers and many payees, the search first reads the
 history of the whole bank, for about as long as one request for each account would take.
 
-The search has a budget, which is counted in rows and not in seconds, so that a slow machine finds as much as a fast
-one. Listing a payment takes about half as long as sending one. The budget is three payments for every ten rows of the
-file, which adds less than a third to the time of the batch. A small file gets LISTED_ROWS_MIN. Once the budget is spent
-and the caller's `patience_s` has passed, the search ends with a short sample. LIMIT_S ends it in any case.
+The search has a budget, which is counted in listed rows of the history and not in seconds, so that a slow machine finds
+as much as a fast one. Listing a payment takes about half as long as sending one. The budget is three listed rows for
+every ten payments in the file, which adds less than a third to the time of the batch. A small file gets
+LISTED_ROWS_MIN. Once the budget is spent and the caller's `patience_s` has passed, the search ends with a short sample.
+LIMIT_S ends it in any case.
 """
 
 import heapq
@@ -32,9 +33,10 @@ SHARE_OF_TIMEOUT: Final = 1 / 3  # The rest of --timeout is for the payments.
 LISTED_PER_ROW: Final = 0.3
 LISTED_ROWS_MIN: Final = 3000
 PAGE_COST_ROWS_MIN: Final = 300  # In a long history, a page costs at least as much as listing this many rows.
-# Each log entry of an account costs this many rows, because the node reads its block from a file.
+# Each distinct log entry on an account's page costs as much as this many rows, because the node reads a block of a
+# history file for it.
 ENTRY_COST_ROWS: Final = 10
-SHORT_PAGE_ROWS: Final = 100  # until an account is known to have many rows in each entry
+SHORT_PAGE_ROWS: Final = 100  # the size of a page until its account is known to have many rows per log entry
 ACCOUNTS_PER_PAGE: Final = 50  # In a short history, listing this many accounts takes as long as one full page.
 FEW_ACCOUNTS: Final = 4  # With at most this many payers or payees, the history of the whole bank is not read.
 SAMPLE_PAGES: Final = 2  # read after the budget is spent
@@ -48,7 +50,7 @@ class Recent:
 
     def __init__(self, context: CommandContext, requests: Sequence[TransferRequest], at_least: int) -> None:
         self.found: dict[str, Transfer] = {}  # by id, including refused transfers and those of other pairs
-        # The pairs that are not fully searched, with their numbers of rows.
+        # The pairs that are not fully searched, each with its number of rows in the file.
         self.unchecked = Counter((row.source, row.target) for row in requests)
         self.failure: BankError | None = None  # the error that ended the search before its time limit, if any
         self._context = context
@@ -97,7 +99,7 @@ class Recent:
         for (source, target), count in self.unchecked.items():
             rows[source] += count
             rows[target] += count
-        # Each entry is (-priority, number of the next page, account), because heapq pops the smallest. The priority is
+        # Each item is (-priority, number of the next page, account), because heapq pops the smallest. The priority is
         # the account's number of rows in the file, divided by that page number.
         queue = [(-float(count), 1, account) for account, count in rows.items()]
         heapq.heapify(queue)

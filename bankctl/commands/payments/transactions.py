@@ -228,6 +228,7 @@ def send_transaction(
             if not recorded:
                 raise
             transaction = attrs.evolve(recorded, error=error)
+    # `index_before_sending` was the end of the log. An outcome up to that index was recorded by an earlier command.
     is_repeated = transaction.index <= index_before_sending
     if not transaction.ok:
         raise refusal(context, transaction, is_repeated=is_repeated)
@@ -317,7 +318,7 @@ def listing_of(context: CommandContext, transaction: Transaction, *when: str, is
         [leg] = transaction.legs
         what = action(leg)
         verdict = outcome(leg, known=find_background(context, leg))
-        lines = [""]
+        lines = [""]  # The headline describes the only leg, so the leg needs no line of its own.
         # `bankctl batch --batch-id` records a marker in the ledger, so that the id cannot be reused for other payments.
         # The marker is a transaction with one `check` leg, which would puzzle a user who looks it up.
         if batch_id := batch_of(leg):

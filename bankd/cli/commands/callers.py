@@ -162,7 +162,7 @@ def warn_of_unused_flags(options: argparse.Namespace) -> None:
     if options.action == "rotate":
         effect = "--finish only revokes the old token" if options.finish else "rotate keeps the caller's permissions"
         if not options.finish:
-            del add_flags["--token-file"]
+            del add_flags["--token-file"]  # A rotation makes a new token, so it uses this flag.
     for flag in filter(add_flags.get, add_flags):  # only the flags that were given
         warn_ignored(flag, f"it is for add, and {effect}")
     if options.action == "list" and options.name is not None:

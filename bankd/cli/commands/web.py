@@ -116,6 +116,8 @@ def _session_key() -> str:
 def _root_path(given: str) -> str:
     """Validate --root-path. It appears in cookies and URLs, so it may have only characters that need no escaping."""
     path = given.removesuffix("/")
+    # The pattern takes any number of segments. Each is a slash and then letters, digits or `_ . ~ -`. No segment may
+    # begin with a dot, which rules out "." and "..".
     if len(path) > ROOT_PATH_CHARACTERS_MAX or not re.fullmatch(r"(/[\w~-][\w.~-]*)*", path, re.ASCII):
         raise UsageError(
             f"--root-path must look like /bank, with at most {ROOT_PATH_CHARACTERS_MAX} letters, digits and / . _ ~ -"

@@ -11,6 +11,8 @@ A *chain* is a run of legs that share one amount: each leg with `continues` cove
 chain either takes from several sources, or is a *waterfall*, which fills several targets up to their ceilings
 (`to_ceiling`). `at_most` caps one leg of a chain. In a capture, `beyond` is the part of the amount that the hold did
 not cover.
+
+See docs/reference/rules.md for K44 and K52.
 """
 
 from collections.abc import Mapping, Sequence
@@ -55,7 +57,8 @@ def recorded_error(row: Transfer, reason: Reason, legs: Sequence[Transfer] = (),
     `cause` replaces the default explanation, if the caller knows more than the row records.
     """
     chain = chain_of(row, legs) if reason is Reason.INSUFFICIENT_FUNDS else [row]
-    # A waterfall whose last leg lacks `to_ceiling` needs its whole amount, whatever this leg's target could take.
+    # If the last leg of a waterfall lacks `to_ceiling`, it takes all that is left, so the source needed the whole
+    # amount. Drop the row's caps, or the error would say that only "up to" that amount was needed.
     if chain[0].to_ceiling and not chain[-1].to_ceiling:
         row = attrs.evolve(row, to_ceiling=False, at_most=None)
     metadata = _ids(row)

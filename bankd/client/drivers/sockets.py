@@ -8,8 +8,8 @@ Only the wait for the poller blocks, and it ends when the core's next timer is d
 looking up a name and trying several addresses. If an address does not complete the handshake, the next connection goes
 to the following one.
 
-The caller holds `lock`, so only one thread is here at a time. Other threads have other `Sockets` (`Pool`), and so has
-a signal handler that interrupts a call. Only `close_soon` may be called in the middle of another method.
+The caller holds `lock`, so only one thread is here at a time. `Pool` gives a different `Sockets` to each other thread,
+and to a signal handler that interrupts a call. Only `close_soon` may be called in the middle of another method.
 """
 
 import threading  # Its names are looked up late, because eventlet may replace them after this import.
@@ -63,7 +63,7 @@ class _RunningCall(Generic[T]):
 
 
 class Sockets:
-    """A core and its sockets. None is opened before the first call, so until then a fork copies none."""
+    """A core and its sockets. The first call opens the first socket, so an earlier fork inherits no socket."""
 
     def __init__(self, options: ClientOptions) -> None:
         self.core = ClientCore(options, random_bytes=urandom)
@@ -417,6 +417,7 @@ class Sockets:
         if self._inbox is not None:
             self._inbox.note_socket_use()
             self._socket_due_at = real_monotonic() + SOCKET_IDLE_S_MAX
+        # Update the unsent bytes if the socket was full, either now or at the previous send.
         if sent < len(data) or self._unsent[connection]:
             self._hand_over()
             self._keep_unsent(connection, memoryview(data)[sent:])

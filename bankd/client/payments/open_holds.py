@@ -70,7 +70,10 @@ class OpenHolds:
         return range(times_ns[begin], times_ns[end - 1] + 1) if begin < end else range(0)
 
     async def _read_accounts(self) -> int:
-        """Find those accounts of the prefix that have open holds. Return how many accounts were read."""
+        """Read a page of the prefix's accounts, and queue those that have open holds.
+
+        Return the length of the page, or 0 if the page is discarded and the whole bank is queued instead.
+        """
         after = self._after_account or ""
         prefix = self._selection.prefix
         call = calls.list_accounts(after, PAGE_RECORDS_MAX, system=False, mode=self._node.mode, prefix=prefix)

@@ -124,7 +124,11 @@ async def _send_stream(client: Client, batches: Iterator[Writes[T]], limit_s: fl
 async def _check_token(
     client: Client, batch: Writes[Any], limit_s: float, first_row: int | None = None
 ) -> BankError | None:
-    """Raise InvalidArgument if a new write contains the token. If the lookup itself fails, return its error."""
+    """Raise InvalidArgument if a write contains the token and is not recorded yet. Return None if the batch may go.
+
+    This looks such writes up in the bank. If a lookup fails, return its error. `first_row` is the batch's offset in the
+    caller's input. With None, the InvalidArgument names no row.
+    """
     try:
         await refuse_new_writes(client, batch, countdown(client, limit_s), first_row)
     except InvalidArgument:

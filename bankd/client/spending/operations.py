@@ -346,6 +346,9 @@ async def _pay(
 ) -> Transaction:
     """Send the legs that `make_legs` returns. A failure is in the result, unless the call is invalid.
 
+    A list of sources is sent as it is. For a `Prefix`, first read the accounts with that prefix, and choose the sources
+    among them. If that fails and the id is already recorded, send the payment again with the recorded sources.
+
     `notes` has the memo, the reference, the value date and the labels of the transaction.
     """
     left_s = countdown(client, timeout_s)

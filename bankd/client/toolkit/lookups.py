@@ -61,7 +61,7 @@ class ClientLookups:
         page = await run(self._client, calls.list_sources(prefix, ""), self._left_s())
         accounts = list(page.records)
         while page.more:
-            after = page.next_after or accounts[-1].account
+            after = page.next_after or accounts[-1].account  # A node sets `next_after` only for some queries.
             page = await run(self._client, calls.list_sources(prefix, after), self._left_s())
             accounts += page.records
         return accounts

@@ -216,8 +216,8 @@ class ClientOptions:
     def pinned_to(self, address: str, retry: RetryPolicy = ONE_TRY, *, any_bank: bool = False) -> "ClientOptions":
         """Return these options for a client that speaks only to the node at `address`. By default it tries once.
 
-        A client normally refuses a node whose ledger has another bank number than the one it has pinned. `any_bank`
-        turns that check off, for requests such as a status, which a node without accounts must answer, too.
+        A client pins the *bank number*, a hash of the bank's first account, and refuses a node that has another one.
+        `any_bank` turns that check off, for requests such as a status, which a node without accounts must answer, too.
         """
         if self.shared_folder is not None:  # The address that the host process reports may belong to another bank.
             address = self.shared_folder.address
@@ -241,6 +241,8 @@ def parse_url(url: str, **overrides: object) -> dict[str, Any]:
 
     _refuse_token("a URL", url)
     # urllib expects one host. Given several IPv6 addresses in brackets, it would take only the first.
+    # The pattern has the case-insensitive scheme, and then three groups: the hosts up to the first /, ? or #, the path
+    # up to a ? or #, and the optional query after the ?. A fragment after # is ignored.
     parts = re.fullmatch(rf"(?i:{SCHEME})://([^/?#]*)([^?#]*)(?:\?([^#]*))?(?:#.*)?", url.strip())
     if parts is None:
         raise ValueError(f"{url!r} does not begin with {SCHEME}://")

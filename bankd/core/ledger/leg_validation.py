@@ -146,7 +146,8 @@ def check_together(commands: Sequence[Command]) -> None:
 def _columns_fit_fast_path(sent: TransactionColumns) -> bool:
     """Whether these transactions are valid, have no labels or chains, and have only legs between two accounts.
 
-    That is checked column by column, in a fraction of the time. If it is false, they may be valid nevertheless.
+    The check goes column by column, in a fraction of the time of `validate_transaction`. A success is remembered in
+    `sent.is_checked`. If the result is false, the transactions may be valid nevertheless.
     """
     if sent.is_checked:
         return True
@@ -155,6 +156,7 @@ def _columns_fit_fast_path(sent: TransactionColumns) -> bool:
     notes = list(filter(None, sent.notes))
     values = list(filter(None, sent.values))
     amounts = sent.amounts
+    # The distinct shapes, as in _FAST_PATH_SHAPES. A transfer without values always fits, and is left out.
     shapes = {
         (kind, *leg_values)
         for kind, leg_values in zip(sent.kinds, sent.values, strict=True)

@@ -70,13 +70,15 @@ _CONTROL_BYTES: Final = bytes([*range(0x20), 0x7F])
 # U+0080-009F in UTF-8, where 0xC2 is always the first byte of a character.
 _CONTROL_PAIR: Final = re.compile(rb"\xc2[\x80-\x9f]")
 _ID_SHAPE: Final = f"must be 1 to {ID_BYTES_MAX} bytes of UTF-8 without control characters"
+# A currency code: a capital letter, and then at least one capital letter or digit.
 _CODE: Final = re.compile(rf"[A-Z][A-Z0-9]{{1,{CURRENCY_BYTES_MAX - 1}}}")
 _NO_TEXT: Final = r"\x00-\x1f\x7f-\x9f\ud800-\udfff"  # control characters, and surrogates, which are not UTF-8
 # Packed labels are one text of the form: key KEY_END value PAIR_END key KEY_END value (core/labels.py).
-_LABEL: Final = rf"[^={_NO_TEXT}]+{KEY_END}[^{_NO_TEXT}]*"
-_LABELS: Final = re.compile(rf"{_LABEL}(?:{PAIR_END}{_LABEL})*")
-_LABEL_VALUE: Final = re.compile(rf"{KEY_END}[^{_NO_TEXT}]*")
-_LABEL_KEY: Final = re.compile(rf"(?:^|{PAIR_END})([^{KEY_END}]*)")
+# Both separators are control characters, so a key or value ends at the next one.
+_LABEL: Final = rf"[^={_NO_TEXT}]+{KEY_END}[^{_NO_TEXT}]*"  # a nonempty key without "=", and a value that may be empty
+_LABELS: Final = re.compile(rf"{_LABEL}(?:{PAIR_END}{_LABEL})*")  # one or more labels
+_LABEL_VALUE: Final = re.compile(rf"{KEY_END}[^{_NO_TEXT}]*")  # a value, with the KEY_END before it
+_LABEL_KEY: Final = re.compile(rf"(?:^|{PAIR_END})([^{KEY_END}]*)")  # captures a key, at the start or after a PAIR_END
 _SHOWN_CHARS_MAX: Final = 64  # of an invalid id in a message, because it may have megabytes
 
 # A current time in seconds, milliseconds or microseconds falls in this range. As nanoseconds, it would be in 1970.

@@ -98,7 +98,7 @@ COMPARE_TICKS: Final = 10 * SWEEP_TICKS  # Digests are compared every 20 heartbe
 GATHERED_ENTRIES_MAX: Final = 32  # together they take less than 1 ms
 GATHERED_BYTES_MAX: Final = 4096  # of an entry: applying a larger one takes long enough by itself
 BACKLOG_BYTES_MAX: Final = 16 * 1024  # of the gathered entries, by estimate: applying them takes a few milliseconds
-PASSES_MAX: Final = 3  # in one ready(): pass 1 may release a proposal, pass 2 logs it, pass 3 sends what is left
+PASSES_MAX: Final = 3  # calls of `_run_pass` in one ready(): 1 may unblock a proposal, 2 logs it, 3 sends the rest
 NOT_FOR_RAFT: Final = (DigestNotice, ClockRequest, ClockResponse)
 
 
@@ -524,8 +524,8 @@ class Replica:
         if ready.events:
             self._leadership_transfer.follow(self.raft, self._answer)
         if backlog and not self._defers_apply:
-            # The leader waits for a follower's write. So a follower writes first, and applies in the next turn. It
-            # delays only once, or a stream of writes could delay it forever.
+            # The leader waits for a follower's disk write. So a follower with entries to persist applies in the next
+            # turn. `_must_apply` allows only one such delay, or a stream of writes could put off applying forever.
             if ready.persist is None or self._must_apply or self.leads:
                 self._apply()
             self._must_apply = bool(backlog)
@@ -544,7 +544,7 @@ class Replica:
             self._comparison.update()
 
     def _report_backlog(self) -> None:
-        """Tell Raft whether the backlog of committed entries is too long to apply in one turn."""
+        """Tell Raft whether the backlog is long: from when it outlasts one turn's time budget until it is empty."""
         was_long = self.raft.applies_backlog
         is_long = bool(self._applier.backlog) and (was_long or self._apply_ns_left <= 0)
         if is_long is not was_long:

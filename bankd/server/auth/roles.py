@@ -25,6 +25,8 @@ them. Its own accounts are no exception. The limit also covers reversals, openin
 A *tenant*, which is a caller with read, id or target prefixes, has further limits, which are in `tenants.py`.
 
 A refusal follows from the request and the caller's rights alone (K17): it does not tell whether an account exists.
+
+See docs/reference/rules.md for codes such as K7.
 """
 
 from collections.abc import Iterable, Mapping, Set

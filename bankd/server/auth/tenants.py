@@ -19,6 +19,8 @@ Two features could leak data indirectly. A leg with `up_to` moves only what its 
 only what its target can take, so the amount reveals a balance. And an *id conflict*, where a write reuses an id with
 other content, lists the fields that differ in `differs`. By trying values, a tenant could work out another tenant's
 row.
+
+See docs/reference/rules.md for codes such as K49.
 """
 
 from collections.abc import Iterable, Iterator
@@ -64,6 +66,7 @@ from bankd.wire.call_table import RPCS
 
 _TENANT_RPCS: Final = [rpc for rpc in RPCS.values() if rpc.tenant_fields is not None]  # allowed with read prefixes
 TENANT_METHODS: Final = frozenset(rpc.method for rpc in _TENANT_RPCS)
+# For each type of request, the fields that a tenant may set.
 TENANT_FIELDS: Final = {rpc.request: frozenset((rpc.tenant_fields or "").split()) for rpc in _TENANT_RPCS}
 TENANT_LEG_KINDS: Final = WITH_TWO_ACCOUNTS | {LegKind.OPEN, LegKind.UPDATE, LegKind.CHECK}
 _UNFILTERED_ANSWERS: Final = {
@@ -243,6 +246,7 @@ def outcome_as_seen(within: Within, command: Command, outcome: Outcome) -> Outco
             pairs = zip(command.transactions, outcome.outcomes, strict=True)
             return attrs.evolve(outcome, outcomes=[_transaction_as_seen(within, *pair) for pair in pairs])
         case CreateAccount(), RequestConflict(differs=differs):
+            # If the id has opened another account, perhaps another tenant's, do not reveal which other fields differ.
             return RequestConflict(("account",)) if "account" in differs else outcome
         case _:
             assert isinstance(outcome, AccountCreated | Malformed), f"{outcome} is no outcome of {command}"

@@ -5,9 +5,9 @@ read. So the server throttles itself to about a tenth of the event loop's time:
 - It pauses after accepting each connection. Further ones wait in the listen backlog.
 - It renders one page at a time, in chunks if it is long, and then pauses for nine times as long as that took.
 - At CONNECTIONS_MAX connections, a new one evicts the one that has been idle the longest.
-- An unauthenticated connection is evicted first, even if it is active. It must send a request within UNTRUSTED_S_MAX.
-  After that time it gets one more response, with `Connection: close`. Closing it unannounced could fail a probe that a
-  load balancer is just sending.
+- An unauthenticated connection is evicted first, even if it is active. It is closed unless its first request comes
+  within UNTRUSTED_S_MAX. Once it is older than that, its next response has `Connection: close`. Closing it unannounced
+  could fail a probe that a load balancer is just sending.
 """
 
 import logging
@@ -113,7 +113,8 @@ class HttpServer:
 
         `eviction_scope` identifies the connection in `_untrusted`. Cancelling it closes the connection.
         """
-        # Both times apply only while the connection is unauthenticated.
+        # Both times apply only while the connection is unauthenticated. From `close_after_s` on, a response announces
+        # the close. The next request must come by `request_deadline_s`, which is extended after the first response.
         close_after_s = request_deadline_s = anyio.current_time() + UNTRUSTED_S_MAX
         context = self._tls_context()
         certificate = None  # the name in the client's certificate, if it shows one

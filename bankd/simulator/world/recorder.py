@@ -67,6 +67,7 @@ class HistoryRecorder:
         """Record the end of a call, whose result is None if it is unknown. Return the answer's log index, or 0."""
         positions = self._positions.pop(number)
         if isinstance(result, TransactionsDone):
+            # In a run without a history, `positions` is empty, so the lengths differ.
             for position, outcome in zip(positions, result.outcomes, strict=self._is_recording):
                 self._answer(position, now_ns, self._transacted(outcome), _times(outcome))
             return max(outcome.index for outcome in result.outcomes)

@@ -49,7 +49,11 @@ async def pending_named(entries: Entries[S], session: S, entry: Entry) -> list[s
 async def _first_ahead(
     entries: Entries[S], session: S, send_context: SendContext, waiting: set[str], failed: Set[str]
 ) -> SendContext | None:
-    """Return what an entry waits for because of its keys. Skip each entry that in turn waits for one of `waiting`."""
+    """Return an entry that must end before the one in `send_context` because of a shared key, or None.
+
+    Take the head of each key's queue, and follow its references with `_follow_names`. Skip a head that is in `waiting`,
+    or whose references lead there. Waiting for that head would deadlock, so the entry jumps that queue.
+    """
     for tx_id in send_context.ahead:
         if tx_id in waiting:
             continue

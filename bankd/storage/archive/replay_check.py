@@ -40,7 +40,7 @@ def check_by_replay(catalog: Catalog, report: Report = no_report) -> Findings:
 def _replay_timeline(workspace: Workspace, timeline: Timeline, findings: Findings) -> None:
     """Replay from each base to the next, and from the last one to the end. Then check all rows."""
     log_objects = run_steps(workspace.catalog.log_objects(timeline.number))
-    expected: Point | None = None  # what the log before the base has led to
+    expected: Point | None = None  # where the last successful replay ended; the base at that index must match it
     referenced_bases: set[int] = set()
     for base, next_base in zip_longest(timeline.bases, timeline.bases[1:]):
         last = next_base or timeline.end.index

@@ -113,7 +113,7 @@ class Indexer:
             # the old index, whose lookups may fail.
             fitting = takewhile(lambda segment: _fits(segment.contents.files, files), index.segments)
             index = self._indexes[kind] = IdIndex(tuple(fitting))
-        number = len(index.files)
+        number = len(index.files)  # of the first file that no segment covers yet
         end_row = index.end_row
         added = list[Segment]()
         if number >= len(files):
@@ -248,10 +248,11 @@ class Indexer:
         return [group for run in runs for group in merges(run) if len(group) > 1]
 
     def _merge_or_begin(self, index: IdIndex, group: Sequence[Segment]) -> Work[None]:
-        """Merge a group of segments now if it is short, and otherwise begin a long merge.
+        """Merge a group of segments now if it is short. Otherwise begin a long merge, unless one is running.
 
-        Before a long merge, the small segments at its end are merged into one. Otherwise every new id would be looked
-        up in each of their filters until the long merge ends.
+        `short` is the part that is merged now. For a short group, that is the whole group. For a long one, it is the
+        small segments at its end. If those stayed separate, every new id would be looked up in each of their filters
+        until the long merge ends.
         """
         first_file = group[0].contents.files[0].number
         last_file = group[-1].contents.files[-1].number

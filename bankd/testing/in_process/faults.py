@@ -1,9 +1,11 @@
 """The faults that can be injected into a simulated cluster (`World`), with one method for each.
 
-`end_all` ends every fault that these methods have begun.
+`end_all` ends the faults that these methods have begun. Only a `cut` or `flip` that has not happened yet stays pending.
 
 A group is a set of hosts: nodes, or clients by the names of their processes. If the second group is left out, it means
 all other nodes. So a fault affects a client's links only if a group names that client.
+
+See docs/reference/guarantees.md for D2.
 """
 
 from collections.abc import Sequence
@@ -194,7 +196,7 @@ class Faults:
     # Ending all faults
 
     async def end_all(self) -> None:
-        """End every fault, and start every node that is down, except those in `World.lost`."""
+        """End the lasting faults, and start every node that is down, except those in `World.lost`."""
         self.heal()
         self.unstall()
         self.end_delays()

@@ -101,6 +101,7 @@ def moment_utc(time_ns: int) -> str:
 
 def limit_text(holder: InCurrency, limit: Limit) -> str:
     """Return words such as `500.00 EUR out per day`."""
+    # `used_text` formats what is used of a limit. For a fully used limit, those are the limit's own figures.
     fully_used = LimitUse(limit, limit.amount or 0, limit.count or 0, resets_ns=0)
     figures = used_text(fully_used, partial(money, holder))
     return f"{figures} {limit.direction} per {limit.period}"

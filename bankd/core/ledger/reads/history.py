@@ -160,6 +160,7 @@ class History:
         opening = 0
         if number is not None:
             [opening] = self._accounts.initial_balances(number, number + 1)
+        # The driver skips the files before `opened_index`. Account 0 is `@opening`, whose index 0 skips none.
         opened_index, _ = self._accounts.created(number or 0)
         reversed_ids = self._transfers.reversed_ids
         # The files' test for reversed rows has false positives, which depend on other callers' rows. That could leak
@@ -230,7 +231,7 @@ class History:
             if part.ends_page or tested == VALUES_READ_MAX:
                 searched = min(searched, rows.index(row) + 1)
                 break
-        else:
+        else:  # All candidates were tested, so the rest of `covered` has no match.
             if covered:
                 part.pass_over(covered[-1])
         return found, part.end(), searched + tested * (ROWS_READ_MAX // VALUES_READ_MAX)
@@ -238,8 +239,13 @@ class History:
     def _candidates(self, plan: Plan, rows: range) -> tuple[Iterable[int], range, int]:
         """Find the candidates for a match in a leading slice of `rows`.
 
-        Return the candidates, the slice that they cover, and the number of rows that were searched by column. A value
-        is searched for in its column, unless the query's accounts have so few rows that each can be tested.
+        Return the candidates, the slice that they cover, and the number of rows that were searched by column. The
+        first of these methods that applies is used:
+
+        1. Prefilter many rows at once with numpy (sieve.py), if the plan allows it and there are enough rows.
+        2. Take the rows of the plan's accounts from the index. If the plan also selects by a value, such as a
+           reference, do so only if the accounts have so few rows that each can be tested.
+        3. Search one column for one of the query's conditions. Without such a condition, every row is a candidate.
         """
         query = plan.query
         if plan.uses_sieve and self._is_worth_sifting(plan, batch := rows[:SIFTED_ROWS_MAX]):

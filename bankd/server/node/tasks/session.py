@@ -112,9 +112,14 @@ class Session:
     def admit(
         self, call: IncomingCall, now_s: float, denied: Refusal | None = None, is_counted: bool = False
     ) -> Refusal | None:
-        """Like `take`, but if a check refuses the call, return that refusal. Nothing is answered or logged then."""
+        """Like `take`, but if a check refuses the call, return that refusal. Nothing is answered or logged then.
+
+        First check the caller's rights, the node's state and the caller's rate. A follower then forwards a call that
+        needs the leader. Any other call must get a slot in the limiter, and is then decoded and queued.
+        """
         node, replies = self.node, self.replies
-        request: Request | Refusal | None = denied or call.request  # None until the body is decoded
+        # This is the decoded request, a reason to refuse the call, or None while the body is not decoded yet.
+        request: Request | Refusal | None = denied or call.request
         origin = call.origin
         within: Within = ()  # the account prefixes that the caller may read; () means all
         if denied is None and self.rights is not None:
@@ -125,7 +130,7 @@ class Session:
             # The peer has a node's certificate but is no member, so no member has checked the call.
             return refusals.not_leader(node.replica.raft.leader_id)
         if isinstance(request, Refusal):
-            # The refusal names the leader, as the Hello does.
+            # Even a denied caller may learn who leads, because the handshake (`Hello`) tells that, too.
             return attrs.evolve(request, leader_id=node.replica.raft.leader_id or "")
         if node.draining:
             return SHUTTING_DOWN

@@ -13,6 +13,8 @@ legs of chains, and they freeze, limit and close the grants.
 In these runs, the old release supports cluster version 9: every feature except chains and `spend_until`.
 
 Seeds below `FIRST_SEED` draw none of this, because tests and reports refer to their runs.
+
+See docs/reference/rules.md for codes such as K52.
 """
 
 from collections.abc import Iterator, Sequence
@@ -63,6 +65,7 @@ def with_spending(plan: Plan, count_max: int | None, kind: "type[SpendTeller]") 
     drawn = teller.operations(first_calls_ns, moments, clients)
     operations = [operation for operation in drawn if operation.at_ns < safety_ns]
     operations.sort(key=lambda operation: operation.at_ns)
+    # The old release supports the last cluster version that lacks this teller's features.
     plan = attrs.evolve(plan, clients=clients, operations=tuple(operations), old_version=kind.since - 1)
     return with_hasty_leader(plan)
 
@@ -82,6 +85,7 @@ class SpendTeller(HoldTeller):
         self._currency_of |= dict.fromkeys((FUNDER, PAID, REVENUE), "")
 
     def request(self) -> Request:
+        # The first calls are left to the base class, which uses them to create currencies and accounts.
         return self._batch_of_debits() if self._calls > 4 and self._one_in(5) else super().request()
 
     def follow_ups(self) -> Iterator[tuple[int, Submit]]:

@@ -20,6 +20,8 @@ Seeds below `FIRST_SEED` draw no upgrades. Tests and reports refer to their runs
 
 In a run without any new release, old releases compare their clocks as new ones do, so that most runs check the
 timestamps of log entries (K15).
+
+See docs/reference/rules.md for K15.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,4 +1,4 @@
-"""Check what gossip members believe about each other (G1).
+"""Check what gossip members believe about each other. A violation is reported under the code G1.
 
 The protocol is SWIM. A `Claim` is a statement about one member: its state at an incarnation. A *turn* is one iteration
 of a member's event loop, and a *period* is SWIM's protocol period. A *twin* is a second process that uses a member's
@@ -105,7 +105,7 @@ class GossipChecker(Watcher):
         self._left: set[tuple[Identity, int]] = set()  # at which incarnations members left
         self._views: dict[NodeId, View] = {}
         self._disturbed_until_ns = dict.fromkeys(plan.nodes, 0)  # when each member's last disturbance ends
-        self._calm_ns = 0  # the end of the last storm
+        self._calm_ns = 0  # the end of the last `Storm`, which disturbs all members
         self._splits: list[tuple[int, frozenset[NodeId]]] = []  # for each split: when its effects end, and one side
 
     # What happens
@@ -117,7 +117,8 @@ class GossipChecker(Watcher):
                 self._splits.append((healed_ns + self._limits.quiet_ns, frozenset(side)))
             case Storm(for_ns=for_ns):
                 self._calm_ns = max(self._calm_ns, min(now_ns + for_ns, self._safety_ns))
-            case Twin(node=node) if not self._is_undisturbed(now_ns, node):  # some members may meet the twin first
+            case Twin(node=node) if not self._is_undisturbed(now_ns, node):
+                # The real member is down or disturbed, so some members may meet the twin first, and give it the name.
                 self._disturb(node, min(now_ns + fault.for_ns, self._safety_ns) + self._limits.rounds_ns)
             case Crash() | Wipe() | Leave():
                 self._disturb(fault.node, now_ns + fault.for_ns)

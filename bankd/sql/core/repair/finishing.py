@@ -36,10 +36,19 @@ async def approved_ids(run: Run, sender: Sender[Any]) -> set[str]:
 async def finish(run: Run, sender: Sender[Any], approved: set[str], expiries: Expiries) -> list[str]:
     """Send the approved entries, and add a step or a question for each entry that is still unresolved.
 
-    Return the ids of the entries that need approval. The caller marks them as ASKED.
+    `approved` is the result of `approved_ids`. A dry run sends nothing, and only notes what it would send. Each entry
+    that is still pending afterwards falls into one of five cases:
+
+    1. It refers to a payment that the operator has dismissed. The operator is asked to dismiss it, too.
+    2. It has no mark, or in a dry run only DECIDED (the bank has its outcome). It is left to the background worker.
+    3. It is approved, and this is a dry run. A step says that it would be sent.
+    4. It is approved, but sending has not ended it. The operator is asked to fix the cause.
+    5. A handler has added it, and it needs the operator's approval.
+
+    Return the ids of the entries in the last case. The caller marks them as ASKED.
     """
     questions = await _questions_about_ended_entries(run, sender)
-    # Pending entries that depend on a payment which the operator has dismissed. They are never approved.
+    # The entries of case 1, each with the id of the dismissed payment. They are never approved.
     orphans = {
         entry.tx_id: dismissed_id
         for entry in await _pending(run, sender)

@@ -12,6 +12,8 @@ every log (logs.py checks that).
 
 Liveness (V1): after the simulator has ended all faults (the *repair*), a node that is not a voter in any possible
 configuration stops campaigning.
+
+See docs/reference/guarantees.md for S2 and V1.
 """
 
 from typing import Final
@@ -41,7 +43,8 @@ class MembershipChanges:
         """
         before, *others = node.log.configurations_since(node.configuration_index)
         for after in others:
-            # A deposed leader that does not know it yet may have other entries than the chain.
+            # Compare the terms, too: a deposed leader may have another entry at that index than the chain has. The
+            # chain's list begins with log index 1.
             is_committed = before.index <= committed and node.log.has(
                 before.index, self._cluster.chain[before.index - 1].term
             )
