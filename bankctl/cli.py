@@ -69,8 +69,8 @@ def run(argv: Sequence[str], host: Host) -> Exit:
             printer.note(f"{name} is empty, which counts as not set")
         for warning in ignored_flags(parsed):
             printer.warn(warning)
-        # `batch` has both --read and --dry-run, and its --read applies only to a dry run. A real batch always needs a
-        # leader. For a command without a --dry-run flag, `get` returns None.
+        # A stale read needs no leader. `batch` has --read, too, but that applies only to its dry run, so a real batch
+        # needs a leader in any case. `dry_run` is False only if the command has that flag and it is not set.
         sends_batch = parsed.values.get("dry_run") is False
         needs_leader = sends_batch or not isinstance(parsed.values.get("read"), Stale)
         context = CommandContext(options, printer, may_create=may_create_bank(parsed), needs_leader=needs_leader)
@@ -188,8 +188,9 @@ class EndSignals:
             if number != signal.SIGINT and signal.getsignal(number) is signal.SIG_DFL:
                 signal.signal(number, self._interrupt)
         if signal.getsignal(signal.SIGINT) is signal.SIG_IGN and hasattr(signal, "pthread_sigmask"):
-            # A shell ignores SIGINT for jobs in the background. trio installs its handler only in place of Python's,
-            # so the signal is blocked instead.
+            # A shell starts background jobs with SIGINT ignored. `_interrupt` needs trio's SIGINT handler, and trio
+            # installs that only in place of Python's default handler. So restore the default handler, and block SIGINT,
+            # so that a real Ctrl-C still has no effect.
             signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
             signal.signal(signal.SIGINT, signal.default_int_handler)
 

@@ -29,10 +29,12 @@ FORCE_EXPIRED: Final = "to copy its earlier payments, add --force-expired: a ref
 PAYING: Final = ("", "reversal", *PAYMENT_KINDS)  # in the columns `change` and `kind`
 NOT_PAYING: Final = ("account opened", *(kind.value for kind in LegKind if kind not in PAYMENT_KINDS))
 
+# This finds a JSON field that only an export has: a "status" that begins with COMMITTED_, or a "change" whose value is
+# "account opened", "transfer" or "reversal".
 _JSON_RECORD: Final = re.compile(
     r'"(?:status"\s*:\s*"COMMITTED_|change"\s*:\s*"(?:account opened|transfer|reversal)")', re.IGNORECASE
 )
-_LEG_ID: Final = re.compile(r"(.+)#([1-9][0-9]{0,3})")
+_LEG_ID: Final = re.compile(r"(.+)#([1-9][0-9]{0,3})")  # a transaction's id and a leg's number, as in order-7#2
 _OUTCOMES: Final = [status.name for status in TransferStatus if status is not TransferStatus.UNKNOWN]
 
 Record = Mapping[str, object]  # the cells of a row of RECORDED that are not empty
@@ -95,7 +97,8 @@ def as_recorded(
     """Add an exported row's time, `force` flag, exponent and leg number to its payment. Raises ValueError.
 
     `forced_holds` has the ids of forced holds, whose captures count as forced. `keeps_transactions` is false with
-    --ignore transaction, which sends each leg as a transfer of its own.
+    --ignore transaction, which sends each leg as a transfer of its own. Otherwise a leg such as order-7#2 becomes leg 2
+    of the transaction order-7. It then loses `in_0_2_0`, the row as early builds of 0.2.0 parsed it.
     """
     was_forced = has_force(record) or str(record.get("hold")) in forced_holds
     payment = attrs.evolve(payment, time=str(record.get("time", "")), was_forced=was_forced)

@@ -14,6 +14,10 @@ from bankctl.parsing.values import check_balance
 from bankd.base.text.money_text import SHOWN_CHARS_MAX
 from bankd.core.velocity import DIRECTIONS, NO_LIMITS, PERIODS, UTC_OFFSETS_MINUTES, Limit
 
+# The pattern has one line for each part of a limit:
+# 1. the direction and the period, as in `out/day`;
+# 2. an optional UTC offset, as in `@+09:00`;
+# 3. `=`, and then `none`, a count (`20x`), an amount (`1000.00`), or an amount and a count (`1000.00+20x`).
 _LIMIT: Final = (  # compiled on use, because every command loads this module
     rf"(?P<direction>{'|'.join(DIRECTIONS)})/(?P<period>{'|'.join(PERIODS)})"
     r"(?:@(?P<sign>[+-])(?P<hours>[0-9]{2}):(?P<minutes>[0-5][0-9]))?"

@@ -1,7 +1,7 @@
 """The report of `bankd verify`, and its rendering as text and as JSON.
 
-*Damage*: a byte, a file or the order of files is not as it was written. A *note* is what a crash may leave,
-and the next start repairs. A note also says that another bank has replaced the folder.
+*Damage* means that a byte, a file or the order of files is not as it was written. A *note* reports something that is no
+damage: what a crash may leave and the next start repairs, or that another copy of the bank has replaced this one.
 """
 
 from collections.abc import Iterator, Sequence

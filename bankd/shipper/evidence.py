@@ -30,7 +30,14 @@ from bankd.storage.replica.jobs import Work, io_step
 
 
 def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point | None) -> Work[ArchiveComparison]:
-    """Read the archive, and ask the bank about the end of each timeline. `last_seen` is a recent state of the bank."""
+    """Read the archive, and ask the bank about the end of each timeline. `last_seen` is a recent state of the bank.
+
+    The steps are:
+
+    1. Read the relevant timelines, and find out whether the bank was restored from this archive.
+    2. Ask the bank whether it has had the state at `left_at`, and the state at the end of each timeline.
+    3. Read the bank's current state, and find out whether a client has written since the newest known state.
+    """
     left_at = notes.position()
     page = yield from io_step(partial(source.read_log, NO_ENTRIES))  # This page has only the bank's current state.
     timelines, marks = yield from _read_timelines(
@@ -38,7 +45,8 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
     )
     yield from io_step(partial(notes.find_restore, origin_times(timelines)))
     restored_from = yield from _read_restored_from(catalog, timelines, left_at, notes.restore_note)
-    # The checkpoint is the last state that the notes vouch for, unless the bank's log contradicts it.
+    # The checkpoint is the bank's last state according to the notes: where the shipper stopped, or else the restored
+    # state. There is no checkpoint if the bank's log contradicts where the shipper stopped.
     if left_at is None:
         checkpoint = None if notes.restore_note is None else notes.restore_note.start
     else:
@@ -47,8 +55,8 @@ def compare(source: LogSource, catalog: Catalog, notes: Notes, last_seen: Point 
     relations, has_last_write = {}, {}
     for timeline in timelines:
         relations[timeline.number], has_last_write[timeline.number] = yield from _relate(source, timeline.end)
-    # Find the newest state that the bank is known to have had. If no client has written since, the bank's current state
-    # inherits its `last_write`, and so compares as equal to it.
+    # Collect the states that the bank is known to have had, and take the newest as `known`. If no client has written
+    # since `known`, the current state `now` gets the same `last_write`, so that both compare as the same history.
     own_digests = page.digest, page.last_write
     ends_in_history = [
         one.end for one in timelines if relations[one.number] in HAD_STATE or one.end.digest in own_digests
@@ -85,8 +93,8 @@ def newest_since(
     `known` is an earlier state of the bank. If no client has written since, the result keeps its `last_write`, so that
     both compare as the same history. `asked_ns` is the time of this call by the shipper's clock.
 
-    `write_index` is that of a write which the bank is known to have. If it comes after `known`, the bank was not idle,
-    and no page of entries is downloaded to find that out.
+    `write_index` is the log index of a write that the bank is known to have. If that write comes after `known`, the
+    bank was not idle. The request then passes NO_ENTRIES, which asks only for the current state and downloads no log.
     """
     after = NO_ENTRIES if known is None or write_index > known.index else known.index
     page = yield from io_step(partial(source.read_log, after))
@@ -159,7 +167,8 @@ def _read_restored_from(
 def _relate(source: LogSource, point: Point) -> Work[tuple[Relation, bool | None]]:
     """Return how the bank's log relates to `point`, and whether the stamp shows that the bank has its last write.
 
-    The second value is None if the stamp was not checked, or is inconclusive.
+    The digests at `point` are compared first. Only if they do not show that the bank has had that state is the point's
+    stamp checked. The second value is None if the stamp was not checked, or is inconclusive.
     """
     relation = relation_of(point, (yield from io_step(partial(source.read_log, point.index))))
     if (stamp := point.stamp) is None or relation in HAD_STATE:
@@ -184,9 +193,9 @@ def _relate(source: LogSource, point: Point) -> Work[tuple[Relation, bool | None
 def _further_numbers(timelines: list[Timeline], generation: int) -> set[int]:
     """Return the numbers of the additional timelines to read.
 
-    The `origin` of the newest timeline lists the earlier ones. If it is lost, they must all be read. Otherwise one is
-    enough: the last of the bank's own generation (the log between two restores). It may be far back if other copies
-    were restored since.
+    The `origin` of the newest timeline lists the earlier timelines. If the origin is lost, they must all be read.
+    Otherwise it is enough to read the last timeline of the bank's own `generation`, which is the part of the log
+    between two restores. That timeline may be far back if other copies of the bank were restored since.
     """
     if not timelines:
         return set()

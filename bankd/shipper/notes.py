@@ -36,24 +36,28 @@ class RestoreNote:
         return max((end.timeline for end in self.ends if end.last_write == self.last_write), default=0)
 
     def could_not_give(self, timeline: Timeline) -> bool:
-        """Return whether a timeline has writes that this restore saw, and had to leave out for lack of a base."""
+        """Return whether a timeline has writes that this restore saw, and had to leave out for lack of a base.
+
+        The timeline must still end with the same write as at the restore. A restore that discarded writes on purpose
+        (`given_up`) never counts.
+        """
         if timeline.has_had_base or self.given_up or timeline.end.last_write == self.last_write:
             return False
         return any((end.timeline, end.last_write) == (timeline.number, timeline.end.last_write) for end in self.ends)
 
     def accounts_for(self, head: Timeline, next_number: int, *, lacks_write: bool) -> bool:
-        """Return whether the restore explains any difference between the bank and this head.
+        """Return whether the restore explains why the bank may differ from this head.
 
-        It does in two cases:
+        The restore explains that in two cases:
 
         - The restore has discarded the head's writes on purpose.
-        - The head has nothing new: it ends with the restored write, or the archive is an older copy of the one that was
-          restored from. This case does not count if the latest state was restored, and the bank provably lacks the
-          head's last write (`lacks_write`).
+        - The head has nothing new. Either it ends with the restored write, or this archive is an older copy of the
+          archive that the restore read. There is one exception: a restore of the latest state should have brought the
+          head's last write, so it does not explain why the bank provably lacks that write (`lacks_write`).
 
         `next_number` is the number that the archive's next timeline would get.
         """
-        # The archive is an older copy if the restore saw a timeline that it lacks, or saw more of this head.
+        # The archive is an older copy if it lacks a timeline that the restore saw, or if this head was longer then.
         has_nothing_new = head.end.last_write == self.last_write or any(
             end.timeline >= next_number or (end.timeline == head.number and head.end.index < end.index)
             for end in self.ends

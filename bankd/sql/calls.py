@@ -5,8 +5,8 @@
 Each function takes the arguments of the client's method with the same name, and sends nothing. The first sender of the
 entry works out the legs, and commits them before it sends them. So every retry sends the same legs.
 
-A refund or a settlement waits for the entry that it names. If a handler has yet to add that entry, give the call the
-key of the handler's entry.
+A refund or a settlement waits for the outbox entry that it names. That entry may not exist yet, because the handler of
+an earlier entry will add it. In that case, add the call with the key of the earlier entry, so that it waits for both.
 """
 
 from collections.abc import Mapping

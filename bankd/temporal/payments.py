@@ -238,7 +238,11 @@ class Payments:
         )
 
     async def _wait_outcome(self, payment: Payment, timeout_s: float) -> Outcome:
-        """Pay in a group, or else start or join the payment's own workflow until a run of it has an outcome."""
+        """Have a workflow make the payment, and return its outcome. Raises OutcomeUnknown after `timeout_s`.
+
+        With `grouped`, the payment joins a group of its route. Otherwise this starts or joins the payment's own
+        workflow, and does so again whenever a run ends without an outcome or a call to Temporal fails.
+        """
         route = self._route(payment) if self._is_grouped else None
         advice = ""
         is_first_attempt = True
@@ -247,16 +251,17 @@ class Payments:
                 if route is not None:
                     if await route.is_set_up():
                         return await route.pay(payment)
-                    # The route lacks matching settlement accounts. The error for that promises that the id stays
-                    # unused. Only the payment's own workflow can promise this, because all calls with the same
-                    # arguments join it. So fall back to that workflow.
+                    # The route lacks matching settlement accounts, so the caller should get InvalidArgument, which
+                    # promises that the id stays unused. Only the payment's own workflow can promise this, because all
+                    # calls with the same arguments join it. So fall back to that workflow.
                     self._routes.pop(route_of(payment), None)
                     route = None
                 while True:
                     try:
                         handle = await self._start(payment)
                         outcome = await handle.result()
-                        # After a retry, this call's own earlier run may have paid, which is not a duplicate.
+                        # After a retry, the ledgers may report a repeat only because this call's own earlier run has
+                        # paid. The caller sent the payment once, so do not report it as `repeated`.
                         return outcome if is_first_attempt else outcome | {"repeated": False}
                     except WorkflowFailureError as error:
                         if isinstance(error.cause, ApplicationError) and error.cause.type == HOLD_CHANGED:

@@ -36,7 +36,11 @@ class Details(NamedTuple):
 
 
 def refuse_moved_ids(context: CommandContext, plan: Plan, index: int) -> CommandFailed | None:
-    """Return the refusal for a file whose ids have moved, or None. Raises BankError and CommandFailed."""
+    """Return the refusal for a file whose ids have moved, or None. Raises BankError and CommandFailed.
+
+    This compares each step with what the ledger has recorded under the step's id. A payment that only the record has is
+    *displaced*, and a payment that only the file has is *unrecorded*. The ids have moved if one payment is both.
+    """
     if not may_conflict(context, plan, index):
         return None
     displaced: dict[Key | Details, str] = {}  # the id of each recorded payment that its row no longer has
@@ -50,8 +54,9 @@ def refuse_moved_ids(context: CommandContext, plan: Plan, index: int) -> Command
         keys_in_file = {details.key for details in in_file}
         for details in on_record:
             if details not in in_file:
-                # Look for the payment in other rows by its key. But if its own row still has that key, and differs
-                # only in the memo, say, another row must match in all details. `unrecorded` is indexed both ways.
+                # Usually another row with the same accounts and amount (the key) shows that the payment has moved. But
+                # the step itself may still have this key, and differ only in the memo, say. Then another row must match
+                # in all details. So `unrecorded` has each payment under both its key and its details.
                 sought = details if details.key in keys_in_file else details.key
                 displaced.setdefault(sought, step.tx_id)
         for details in in_file.keys() - on_record:

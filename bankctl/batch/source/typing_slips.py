@@ -1,8 +1,8 @@
 """Detect two typing mistakes that leave valid CSV: an unquoted comma in an amount, and two stray quotes. No I/O.
 
-`club,hall,1,250.00` and `club,hall,2,000` fit the columns from, to, amount and memo, and would pay 1.00 and 2.00. They
-pass only if the next column has such numbers in other rows. `club,hall,1,250` always passes, because nothing tells it
-from a payment of 1 with the memo 250.
+`club,hall,1,250.00` and `club,hall,2,000` fit the columns from, to, amount and memo, and would pay 1.00 and 2.00. Such
+a row is accepted only if the column after the amount has values like 250.00 or 000 of its own, as other rows show.
+`club,hall,1,250` is always accepted, because nothing tells it from a payment of 1 with the memo 250.
 
 A ditto mark is a lone " that means "same as above". Ditto marks in two consecutive rows form one quoted cell, which
 swallows a row. An address with line breaks is also a quoted cell, so the check requires each quote to be alone in its
@@ -19,11 +19,13 @@ from bankd.base.text.tidy import tidy
 
 LINE_BREAK: Final = re.compile(r"\r\n|\r|\n")
 
-# The first pattern matches amounts such as 1,250.00 and 2,000. The second also matches 1,250.
+# Each pattern begins with an optional minus sign, ASCII or Unicode. The first two go on with one to three digits and a
+# comma. After the comma, this one needs three digits with two or more decimals (1,250.00), or 000 (2,000 or 2,000.5).
 _SUSPECT_THOUSANDS: Final = re.compile(r"[-−]?[1-9][0-9]{0,2},(?:[0-9]{3}\.[0-9]{2,}|000(?:\.[0-9])?)")
+# After the comma, this one takes any three digits, with or without decimals. So it also matches 1,250.
 _ANY_THOUSANDS: Final = re.compile(r"[-−]?[1-9][0-9]{0,2},[0-9]{3}(?:\.[0-9]+)?")
-_DECIMAL: Final = re.compile(r"[-−]?[0-9,]+\.[0-9]+")
-_NUMBER: Final = re.compile(r"[-−]?[0-9][0-9.,' ]*")
+_DECIMAL: Final = re.compile(r"[-−]?[0-9,]+\.[0-9]+")  # digits and commas, a point, and decimals
+_NUMBER: Final = re.compile(r"[-−]?[0-9][0-9.,' ]*")  # a digit, and then any digits and separators
 
 
 class Pair(NamedTuple):
@@ -44,7 +46,9 @@ class Pair(NamedTuple):
 def find_rows_with_split_thousands(rows: Callable[[], Iterable[Pair]], *, is_next_money: bool) -> list[Pair]:
     """Return the rows in which a comma may have split an amount, because the next column has no such numbers.
 
-    `rows` is a function because the file is read twice. `is_next_money` says that the next column holds amounts, too.
+    The first pass finds the suspect rows. The second looks in all rows for evidence that the cell after a suspect's
+    amount is a value of its own column. `rows` is a function so that both passes can read the file. `is_next_money`
+    says that the next column holds amounts, too.
     """
     suspects = [row for row in rows() if row.may_be_one(_SUSPECT_THOUSANDS)]
     if not suspects:
@@ -62,7 +66,8 @@ def find_rows_with_split_thousands(rows: Callable[[], Iterable[Pair]], *, is_nex
         """Return whether the cell after the amount is a plausible value of its own column."""
         if following.startswith("000"):
             return counts_from_000
-        # If 1,250.00 were two cells, a file that writes zero cents would have 1.00,250.00.
+        # A file that writes whole amounts as 1.00 would write two cells as 1.00,250.00. So there, 1,250.00 is one
+        # amount, even if the next column has decimals.
         return has_decimals and not has_zero_cents
 
     return [row for row in suspects if not is_own_value(row.following)]

@@ -108,6 +108,7 @@ class FlagAdviser(Adviser):
         try:
             yield
         except InvalidReversal as error:
+            # Reword only the client's own refusal of an amount that is more than what is left.
             if was_sent(error) or not error.left:
                 raise
             whose = " and ".join(filter(None, [refund.party.name, "this payer" if refund.payer else ""]))

@@ -120,8 +120,9 @@ class PaymentReader(RowCache):
         tenant_prefixes = await self._node.read_prefixes()
         if tenant_prefixes is None:  # The node is too old to report them.
             return legs
-        # A tenant must search the history of an account that it may read. Other callers have no prefixes, and search
-        # the whole bank, whose key is None.
+        # Group the legs by the history in which to search. A tenant must search the history of an account that it may
+        # read. For other callers `tenant_prefixes` is empty and matches no account. Their legs all go under the key
+        # None, which stands for the whole bank.
         by_account = defaultdict[str | None, list[Transfer]](list)
         for leg in legs:
             if leg.source.startswith(tenant_prefixes):
@@ -150,7 +151,11 @@ class PaymentReader(RowCache):
             self._late_captures[capture.named_hold].append(capture)
 
     def _may_have_late_captures(self, leg: Transfer) -> bool:
-        """Whether a leg placed a hold that accepts no more captures: it is no longer open, is full, or was empty."""
+        """Whether a leg placed a hold that may accept no more captures.
+
+        Such a hold is no longer open, never opened because it reserved nothing, or may have reached the limit of
+        HOLD_PARTS_MAX captures and releases. `hold.rows` has these parts, the hold's own row, and its extensions.
+        """
         if leg.kind is not LegKind.HOLD or not leg.ok:
             return False
         hold = self._holds.get(leg.tx_id)
@@ -159,7 +164,11 @@ class PaymentReader(RowCache):
     # What has been read
 
     def lines(self, row: Transfer, party: Party = WHOLE_BANK, balance: int | None = None) -> list[Payment]:
-        """Return the one or two lines of a row's transaction. `balance` is that of the account after this row."""
+        """Return the lines of a row's transaction: one line, or two if it both pays and places holds.
+
+        `party` is the account or the prefix whose view the lines show. `balance` is that of the party's account after
+        this row. `make_lines` handles every case, and `fast_line` is a shortcut for a single unrefunded payment.
+        """
         inherits_texts = row.legs or row.hold or row.named_hold  # from its transaction's header, or from a hold
         if not inherits_texts and is_unrefunded_charge(charge := self.rows[row.tx_id]):
             texts = ShownTexts(charge.memo, charge.reference, charge.labels)

@@ -51,11 +51,13 @@ async def id_to_refund(
     tx_id: TextLike | None,
     left_s: Callable[[], float],
 ) -> str:
-    """Return the id of the payment to refund.
+    """Return the id of the payment to refund, after two checks of the arguments.
 
-    A `Payment` that was listed for an account or a prefix may show only a part of its transaction, such as one seller's
-    share. Its id would refund the whole transaction, so this raises InvalidArgument unless the refund names an
-    `account` or a `prefix`. It raises ValueError if `payer` or `pro_rata` is given without an amount.
+    First, this raises ValueError if `payer` or `pro_rata` is given without an amount.
+
+    Second, a `Payment` that was listed for an account or a prefix may show only a part of its transaction, such as one
+    seller's share. Its id would refund the whole transaction, so this raises InvalidArgument unless the refund names an
+    `account` or a `prefix`, or its `tx_id` is already recorded.
     """
     original_id = id_of("original", original)
     lookups = ClientLookups(client, left_s)
@@ -70,7 +72,7 @@ async def id_to_refund(
     # Read the transaction again: the `Payment` may be stale, or come from a tenant that sees fewer legs.
     whole = await lookups.transaction(original.transaction.tx_id)
     party = Party(original.account, original._prefix)
-    if party.stands_for(whole.legs):  # It is in every leg that moved money, or it owns all payers.
+    if party.stands_for(whole.legs):  # The party is in every leg that moved money, or owns all payers.
         return original_id
     # If `tx_id` is already recorded, no money can move. Let the retry through, so that it gets the recorded outcome.
     if tx_id is None or await _find_transaction(lookups, text("tx_id", tx_id)) is None:
@@ -109,6 +111,7 @@ async def reversing_legs(
     labels: Mapping[str, TextLike] | None,
 ) -> tuple[list[Leg], Mapping[str, TextLike] | None]:
     """Return the legs of a refund, and its labels. This only reads."""
+    # If `original` is the id of one leg, the error has this hint, with the transaction's id in place of {}.
     hint = "reverse {} as a whole, or use reverse for a leg that moved money, and release for a hold"
     whole = await whole_transaction(lookups, original, hint)
     refund = await _resolve_currency(lookups, refund)
@@ -147,7 +150,7 @@ async def _plan_amounts(lookups: Lookups, part: Part, refund: Refund, sent: Tran
     elif not refund.pro_rata:
         if needs_pro_rata(part, refund):
             raise advice.several_targets(part, advice.Adviser(part.original, refund))
-        # If the payment settled a reservation, the refund needs the order in which that listed its sources.
+        # If the payment settled a reservation, the refund needs the order of the reservation's sources.
         if hold_id := reversals.settled_hold(part):
             reservation = await _find_transaction(lookups, hold_id)
     return reversals.plan_reversal(part, refund, sent, reservation)

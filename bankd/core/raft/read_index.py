@@ -20,10 +20,10 @@ On a follower the read is forwarded to the leader, with a number of this node's 
 an answer to a request from before a restart matches no current request. A forwarded read is refused when the leader
 changes or does not answer within an election timeout. Every read gets an answer.
 
-If leader and follower are a quorum, as in a cluster of three, the request replaces the round. When the follower sent
-it, the follower had not voted in a newer term, and neither has the leader when it arrives. So no newer leader can have
-committed anything before the read. A *refilling* follower, whose disk has lost entries (refill.py), may have forgotten
-its vote: its request confirms nothing.
+If the leader and that follower form a quorum, as in a cluster of three, a forwarded read needs no round. The follower
+had not voted in a newer term when it sent the request, and the leader has not when the request arrives. So no newer
+leader can have committed anything before the read. A *refilling* follower, whose disk has lost entries (refill.py), may
+have forgotten its vote, so its reads wait for a round.
 
 Limits: if the followers answer heartbeats but cannot write, reads wait for the no-op without a time limit. Their
 number is limited by `reads_waiting_max`.
@@ -149,8 +149,11 @@ class ReadIndex:
     def open_round(self) -> None:
         """Start a round for all waiting reads, if the no-op is committed.
 
-        A round can also start without reads. The *barrier* of a refilling member is the index that it must reach to
-        count again, and the leader announces it only after a new round has confirmed its leadership (refill.py).
+        The heartbeats go only to the `_quickest` voters if these are a quorum, and otherwise to all members.
+
+        A *barrier round* starts even without reads, and always goes to all members. The barrier of a refilling member
+        is the index that it must reach to count again. The leader announces a barrier only after a new round has
+        confirmed its leadership (refill.py).
         """
         serves = bool(self.waiting) and self._replication.can_serve
         if not serves and not self._replication.needs_barrier_round:

@@ -94,8 +94,9 @@ class RaftStatus:
     def added_index(self) -> LogIndex:
         """For a voter, the index of a committed configuration that lists its present data directory. Otherwise 0.
 
-        It tells a peer that knows an older directory of this node that the node was added again. A directory that
-        bootstrapped a cluster always reports 0, because it may belong to a second cluster with the same id.
+        Suppose that this node lost its disk, and was added to the cluster again with a new directory. A peer may still
+        know only the old directory, and learns from this index that the node was added again. A founding member, whose
+        `joined_with` is None, always reports 0, because its directory may belong to a second cluster with the same id.
         """
         state = self._state
         if state.joined_with is None:
@@ -155,7 +156,9 @@ class RaftStatus:
     def confirms_reads(self) -> bool:
         """Whether this node has recently confirmed or forwarded a steady stream of reads.
 
-        Occasional reads do not count: each member starts a round once a second, only to learn the age of its state.
+        A *round* is a ReadIndex round that the leader has sent, or a read that this node has forwarded. Rounds are *in
+        a row* if each follows the last within a heartbeat interval. A few in a row do not count, because each member
+        starts a round once a second, only to learn the age of its state.
         """
         state = self._state
         is_recent = state.now_tick - state.read_round_tick <= state.options.heartbeat_ticks

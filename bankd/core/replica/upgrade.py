@@ -46,13 +46,14 @@ class Upgrade(WaitingCalls[UpgradeCall]):
     def __init__(self, raft: Raft, version_max: int, version_of_all: int, past: Past) -> None:
         """Start without any connected peer.
 
-        Every node that can connect to this one reads `version_of_all`. `past` says which releases this node has run.
+        `version_max` is the newest cluster version that this node's release supports. Every node that can connect to
+        this one supports `version_of_all`. `past` says which releases this node has run.
         """
         super().__init__()
         self._raft = raft
         self._version_max = version_max
         self._version_of_all = min(version_of_all, version_max)
-        self._peers: dict[NodeId, int] = {}  # the newest cluster version that each connected peer reads
+        self._peers: dict[NodeId, int] = {}  # the newest cluster version that each connected peer supports
         self._pasts = {raft.node_id: past}  # of this node and its peers, as of their last connection
         # If this is false, the caller can skip `raise_after_first_write`, which would do nothing.
         self.may_raise_late = past is Past.SAME_PROGRAM
@@ -72,7 +73,7 @@ class Upgrade(WaitingCalls[UpgradeCall]):
         self.answer_each(lambda _, is_due: result or (not_yet if is_due else None), now_ns, answer)
 
     def raise_before_first_write(self) -> None:
-        """Raise the version if this node leads, to one that every member reads.
+        """If this node leads, raise the version to the newest one if that is allowed, or else to `version_of_all`.
 
         The caller has checked that the log has no command.
         """

@@ -23,6 +23,7 @@ from bankd.wire.requests import decode_request
 # Only the leader answers these methods, so other nodes forward them. Every node answers the rest.
 LEADER_ONLY: Final = WRITES | {rpc.method for rpc in RPCS.values() if rpc.needs_leader}
 
+# The "outcome unknown" answer for a forwarded call that is not a write, such as a leadership transfer.
 LEADERSHIP_UNKNOWN: Final = Refusal(
     Code.UNKNOWN, "OUTCOME_UNKNOWN", "the connection to the leader was lost: ask GetNodeStatus who leads now"
 )

@@ -83,7 +83,10 @@ class Bounds:
         self._highest = list(accumulate((position for _, position in returns), max))
 
     def write_min(self, call_ns: int) -> int:
-        """Return the lowest log index that a write can have if it was called at `call_ns`."""
+        """Return the lowest log index that a write can have if it was called at `call_ns`.
+
+        The write must be in a later entry than every operation that had returned by then.
+        """
         return self.position_min(call_ns) // 2 + 1
 
     def position_min(self, call_ns: int) -> int:

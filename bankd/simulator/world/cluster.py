@@ -7,8 +7,8 @@ A run has three phases:
 
 - In the safety phase, which lasts until `plan.safety_ns`, faults happen and clients call.
 - In the progress phase, everything is repaired except `plan.stays_down`. Clients finish their calls, and two more
-  clients make a write and a read. The write must be acknowledged within ten election timeouts, and the read by the end
-  (V1). If the cluster version was raised, or the plan asks for that, all nodes get the new release.
+  clients, the *probes*, make a write and a read. The write must be acknowledged within ten election timeouts, and the
+  read by the end (V1). If the cluster version was raised, or the plan asks to raise it, all nodes get the new release.
 - Then the cluster is idle until every running member has applied all committed entries, and for a few heartbeats more.
   If the plan has an idle time, another node is then asked to lead. It must expire holds although no client writes.
 
@@ -187,7 +187,12 @@ class Cluster:
             self._operator.ask()
 
     def _finish(self) -> None:
-        """Wait for the calls in progress, and let the cluster become idle."""
+        """Wait for the calls in progress, let the cluster become idle, and run the final checks.
+
+        This waits up to three times for the cluster to be at rest: after the repair, again after a few heartbeats, and
+        after telling the remaining clients to give up. The first deadline, `latest_ns`, leaves time to send a snapshot
+        to a follower. Each further wait extends it by REST_NS_MIN.
+        """
         product = self._plan.product
         queue = self.context.queue
         queue.run_until(queue.now_ns + REST_HEARTBEATS * product.heartbeat_ns)

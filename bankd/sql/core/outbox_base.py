@@ -43,9 +43,9 @@ class OutboxBase(Generic[S]):
         transaction that records the outcome, so its changes commit exactly once. It may run again after a rollback or
         a crash, so it must change only the database. It must not commit or roll back. It may `add` entries.
 
-        If the handler raises an error, the entry stays pending and is retried. Later entries of its keys wait. A refund
-        that has neither a handler nor one of these keys does not wait, so the payment may be refunded before the retry.
-        Check `reversed` of the legs before you deliver the goods.
+        If the handler raises an error, the entry stays pending and is retried. Later entries that share a key with it
+        wait. But a refund of the payment does not wait if it shares no key and has no handler of its own. So a retried
+        handler may get a payment that is already refunded: check `reversed` of the legs before you deliver the goods.
         """
         return self._decorator(name, State.DONE)
 
@@ -144,7 +144,11 @@ class OutboxBase(Generic[S]):
                 del self._block_keys[session]
 
     async def _repeats_adopted(self, session: S, content: Content, adopted_digest: str) -> bool:
-        """Return whether an `add` repeats a payment that `adopt` has recorded without its original arguments."""
+        """Return whether an `add` repeats the adopted entry that has its id.
+
+        `adopt` records a payment of the bank without the arguments of its original `add`. Its `adopted_digest` covers
+        only the accounts and amounts of the legs. If the digests do not show a repeat, the bank is asked.
+        """
         digest = requests.digest_if_adopted(content.request)
         # A deferred call (sql/calls.py) gets its legs only when it is sent, so it has no digest to compare. If a
         # handler adds it, assume that the handler added the same call in its first run.
@@ -154,7 +158,11 @@ class OutboxBase(Generic[S]):
         return await self._sender().repeats_payment(session, content.tx_id, content.request)
 
     async def _lock_for_add(self, session: S, key: TextLike | Sequence[TextLike] | None) -> frozenset[str]:
-        """Return the keys of a new entry, once the session has them to itself."""
+        """Return the keys of a new entry, after locking those that the session does not own yet.
+
+        `key` is the argument of `add`. If it is None, nothing is locked, and the entry inherits its keys: in an
+        `on_done` handler those of the handled entry, and elsewhere those of the enclosing block, if there is one.
+        """
         locked_by_begin = self._block_keys.get(session, frozenset())
         if key is None:
             keys = key_set([])

@@ -162,8 +162,8 @@ class _OpenTransaction(NamedTuple):
     caller: object  # the task or thread
 
 
-# The transactions that are open in this thread or task. A task inherits the list of its parent, and so sees when the
-# parent's transaction has ended.
+# The transactions that are open in this thread or task. A task inherits the list object of its parent. `_entered`
+# empties that list when the parent's transaction ends, so the task does not take the transaction for still open.
 _open_transactions: ContextVar[Sequence[_OpenTransaction]] = ContextVar("bankd.sql", default=())
 
 
@@ -242,7 +242,7 @@ def _is_autocommit(connection: sa.Connection) -> bool:
     is_set = getattr(connection.connection.dbapi_connection, "autocommit", False) is True
     if connection.dialect.name != "sqlite":
         return is_set
-    # Many programs turn off the transactions of sqlite3, and send BEGIN themselves.
+    # Many programs put sqlite3 into autocommit mode, and send BEGIN themselves. That is fine if a transaction is open.
     driver: Any = connection.connection.driver_connection
     return (is_set or driver.isolation_level is None) and not driver.in_transaction
 

@@ -29,8 +29,10 @@ def require_complete(
 ) -> Work[list[int]]:
     """Raise ArchiveDamaged if the newest base, a history file of it, or a log object after it is missing or cold.
 
-    Return the first indexes of the log objects that begin after that base.
-    With `trusts_old_log`, holes between the objects of version 0.4 are not searched for.
+    `bases` has the log indexes of the timeline's bases, the oldest first. With `trusts_old_log`, holes between the
+    objects of version 0.4 are not searched for.
+
+    Return the first indexes of the log objects that begin after the newest base.
     """
     _, first_indexes = yield from together(
         _require_base(catalog, timeline, bases[-1]), _require_log(catalog, timeline, bases, trusts_old_log)

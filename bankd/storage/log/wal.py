@@ -205,7 +205,8 @@ class Wal:
         if self.write_here(writes, BATCH_BYTES_MAX):
             return
         self._next_call = _Next.NONE
-        # Sector 0 is the header. A segment without batches is kept, and grows to hold an oversized batch.
+        # The batch does not fit, so roll to a new segment, which must begin with the hard state. The exception is a
+        # segment that has only its header, in sector 0. That segment is kept, and grows to hold the oversized batch.
         if self._position.sector > 1:
             self._roll()
             writes = [(self._hard_state, ()), *writes]
@@ -274,6 +275,7 @@ class Wal:
         Raises:
           DiskFailed.
         """
+        # This slice spares the last segment. `pairwise` spares the one before it, which appears only as `following`.
         names = segment_names(self._disk, self._directory)[:-1]
         deleted = 0
         for name, following in pairwise(names):
@@ -432,13 +434,16 @@ def _repair(disk: Disk, read: LogRead) -> None:
 def _cut_off(disk: Disk, path: Path, start: int) -> None:
     """Durably overwrite a torn write with zeros, up to the end of the file, because its sectors may be anywhere there.
 
-    The first sector stays recognisably torn until the zeros behind it are durable. If everything were cleared in one
-    step and that sync failed, the next process would read zeros that never reach the disk. It would take them for a
-    clean end, and write its batches in front of sectors that a power loss brings back.
+    A sector's *edges* are its first and last byte, and both are EDGE if it was written completely. The zeros are
+    written in three steps, each with its own sync:
 
-    A sector's *edges* are its first and last byte, and both are EDGE if it was written completely. Within the first
-    sector, the back edge is cleared first. Otherwise a partly written sector of zeros could keep both edges around a
-    destroyed header, which would look like corruption.
+    1. Everything after the first sector. Until these zeros are durable, the first sector stays recognisably torn. If
+       everything were cleared in one step and that sync failed, the next process would read zeros that never reach the
+       disk. It would take them for a clean end, and write its batches in front of sectors that a power loss brings
+       back.
+    2. The back edge of the first sector. Otherwise a crash in step 3 could leave both edges around a destroyed header,
+       which would look like corruption.
+    3. The whole first sector.
     """
     with closing(disk.open(path)) as file:
         sector_end = start + SECTOR_BYTES

@@ -66,7 +66,8 @@ class Lines:
     def detect_in(self, stream: BinaryIO) -> "Lines | None":
         """Detect the format of an existing file from its first line. Return None if it has no complete line yet.
 
-        JSON lines have no header. There, every line of a wide file has an exponent.
+        `self` must be the current format, with all columns. It is also the result for an unknown CSV header, which
+        `ExportFile` then refuses. JSON lines have no header, but every line of a wide file has the key "exponent".
         """
         first_line = stream.readline(LINE_BYTES_MAX)
         if not first_line.endswith(b"\n"):
@@ -140,7 +141,11 @@ class ExportFile:
             self._find_end()
 
     def _find_end(self) -> None:
-        """Set `_end`, `first_line` and `last_line`. A crash may have cut off the last line, or even the header."""
+        """Set `_end`, `first_line` and `last_line`. A crash may have cut off the last line, or even the header.
+
+        This checks the header, and then looks for the last complete line in the *tail*, the last LINE_BYTES_MAX bytes
+        after the header. A tail without a complete line is accepted only if it begins like a line of an export.
+        """
         stream, lines = self._stream, self._lines
         size = stream.seek(0, os.SEEK_END)
         stream.seek(0)

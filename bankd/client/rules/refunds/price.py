@@ -48,8 +48,9 @@ def incomes_of(payers: Collection[str], charges: Sequence[Transfer]) -> list[Tra
             if not received[source]:
                 third_party_legs.add((leg.target, leg.amount))
         else:
-            # This leg goes to the payer. Its source may be forwarding a top-up, if it received exactly this amount from
-            # a third party, or if it kept less than third parties gave it.
+            # This leg goes to the payer. It is an income if its source returns more than it got of the payer's money,
+            # or may be forwarding a top-up. There are two signs of forwarding: a third party paid the source exactly
+            # this amount, or the source's net gain is less than what third parties paid it (but not negative).
             from_third_parties = currency_sum.got.get(source, 0) - received[source]
             got_same_amount = (source, leg.amount) in third_party_legs
             may_be_forwarding = got_same_amount or 0 <= currency_sum.change(source) < from_third_parties
@@ -61,15 +62,19 @@ def incomes_of(payers: Collection[str], charges: Sequence[Transfer]) -> list[Tra
 
 
 def doubt_about(payers: Collection[str], incomes: Sequence[Transfer], selected: Sequence[Transfer]) -> str:
-    """Return why it is unsafe to reverse the `selected` legs without the `incomes`, or "" if it is safe."""
+    """Return why it is unsafe to reverse the `selected` legs without the `incomes`, or "" if it is safe.
+
+    It is unsafe if a selected leg may be tied to an income: the leg pays the income's source, is paid by that source
+    (unless it is a subsidy), or is in another currency than the income.
+    """
     income_by_source = {leg.source: leg for leg in incomes}
     income_by_currency = {leg.currency: leg for leg in incomes}
     payees = {leg.target for leg in paid_by(payers, selected)}
     for leg in selected:
         if income := income_by_source.get(leg.target):
             return _doubt(income, f"leg {leg.leg} may have paid for it")
-        # The source of an income may pay others, too. If it pays an account that the payer also pays, that is a subsidy
-        # of the price, and safe to reverse. Otherwise the leg may be the fee of a top-up.
+        # A leg from the source of an income may be the fee of a top-up. The exception is a leg to an account that the
+        # payer also pays. That leg is a subsidy of the price, and safe to reverse.
         income = income_by_source.get(leg.source)
         if income and leg.target not in payees:
             return _doubt(income, f"leg {leg.leg} may belong to it")

@@ -82,7 +82,11 @@ class Settings:
         return (text if bounds.spend_until == NO_END else f"{text}\0{bounds.spend_until}").encode()
 
     def copy(self) -> "Settings":
-        """Return a copy-on-write view of the settings of the existing accounts."""
+        """Return a copy-on-write view of the settings of the existing accounts.
+
+        The view shares the columns until the next `update` copies them. `append` and `pop` do not copy, so the view may
+        also show accounts that are opened later.
+        """
         self._is_shared = True
         return Settings(self.currencies, self.bounds, self.labels, self.updated_indexes)
 

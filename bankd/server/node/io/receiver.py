@@ -198,8 +198,9 @@ class Reader:
         received = data if sender.tls is None else sender.tls.receive(data)
         if received:
             self._take(decoder.feed(received))
-            # If the decoder is in the middle of a frame, or has just read a large one, its buffer may have changed in
-            # size. `on_growth` makes the pool count this connection's buffers again.
+            # Between two frames, the decoder misses exactly one header. If it is in the middle of a frame instead, or
+            # has just read a large one, its buffer may have changed in size. `on_growth` then counts this connection's
+            # buffers again towards the limit for all connections (buffers.py).
             if decoder.missing_bytes != HEADER_BYTES or size > self._bytes_min:
                 sender.on_growth()
         if not data or (sender.tls is not None and sender.tls.ended):

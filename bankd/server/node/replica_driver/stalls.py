@@ -37,7 +37,7 @@ class Stalls:
         # Wait for at least two ticks, because the first may come right after a write has begun.
         self._stall_ticks = max(2, round(STALL_S / tick_s))
         # Samples are counted, not timed. So a node that was suspended does not blame others for its own pause.
-        count = STALL_S // SAMPLE_INTERVAL_S + 1
+        count = STALL_S // SAMPLE_INTERVAL_S + 1  # Six samples span five intervals.
         # Each sample is (term, commit index). The first is the oldest, and was taken about STALL_S ago.
         self._samples = deque([(Term(0), LogIndex(0))] * count, maxlen=count)
         self._next_sample_s = float("-inf")

@@ -47,7 +47,11 @@ Setting = tuple[AccountId, str]  # an account, and "floor", "ceiling", "state" o
 
 
 def broken_bounds(placed: Placed) -> list[Finding]:
-    """Return at most one finding for each account, one for periods, and those of `holds`."""
+    """Return at most one finding for each account, one for periods, and the findings of `Holds`.
+
+    This walks the log positions in order. At each one, it notes the doubtful writes, applies and checks the writes that
+    took effect there, and then checks the reads and the HOLD_NOT_OPEN refusals against the resulting state.
+    """
     accounts = _Accounts(Holds(placed.part.times))
     sizes = _sizes_of_holds(placed.part.calls)
     periods = _Periods(placed.part.times)
@@ -199,8 +203,10 @@ class _Accounts:
     def _move(self, index: int, steps: Sequence[Step]) -> None:
         """Apply one entry's payments, and check account states, floors and ceilings.
 
-        After an account's last unforced debit or hold, its balance minus its held amount is at least its floor. Only
-        forced legs can lower that difference afterwards: a capture takes what was held, or is tested like a debit.
+        The order within the entry is unknown, so the bounds are checked at its end. Right after an account's last
+        unforced debit or hold, its balance minus its held amount is at least its floor. Only forced legs can lower that
+        difference afterwards: a capture takes what was held, or is tested like a debit. So the floor must hold at the
+        end of the entry once the forced debits are added back. Ceilings are checked likewise, without forced credits.
         """
         forced_out, forced_in = Counter[AccountId](), Counter[AccountId]()
         for _, leg, _ in steps:

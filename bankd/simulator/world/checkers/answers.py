@@ -8,9 +8,9 @@ The checker finds out from the bytes of an entry which calls the leader put into
 by the requests of waiting calls, in the order of their arrival. It then checks these rules:
 - The outcome of a write must be the one that the reference bank computed for this place in the log.
 - A logged write may be answered with its outcome or as unknown, but not as failed.
-- The answer to a read must equal the bank's at the index that it names. That index must be as fresh as the caller
-  asked: no older than what any client knew when the call arrived (linearizable), than the requested index,
-  or than the age in the answer.
+- The answer to a read names a log index, and must equal the reference bank's answer at that index.
+- That index must be as fresh as the caller asked. A linearizable read must reach the highest index that any client knew
+  when the call arrived. Other reads must reach the requested index, and be no older than the age that they report.
 - K41: holds and velocity limits are shown as of the node's checked clock, and one wrong clock must not change them.
 - If an answer names the leader of a term, that node must have been elected in it (S2).
 
@@ -176,7 +176,8 @@ class Answers:
             case Bounded(max_age_ms=max_age_ms) if result.age_ms > max_age_ms:
                 return "R1", f"answers with an age of {result.age_ms} ms, and {max_age_ms} were asked for"
             case _:
-                # A page from history files has the age that its state had when the node began to read them.
+                # Reading history files takes time, and a page reports its age as of the start of that read. So check a
+                # page's age as of the arrival of the call.
                 is_page = isinstance(result.answer, TransfersPage)
                 return self._check_age(node.name, result, waiting.arrived_ns if is_page else self._cluster.now_ns)
 

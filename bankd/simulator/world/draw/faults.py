@@ -254,7 +254,10 @@ COMBINED: Final[tuple[Kind, ...]] = (turmoil, sleepers, wrong_leaders)
 def draw_faults(
     stream: Stream, nodes: Sequence[NodeId], stays_down: Sequence[NodeId], product: ProductOptions, safety_ns: int
 ) -> tuple[Fault, ...]:
-    """Draw the faults of a run, and return them in the order of their times."""
+    """Draw the faults of a run, which all begin before `safety_ns`. The nodes in `stays_down` crash and never restart.
+
+    The faults are in the order of their times, except in a quiet run, which has only these crashes.
+    """
     faults = list(_leaving(stream, stays_down, safety_ns))
     if stream.chance(QUIET_RUN_PPM):
         return tuple(faults)
