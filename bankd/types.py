@@ -102,8 +102,9 @@ class TransferStatus(IntEnum):
 class Reason(IntEnum):
     """What the ledger decided about a row, and why. Rows store these numbers, so they are never reused.
 
-    Compare a member with `is`, and use its `name` in logs. A member also equals its name, and so the `reason` of an
-    error. But sets and dicts tell the two apart, so look its `name` up in those of strings.
+    Compare a member with `is`, and use its `name` in logs. A member also equals its name, so `==` works with the
+    `reason` of an error, which is a string. But a member and its name hash differently. So use `name` for a lookup in a
+    set or a dict of strings.
 
     The first five values equal the statuses of the gRPC API bank.v1. That enum cannot grow, because released clients
     fail on unknown values. So a response carries the closest `status`, and also the name of the reason.
@@ -237,7 +238,8 @@ class Start:
     `incarnation` identifies the data directory. `boots` counts its starts including this one, or is 0 if the node does
     not report it. `nonce` is a random number for this start.
 
-    Two starts of one directory differ in both numbers. A directory and an older copy of it may have the same `boots`.
+    Two starts of one directory differ in both `boots` and `nonce`. A directory and an older copy of it may have the
+    same `boots`.
     """
 
     incarnation: DirectoryId  # programs may read it by this name; ours say `directory_id`
@@ -274,7 +276,7 @@ Report = Callable[[str, int, int], None]
 
 
 def no_report(what: str, done: int, total: int) -> None:
-    """Where no caller waits for the step."""
+    """Ignore the progress. This is the `Report` for callers that do not show it."""
 
 
 @attrs.frozen

@@ -68,7 +68,7 @@ class Payment:
     source: str
     target: str
     amount: int  # in minor units of `currency`
-    id_amount: int | str  # the amount as it is hashed for computed ids
+    id_amount: int | str  # the amount as it is hashed into the id of a row that names none (`amounts.hundredths`)
     tx_id: str  # empty if the file names none; a leg has the id of its transaction
     typed: Typed | None  # the ids before normalization, or None if it changed nothing
     optional: Values = NO_VALUES  # the values in the AS_WRITTEN columns, such as the memo

@@ -35,6 +35,8 @@ WORD_CHARACTERS_MAX: Final = 100  # of a key or a value outside quotes; the long
 SHOWN_CHARACTERS_MAX: Final = 300  # of a text in a message; more than a valid class or pattern has
 EXAMPLE: Final = '"Income:Fees" = ["fees"]'
 
+# A TOML string or comment. A string of several lines ends with 3 to 5 quotes, because up to two may belong to its text.
+# A string that is not closed matches up to the end of the file, or of its line.
 _STRING_OR_COMMENT: Final = re.compile(
     r"""
       "{3} .*? (?: "{3,5} | \Z )  |  '{3} .*? (?: '{3,5} | \Z )  # strings of several lines
@@ -201,6 +203,7 @@ def _fault_of_class(name: str) -> str:
 def _fault_of_pattern(pattern: str, class_of: Mapping[str, str]) -> str:
     """Return what is wrong with a pattern, or "" if it is valid. `class_of` has the patterns seen so far."""
     prefix = pattern.removesuffix("*")
+    # The search finds control characters, and surrogates, which UTF-8 cannot encode.
     if not pattern or re.search(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]", pattern) or len(prefix.encode()) > ID_BYTES_MAX:
         return f"can match no account: an id has 1 to {ID_BYTES_MAX} bytes, and no control characters"
     if "*" in prefix and not is_wildcard(pattern):

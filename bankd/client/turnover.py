@@ -244,7 +244,7 @@ def _query_of(period: Period, by: str, has_beginning: bool) -> GetTurnover:
 
 
 def _with_daily_splits(query: GetTurnover, period: Period, days: list[date]) -> GetTurnover:
-    """Return the query that also asks for the change of each of these days."""
+    """Return the query that also asks for the change of each of these days. It splits the period between them."""
     starts = [Boundary(moment("day", start_of_day(day, period.zone)), day.isoformat()) for day in days[1:]]
     return attrs.evolve(query, splits=tuple(starts))
 
@@ -293,6 +293,7 @@ def _boundary(period: Period, time_ns: int, begins_day: bool) -> Boundary:
     The node does not know the time zone, so the client names the day. `begins_day` says that `time_ns` is already known
     to be the start of a day.
     """
+    # The `- 1` rounds up to a day: Monday 00:00 gives Monday, and any later time on Monday gives Tuesday.
     day = period.day_of(time_ns) if begins_day else period.day_of(time_ns - 1) + timedelta(days=1)
     return Boundary(time_ns, day.isoformat())
 

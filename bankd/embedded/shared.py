@@ -62,6 +62,7 @@ FAILURE_KEPT_S: Final = 1.0
 
 NO_HOST: Final = "NO_HOST"  # the reason of a call that no host has answered
 
+# A start fails with these errors if another process holds the lock, or if the folder belongs to another user.
 _ANOTHER_MUST_HOST: Final = (DataDirLocked, NotOwner)
 
 
@@ -234,7 +235,7 @@ class SharedNode(ManagedNode):
             self.on_connect()
             if (run := self._live_run()) is not None:
                 return run.listener.connect()
-            # Without this step, a call whose outcome is unknown would be sent again to a bank that lacks its id.
+            # The folder may have been replaced. A retry must not reach the new bank, which lacks the first try's id.
             _require_in_place(bank)
             if (connection := self._switch_to_other_host()) is not None:
                 return connection

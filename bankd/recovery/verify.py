@@ -204,7 +204,12 @@ def _check_snapshots(paths: Sequence[Path], identity: Identity | None, progress:
 
 
 def _replay(replay: Replay, log: LogCheck, snapshots: Sequence[SnapshotCheck], progress: Progress) -> None:
-    """Replay from the first entry or the oldest snapshot that the log continues; end with the newest state."""
+    """Replay the log, and compare the state with the snapshots on the way.
+
+    The replay begins with the first entry. If the log no longer has that entry, it begins with the oldest sound
+    snapshot that the log continues, and without such a snapshot nothing is replayed. Finally, if the log does not
+    continue the newest sound snapshot, `replay` takes that snapshot's state, as a starting node would.
+    """
     sound = [snapshot for snapshot in snapshots if snapshot.damage is None]
     continued_by_log = [snapshot for snapshot in sound if continues_snapshot(log, snapshot)]
     needs_snapshot = log.base_index != 0  # The log lacks its first entries.
@@ -214,7 +219,7 @@ def _replay(replay: Replay, log: LogCheck, snapshots: Sequence[SnapshotCheck], p
     if not needs_snapshot or has_loaded_snapshot:
         replay.run(log, progress, [snapshot for snapshot in continued_by_log if not snapshot.lacks_history])
     if sound and not continues_snapshot(log, sound[-1]):
-        replay.load_snapshot(sound[-1])  # a start would continue from it
+        replay.load_snapshot(sound[-1])
 
 
 def _missing_entries(log: LogCheck, snapshots: Sequence[SnapshotCheck]) -> list[Finding]:

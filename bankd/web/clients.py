@@ -41,7 +41,8 @@ CLIENTS_MAX: Final = 128  # for each worker; a node accepts 1,024 connections of
 TRIES_AT_ONCE: Final = 4  # each takes some milliseconds of the event loop for TLS
 WAITING_MAX: Final = 256  # requests whose token has no client yet
 
-_TOKEN: Final = re.compile(r"[!-~]{1,512}")  # ten times as long as those of `bankd token add`
+# Printable ASCII without spaces. The limit is ten times the length of a token from `bankd token add`.
+_TOKEN: Final = re.compile(r"[!-~]{1,512}")
 
 TOKEN_NEEDED: Final = Refusal(
     Code.UNAUTHENTICATED, "UNAUTHENTICATED", "a valid token is needed (send the header Authorization: Bearer TOKEN)"
@@ -223,7 +224,8 @@ class Clients:
         except BaseException:
             await client.aclose()
             raise
-        # Another request with this token was faster. Its client may be evicted while this one closes: then start over.
+        # Another request has added a client for this token meanwhile, so close ours, and use that one. If the pool has
+        # evicted it by the time that ours is closed, start over.
         await client.aclose()
         return pool.callers.get(token.text) or await self._verify_and_add(pool, token)
 

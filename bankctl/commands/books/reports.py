@@ -107,6 +107,7 @@ def journal(context: CommandContext, **given: Any) -> Exit:
         raise usage(JOURNAL_NEEDS_END, "give --month, or an --until such as the first day of next year")
     if span.until_ns == span.since_ns:
         raise usage("a journal needs a period of at least one day", "add a later --until, or give --month")
+    # The argument `month` is None, because the options give the period as `since` and `until`.
     days = run_blocking(read_days(context.bank, chart, None, **flags.options(context, span)))
     context.printer.use_utf8()  # Beancount reads no other encoding.
     context.printer.raw(journal_text(chart, days))
@@ -123,6 +124,7 @@ def _report(
     def fetch_report(code: str, at_index: int | None) -> Report:
         options = attrs.evolve(flags, at_index=at_index).options(context, span)
         try:
+            # The argument `month` is None, because the options give the period.
             return run_blocking(read(context.bank, chart, None, currency=code, compare=compare, **options))
         except ValueError as error:
             raise usage(str(error)) from None

@@ -27,9 +27,11 @@ from bankd.errors import ConfigInvalid
 
 ENVIRON_PREFIX: Final = "BANKD_"
 FILE_BYTES_MAX: Final = 1024 * 1024  # all keys with their help take 10 KiB
-KEY: Final = r"""((?:[\w-]++|"[^"]*+"|'[^']*+'|\s*+\.\s*+)+)"""  # bare, quoted or dotted; no backtracking
-TABLE_LINE: Final = re.compile(rf"\s*\[+\s*{KEY}\s*\]", re.ASCII)
-KEY_LINE: Final = re.compile(rf"\s*{KEY}\s*=", re.ASCII)
+# A TOML key is a series of these pieces: a bare word, a text in double quotes, a text in single quotes, or a dot with
+# optional spaces around it. The possessive quantifiers `++` and `*+` prevent backtracking.
+KEY: Final = r"""((?:[\w-]++|"[^"]*+"|'[^']*+'|\s*+\.\s*+)+)"""
+TABLE_LINE: Final = re.compile(rf"\s*\[+\s*{KEY}\s*\]", re.ASCII)  # `[key]` or `[[key]]`
+KEY_LINE: Final = re.compile(rf"\s*{KEY}\s*=", re.ASCII)  # `key =`
 QUOTES_AND_SPACES: Final = re.compile(r"""[\s"']""")
 # A node with listen.grpc reads these keys of [gateway], too, so they do not imply that the file is a gateway's.
 NODE_USES: Final = frozenset({"gateway.drain_delay", "gateway.max_connection_age"})

@@ -84,8 +84,9 @@ class Coalescer:
     def split(self, refused: Request, rows_max: int) -> list[Request]:
         """Return requests of at most `rows_max` rows for the callers that still wait, in order.
 
-        The new requests inherit the tries of the refused one, except for the last, which a single caller would not have
-        made. They also inherit `in_doubt`: if an earlier try may have taken effect, that is true of each row.
+        The new requests inherit the refused one's count of tries, less one: a caller on its own might not have been
+        refused, so that try does not count. They also inherit `in_doubt`: if an earlier try may have taken effect, that
+        is true of each row.
         """
         rows = [row for row in cast("Sequence[AnyRow]", refused.pendings) if not row.done]
         parts = [rows[first : first + rows_max] for first in range(0, len(rows), rows_max)]

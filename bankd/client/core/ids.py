@@ -68,6 +68,7 @@ class IdSource:
     def _start_millisecond(self, ms: int) -> str:
         """Start a new millisecond, and return its first id."""
         process = getpid()
+        # After a fork, the clock may not have advanced. The new counter is random, so the time must increase.
         ms = max(ms, self._ms + 1)
         # The first 12 hex digits are the time, and the other 18 are random.
         digits = (ms.to_bytes(_MS_BYTES, "big") + self._random_bytes(_RANDOM_BYTES)).hex()

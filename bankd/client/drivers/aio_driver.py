@@ -57,8 +57,9 @@ ALERT_S_MAX: Final = 0.2  # the time limit for sending a TLS alert before a conn
 _FAILED: Final = "the client has failed (this is a fault of bank-cluster or of the given environment: please report it)"
 _BROKEN: Final = (OSError, anyio.BrokenResourceError, anyio.ClosedResourceError, anyio.EndOfStream)
 
-# A forked child keeps the tasks of its parent alive. If they were collected, they would close their sockets by numbers
-# that the child may have reused, and take them out of the selector that it shares with the parent.
+# In a forked child, this list keeps the parent's tasks from being garbage collected. A collected task would close its
+# socket by a descriptor number that the child may have reused. It would also remove that socket from the selector,
+# which child and parent share.
 _inherited: Final[list[object]] = []
 
 

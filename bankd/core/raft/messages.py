@@ -54,8 +54,8 @@ class Configuration:
     If `voters_outgoing` is not empty, the configuration is joint: decisions need a majority of `voters` and one of
     `voters_outgoing` (paper section 6).
 
-    `directory_ids`: the id of the data directory of each member, except for some of the first ones, and of former
-    members. A removed node cannot return with its old data directory. With a new one it can be added again under its
+    `directory_ids` has the id of the data directory of each current and former member. A founding member may be missing
+    from it. A removed node cannot return with its old data directory. With a new one it can be added again under its
     old name, and counts as a new node.
 
     `version`: the cluster version (see `core.versions`). Changes of the members keep it.
@@ -104,7 +104,8 @@ class VoteResponse:
     term: Term  # in a granted pre-vote the requested term, otherwise the voter's
     granted: bool
     pre_vote: bool = False
-    removed_index: LogIndex = LogIndex(0)  # index of the committed configuration without the candidate; 0: none
+    # If the candidate was removed from the cluster: the index of a committed configuration that lacks it. Otherwise 0.
+    removed_index: LogIndex = LogIndex(0)
 
 
 @value_class
@@ -141,7 +142,7 @@ class HeartbeatRequest:
     sender: NodeId
     term: Term
     commit_index: LogIndex  # at most the receiver's match index
-    read_round: int = 0  # the newest read round, which the answer confirms; 0: none
+    read_round: int = 0  # the number of the leader's newest ReadIndex round, which the answer confirms; 0: none
     refilling: int = 0  # the receiver's nonce that the barrier belongs to, or 0
     barrier_index: LogIndex = LogIndex(0)  # the refill is complete at this index; 0: no quorum has confirmed it yet
     unanimous: bool = False  # every other voter has confirmed the barrier, not only a quorum

@@ -9,10 +9,10 @@ The buffers of connections are limited in *shares*. One share is 1/32 of this me
 shown a valid token or certificate. The limits of gRPC are fixed when the process starts.
 
 At listen.address, the port for bankd's own protocol, where a Hello is the handshake message:
-- Handshakes get 1 share, and so do untrusted connections. Each of them counts as 256 KiB, and there are at most 256
-  handshakes. Beyond that, the remote host that has the most loses its oldest one. An untrusted caller has 5 seconds for
-  TLS and a Hello of 4 KiB, and is closed 12 seconds later. It may send frames of 16 KiB, and leave 16 KiB of answers
-  unread.
+- Handshakes get 1 share, and so do untrusted connections. Each handshake or connection counts as 256 KiB, and there are
+  at most 256 handshakes. Beyond that, the remote host that has the most loses its oldest one. An untrusted caller has 5
+  seconds for TLS and a Hello of 4 KiB, and is closed 12 seconds later. It may send frames of 16 KiB, and leave 16 KiB
+  of answers unread.
 - Arriving frames and unread answers of all others get 2 shares, except for Raft between members. Beyond that, a large
   request gets OVERLOADED, and a connection with unread answers is closed.
 
@@ -20,7 +20,7 @@ At a gRPC port (server/http2/rights.py has the sizes and times for untrusted cal
 - Untrusted connections get 2 shares, and each counts as 64 to 256 KiB. Beyond that, new connections wait for up to 10
   seconds, or the remote host that has the most loses its oldest one.
 - Untrusted calls get half a share. Arriving requests, waiting writes and waiting reads get 1 share each. Beyond that, a
-  call gets OVERLOADED. On a node, a share counts as at most 64 MiB here and for unread answers.
+  call gets OVERLOADED. On a node, these limits and the next one use a share of at most 64 MiB.
 - Unread answers get 1 share on a node, and 2 on a gateway. Beyond that, the host that holds the most loses its fullest
   connection.
 - Connections with TLS get 8 shares, and each counts as 64 KiB.
@@ -45,7 +45,7 @@ from bankd.base.system.os_process import soft_limit
 PAGE_BYTES: Final = mmap.PAGESIZE
 NO_LIMIT: Final = 2**60  # cgroups v1 reports "no limit" as a number near 2**63
 
-# The memory is divided into shares, and each kind of buffer at each port gets one or two of them. So a flood at one
+# The memory is divided into shares, and each kind of buffer at each port has shares of its own. So a flood at one
 # port takes nothing from the others, and untrusted callers take nothing from trusted ones.
 SHARES: Final = 32
 SHARE_BYTES_MIN: Final = 8 * 2**20  # half a share holds the largest request

@@ -5,7 +5,7 @@ out.
 
 The effects have a fixed order (docs/internals/architecture.md). Messages and answers leave first, because others wait
 for them. The writes to the log come last, because a node may sync them on the spot. If the turn shows that the node has
-lost data, nothing is carried out.
+lost data, it raises MustRefill instead, and sends no message and writes nothing.
 
 This module decides what happens in a turn. Its driver decides when a turn is taken, and does all I/O: `ReplicaLoop` in
 a node, and `Process` in the simulator.
@@ -127,13 +127,13 @@ class Turns:
         stepped: list[Event] = []
         left = self.ticks.take(now_ns)
         while left:
-            quiet = min(left, replica.ticks_until_due - 1)
+            quiet = min(left, replica.ticks_until_due - 1)  # all ticks before the one that is due
             if quiet:
                 replica.advance_ticks(quiet)
             else:
                 replica.step(TICKED, now_ns)
                 stepped.append(TICKED)
-            left -= quiet or 1
+            left -= quiet or 1  # Without quiet ticks, the one tick that was due has passed.
         return stepped
 
     def _ticks_until_due(self) -> int:

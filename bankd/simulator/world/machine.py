@@ -58,7 +58,7 @@ Action = Callable[..., None]
 
 @attrs.frozen
 class Ending:
-    """How the process ends when its disk ends it, and how long it stays down."""
+    """How the process will end, and how long it then stays down. A fault sets this, often before the end comes."""
 
     power: bool = False  # The machine also loses power, so unsynced writes may be lost.
     for_ns: int = SUPERVISOR_NS
@@ -113,8 +113,8 @@ class Machine:
     def tells_clock(self) -> bool:
         """Whether the machine's release exchanges clock readings with its peers.
 
-        The first release does not. But in a run without the new release it acts as if it did, so that most runs test
-        the comparison of clocks.
+        The first release does not. But if no node of a run is upgraded, the simulator lets the first release exchange
+        them anyway, so that most runs test the comparison of clocks.
         """
         return self.version_max > CLUSTER_VERSION_FIRST or not self._is_upgraded
 
@@ -216,8 +216,8 @@ class Machine:
                 self._refuse_start(error)
 
     def _start(self) -> None:
-        # A real node reopens its disk after a loss without exiting, so it remembers the loss and what its peers
-        # reported. It forgets both if that attempt fails.
+        # A real node that finds a loss of data reopens its disk without exiting. So the start after a loss still knows
+        # that loss, and how many starts the peers have seen. If this start fails, the next one knows neither.
         loss, self._loss = self._loss, None
         if loss is None:
             self._believed_starts = {}

@@ -98,6 +98,8 @@ def _engine_can_have_another_pool() -> bool:
 
 
 def _session_asks_its_get_bind() -> bool:
+    """Whether a session calls a `get_bind` that is set on the instance. An InterruptedError shows that it did."""
+
     def get_bind(*args: object, **kwargs: object) -> None:
         raise InterruptedError
 

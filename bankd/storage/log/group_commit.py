@@ -16,7 +16,8 @@ Invariants:
 - Only one thread writes at a time: the caller writes only while the writer is idle.
 - `on_failed` is called once, for the first failure. No write starts after it.
 
-Both callbacks run on these threads, so they must only pass the news on and return.
+`on_durable` runs in the writer, and `on_failed` in the thread that meets the failure. So both must only pass the news
+on and return.
 """
 
 import threading

@@ -241,6 +241,7 @@ def apply_entry(
 
 
 def _read_blocks(files: HistoryFiles, row: int) -> PageRead:
+    """Return some blocks without decoding them, beginning with the one that has this row."""
     reader = files.reader_of(row)
     blocks = tuple(reader.stored_blocks(row, STORED_BYTES_MAX))
     first_row = reader.block_rows(row).start
@@ -248,18 +249,20 @@ def _read_blocks(files: HistoryFiles, row: int) -> PageRead:
 
 
 def _read_payments(files: HistoryFiles, wanted: PaymentsWanted) -> PaymentsRead:
+    """Read the next rows that may count for the turnover of a period, from `wanted.row` on."""
     period = range(files.first_row_at(wanted.since.time_ns), files.first_row_at(wanted.until.time_ns))
     end = files.first_row_after(wanted.index)
-    if wanted.row >= end:
+    if wanted.row >= end:  # All remaining rows are newer than the wanted log index, so skip to the end of the files.
         return PaymentsRead(wanted, payments=None, next_row=files.reader(len(files.files) - 1).end_row)
     return read_payments(files.reader_of(wanted.row), wanted, period, end)
 
 
 def _read_rows(files: HistoryFiles, wanted: RowsWanted) -> Work[RowsRead]:
-    """Read the rows with these ids. WITH_LINKED_ROWS adds the reversals of a transfer, and the changes of a hold.
+    """Look the wanted ids up in the id index, and read their rows: first transfers, then requests to open an account.
 
-    Only queries ask for the linked rows. A log entry that is being applied gets one row for each id, because it may
-    have so many ids that their linked rows would not fit into memory.
+    If `wanted.entries` is WITH_LINKED_ROWS, the reversals of each transfer and the changes of each hold are read, too.
+    Only queries ask for that. A log entry that is being applied gets one row for each id, because it may have so many
+    ids that their linked rows would not fit into memory.
     """
     spilled = wanted.spilled
     rows = set[int]()
@@ -320,14 +323,15 @@ class _SpilledPart:
         if wanted.wants_balance and wanted.number is not None:
             # Find the balance where the page starts. If the newest rows come first, that is at the end of the range.
             last = files.last_before(wanted.number, end if wanted.query.newest_first else begin, oldest)
-            # Without an earlier row, the account still has its opening balance.
+            # Without an earlier row, the account still has its opening balance. The row -1 then gives an `end` of 0.
             last_row, self._balance = last or (-1, wanted.opening)
             if wanted.query.newest_first:
                 end = last_row + 1  # The later files need not be searched again.
         self._part = Part(self._plan, in_page_order(wanted.query, max(begin, oldest), end))
         self._candidates = Search(files, self._plan, wanted.ids, wanted.reversed_in_memory).rows(self._part.window)
         self._rows_read = 0
-        # If the query filters only by kind and status, these two sets decide a match. Otherwise `_kinds` is empty.
+        # If the query filters only by kind and status, these two sets decide a match. Otherwise `_kinds` is empty. A
+        # row's reason is one byte, so `range(256)` accepts every row.
         self._kinds = deciding_kinds(evolve(wanted.query, statuses=()))
         self._reasons = reasons_of(wanted.query.statuses) if wanted.query.statuses else range(256)
         self._transfers: list[SpilledTransfer] = []
@@ -414,11 +418,12 @@ def _filtered_fields(read: HistoryBlock | SpilledTransfer, row: int) -> tuple[Pa
 
 
 def _read_page(files: HistoryFiles, wanted: PageWanted) -> Work[PageRead]:
+    """Read the spilled part of a page, step by step. For the change feed, also find the positions of its rows."""
     part = yield from io_step(partial(_SpilledPart, files, wanted))
     while not part.is_done:
         yield from io_step(part.read_some)
         if files.gives_way and wanted.plan.uses_sieve:
-            yield from [None] * SIFTING_PAUSES
+            yield from [None] * SIFTING_PAUSES  # Each None lets other tasks run once.
     read = part.result()
     if wanted.after is None:  # Only a page of the change feed has a position to continue after.
         return read

@@ -76,11 +76,13 @@ async def _read_totals(visit: Visit) -> tuple[Sequence[BalanceSum], Mapping[str,
 
 
 async def turnover(visit: Visit) -> Values:
+    """Return the sums of the selected accounts for each currency, and one page of the accounts' own lines."""
     days = Days.of(visit)
     code = visit.text("currency")
     groups, group = await _selection(visit)
     read = partial(visit.bank.turnover, prefix=visit.text("prefix"), groups=groups, **days.options)
-    # This first read gets the sums, and fixes the log index at which `read_lines` then reads the accounts.
+    # This first read gets the sums, and fixes the log index at which `read_lines` then reads the accounts. So it lists
+    # as few accounts as it can: one. With `groups` it lists none, and the client would refuse a limit.
     summary = await read(limit=None if groups else 1)
 
     async def read_lines(after: str, count: int) -> tuple[Sequence[TurnoverLine], str]:
@@ -136,6 +138,7 @@ def _in_currency(lines: Sequence[TurnoverLine], code: str) -> list[TurnoverLine]
 
 async def balance_sheet(visit: Visit, *, as_file: bool = False) -> Values | Response:
     days, chart = Days.of(visit), await _chart(visit)
+    # The argument `month` is None, here and below, because the options give the period.
     reading = read_balance_sheet(visit.bank, chart, None, **_options(visit, days, compare=True))
     return await _report(visit, reading, days, before=None, as_file=as_file)
 

@@ -18,6 +18,11 @@ YEARS: Final = range(1971, 2261)  # Times are nanoseconds since 1970 in 64 bits.
 _DAY: Final = timedelta(days=1)
 _WEEKDAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 _DAYS_BACK: Final = {"today": 0, "yesterday": 1}
+# A day in a search text, as in "49.90, on last Tuesday?". Its parts are, in order:
+# - the start of the text, or a space that may follow a comma;
+# - the optional words "on" and "last";
+# - a weekday, "today", "yesterday", or a date such as 2026-11-30;
+# - an optional punctuation mark, and then a space or the end of the text.
 _NAMED_DAY: Final = re.compile(
     rf"(?:\A|,? )(?:on )?(?P<last>last )?(?P<day>{'|'.join((*_WEEKDAYS, *_DAYS_BACK))}|\d{{4}}-\d\d-\d\d)"
     r"[,.?!]?(?:\Z| )",
@@ -46,8 +51,8 @@ class Days:
         zone = visit.text("timezone").strip() or "UTC"
         last = read_day(visit, "to", is_end=True)
         # Without "from", start on the 1st of the month of "to", or of the current month if "to" names no end.
-        in_first_month = datetime.now(time_zone(zone)).date() if last is None or last == date.max else last
-        first = read_day(visit, "from") or in_first_month.replace(day=1)
+        day_in_start_month = datetime.now(time_zone(zone)).date() if last is None or last == date.max else last
+        first = read_day(visit, "from") or day_in_start_month.replace(day=1)
         last = last or next_month(first) - _DAY
         check_order(first, last)
         return cls(first, last, zone, "time" if visit.text("by") == "time" else "value-date", visit.whole("at_index"))

@@ -1,7 +1,7 @@
 """Sign in to the console with a token, which the browser then keeps in a cookie.
 
-A browser sends a cookie to all ports of a host, so other programs there see it. Therefore the token in it is encrypted,
-and is of no use for the API or at a node.
+A browser sends a cookie to all ports of a host, so other programs on that host see it. Therefore the cookie has the
+token in encrypted form, which neither the API nor a node accepts.
 """
 
 import re
@@ -25,6 +25,7 @@ KEY_CHARS_MIN: Final = 32
 SESSION_S: Final = 12 * 3600  # a long working day
 
 # After signing in, the browser is sent only to a relative URL of the console. This prevents an open redirect.
+# Such a URL is "./", then the name of a page, and then perhaps "?" and a query in printable ASCII.
 _OWN_PAGE: Final = re.compile(r"\./[a-z.-]*(\?[!-~]*)?")
 _OTHER_ORIGIN: Final = "This form was sent from another site, or a proxy has changed the Host header. Try it here."
 

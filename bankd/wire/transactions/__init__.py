@@ -277,7 +277,7 @@ def _decode_outcome(message: pb.TransactionOutcome) -> TransactionDone:
 
 
 def decode_reason(status: int, name: str) -> Reason:
-    """Return the reason in an answer. For one that a newer release has added, return that of the status.
+    """Return the reason in an answer. If only a newer release knows `name`, return the reason for `status`.
 
     Raises ProtocolError if the status is not that of a recorded row.
     """
@@ -288,7 +288,7 @@ def decode_reason(status: int, name: str) -> Reason:
 
 @lru_cache(maxsize=64)
 def encode_currencies(response: WriteResponse, currencies: tuple[Currency, ...]) -> bytes:
-    """Return the last field of the answer to a write. Most writes of an application name the same currencies."""
+    """Encode `currencies`, the last field of a write's response. It is cached, since most writes name the same ones."""
     return bytes(response(currencies=map(currency_message, currencies)).SerializeToString())
 
 

@@ -65,7 +65,11 @@ class Changes:
     def page(self, query: ListChanges, applied_index: LogIndex) -> ChangesPage | NotFound | PageWanted:
         """Answer a query from the state after `applied_index`.
 
-        If the result is a `PageWanted`, the driver must read those rows and pass them to `spilled_page`.
+        If the rows after the query's position are in memory, read a page of them, merge the account openings in, and
+        cut the result at the limit. If they are in history files, return a `PageWanted`. The driver must then read
+        those rows, and pass them to `spilled_page`.
+
+        A query without a position gets no changes, but the position after the newest one.
         """
         number = None if query.account is None else self._accounts.numbers.get(query.account)
         if number is None and query.account is not None:
@@ -118,8 +122,8 @@ class Changes:
         """Build a page of changes from the transfers that the driver has read from history files."""
         rollback = None if wanted.generation_end is None else self._rollback(after, read.last_of_generation)
         page = self._spilled_changes(wanted, after, read, applied_index)
-        # An unfinished page is filled up by another read. That must not follow a scan that stopped inside the files:
-        # the next read would count its scanned rows from 0 again, and so defeat the limit on them.
+        # If a page is marked as unfinished, another read fills it up. So do not mark the page of a scan that stopped
+        # inside the files: the next read would count its scanned rows from 0 again, and so defeat the limit on them.
         may_continue = read.end.next_row is None or not wanted.plan.is_scan
         return attrs.evolve(page, rollback=rollback, is_unfinished=page.more and may_continue)
 

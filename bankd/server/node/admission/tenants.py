@@ -61,8 +61,8 @@ def authorize_read(rights: Rights, request: Request | Refusal) -> Request | Refu
 
 
 def result_as_seen(within: Within, request: Request, result: CallResult | Refusal) -> CallResult | Refusal:
-    """Filter a result from this node down to what the tenant may see."""
-    # This is an error of the node, such as "no leader". A refusal by the ledger is an `Outcome`, and is filtered below.
+    """Filter a result from this node down to what the tenant may see. A result that has no filter is denied."""
+    # A `Refusal` is an error of the node, such as "no leader". What the ledger refuses is an `Outcome`, filtered below.
     if isinstance(result, Refusal):
         return result
     if isinstance(request, Write) and isinstance(result, Outcome):
@@ -79,7 +79,7 @@ def forwarded_as_seen(within: Within, write: Request | None, answer: Frame) -> F
     try:
         outcome = _decode_outcome(write, answer)
     except ProtocolError:  # The leader had the call, and its answer cannot be read.
-        outcome = refusals.outcome_unknown(None)
+        outcome = refusals.outcome_unknown(None)  # None: the error names no leader
     if isinstance(outcome, Refusal):
         seen: bytes | Refusal = outcome
     else:
@@ -101,6 +101,7 @@ def _decode_outcome(write: Write, answer: Frame) -> Outcome | Refusal:
         differs = tuple(refusal.metadata.get("differs", "").split(","))
         if isinstance(command, CreateAccount):
             return RequestConflict(differs)
+        # This is the outcome of a batch whose only row, row 0, conflicts. The zeros stand in for its index and time.
         detail = RowDetail(LogIndex(0), TimeNs(0), differs=differs)
         return TransfersDone(detail.index, detail.time_ns, bytes([ROW_ID_CONFLICT]), {0: detail})
     if isinstance(command, SubmitTransactions):

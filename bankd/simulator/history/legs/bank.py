@@ -60,7 +60,10 @@ class _Decided(NamedTuple):
 
 
 class _TooLate(Exception):
-    """A transaction cannot come next, because the clock of one of its accounts is already past its time (K15)."""
+    """A transaction cannot come next, because the clock of one of its accounts is already past its time.
+
+    Times strictly increase along the log (K15 in docs/reference/rules.md).
+    """
 
 
 @attrs.define
@@ -186,7 +189,11 @@ class FullBank:
         return meant[: len(legs)] == meant[len(legs) :]
 
     def _run(self, transaction: Transact) -> list[Effect]:
-        """Run a transaction at its time. Raises _TooLate or Declined, and then leaves the clocks as they were."""
+        """Run a transaction at its time. Raises _TooLate or Declined, and then leaves the clocks as they were.
+
+        First the clocks of its accounts advance to that time, which expires their due holds. Then the legs run, and the
+        expiries of new or extended holds are scheduled. If no leg of the history depends on time, only the legs run.
+        """
         legs = dict(legs_by_id(transaction))
         if not self._times.has_timed_legs:
             return self._timed.books.transact(legs, Place())
@@ -216,7 +223,7 @@ class FullBank:
 
 def _transfer_in(row: _Decided) -> Outcome:
     """Return the answer to `OutcomeOf` for this row. If the leg took effect, the amount is what it moved."""
-    number = max(row.leg_number, 1)
+    number = max(row.leg_number, 1)  # The id of the transaction itself stands for its first leg.
     outcome = row.outcome
     leg = row.legs[number - 1]
     amount = outcome.amounts[number - 1] if outcome.amounts else leg.amount
@@ -226,6 +233,6 @@ def _transfer_in(row: _Decided) -> Outcome:
     was_refused = outcome.leg != 0
     is_transfer = leg.kind in PAYMENT_KINDS and names_one_leg and (amount != 0 or was_refused)
     asked: Asked = (leg.source, leg.target, amount) if is_transfer else _NOTHING_ASKED
-    if outcome.leg in (0, number):
+    if outcome.leg in (0, number):  # No leg was refused, or this one was.
         return Outcome(asked, outcome.status, outcome.available, outcome.reason)
     return Outcome(asked, Reason.OTHER_LEG_REFUSED.status, None, Reason.OTHER_LEG_REFUSED)

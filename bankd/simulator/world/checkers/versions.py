@@ -1,7 +1,8 @@
 """Check that the cluster version never decreases, and rises only if all members support it (S5, `core.versions`).
 
 The *cluster version* is stored in the Raft configuration, and says which features log entries may use. A run mixes an
-old and a new release of bankd. A node's `version_max` is the highest cluster version that its release can read.
+old and a new release of bankd. A node's `version_max` is the highest cluster version that its release can read. The
+codes of the rules, such as S5 and K14, are in docs/reference/guarantees.md and docs/reference/rules.md.
 
 - A leader writes each entry under the version of the newest configuration in its log. If it runs the old release, it
   writes at most that release's version. It puts no newer field, such as a memo, into an entry of an older version,
@@ -110,7 +111,7 @@ class Versions:
             )
 
     def applied(self, node: NodeRecord, before: LogIndex) -> None:
-        """A node has applied the entries after `before`."""
+        """Check that a node's release can read the entries after `before`, which the node has just applied."""
         if node.version_max < self._highest_written:
             for entry in self._cluster.chain[before : node.applied_index]:
                 # The second byte of a command entry is its cluster version.
@@ -121,7 +122,7 @@ class Versions:
                     raise node.violation("K14", text)
 
     def proposed(self, node: NodeRecord, entries: Sequence[Entry]) -> None:
-        """A leader wrote these entries."""
+        """Check that a leader's new entries have the right version, and no field that is newer than that version."""
         for entry in entries:
             written = entry.body[1]  # the entry's cluster version
             version = min(node.log.version_at(entry.index), node.version_max)

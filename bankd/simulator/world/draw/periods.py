@@ -1,4 +1,4 @@
-"""Add closed periods (K45, K46) to a plan whose clients send transactions.
+"""Add closed periods (K45 and K46 in docs/reference/rules.md) to a plan whose clients send transactions.
 
 A plan lists the faults and client calls of a simulated run, which happen in its first `safety_ns`. Once an accounting
 period is closed, the bank refuses legs whose value date lies in it.
@@ -67,6 +67,7 @@ def with_periods(plan: Plan, traits: Sequence[NodeTraits]) -> Plan:
 
 
 def _request(stream: Stream, tx_id: TxId) -> Request:
+    """Draw a read of the closed periods or of their closings, or else a transaction made of `closing_legs`."""
     if stream.chance(PPM // 5):
         mode = stream.pick(tuple(READ_MODES.values()))
         return stream.pick((Ask("periods", mode), Ask("periods", mode), Ask("rows", mode, {"kinds": "close_period"})))
@@ -76,7 +77,7 @@ def _request(stream: Stream, tx_id: TxId) -> Request:
 
 
 def closing_legs(stream: Stream, day: str) -> Iterator[Leg]:
-    """Yield a closing, a payment on its day, or both in any order. Sometimes a last leg undoes them."""
+    """Yield a closing, a payment on its day, or both in any order. Sometimes a last leg fails, and undoes them."""
     last_day = stream.pick(INVALID_DAYS) if stream.chance(PPM // 40) else day  # Nodes must refuse the whole call.
     closing = [make_leg(LegKind.CLOSE_PERIOD, last_day=last_day)]
     payment = [

@@ -1,4 +1,6 @@
-"""Draw calls that pay several debts in waterfalls, and that cap the legs of chains (K56 to K58).
+"""Draw calls that pay several debts in waterfalls, and that cap the legs of chains.
+
+The rules are K56 to K58 in docs/reference/rules.md.
 
 A *debt* is an account with no floor and a ceiling of 0. A *waterfall* is a run of legs that share one amount, and fill
 their targets up to the ceiling in order. A *chain* likewise drains several sources in order, and a *grant* is an

@@ -60,7 +60,11 @@ class Recorder(Generic[S]):
         self._last_handled: Transaction | None = None  # the latest payment so far that has an `on_done` handler
 
     async def find(self) -> None:
-        """Queue and mark the transactions that the bank has decided, and whose outcome the database lacks."""
+        """Queue and mark the transactions that the bank has decided, and whose outcome the database lacks.
+
+        First come the pending entries. Those that the bank has not decided lose their mark again. Then come the ids in
+        conflict, and the payments that only the bank has. These get the mark LOST.
+        """
         run = self._run
         prefixes = self._run.prefixes or ("",)
         run.report("comparing the stores", 0, 1)
@@ -170,7 +174,7 @@ class Recorder(Generic[S]):
             if not is_own:
                 conflict = id_conflict(f"the bank has another transaction with the id {tx_id}", tx_id)
                 return await self._finish(entry, conflict)
-            if mark == Mark.ADDED:
+            if mark == Mark.ADDED:  # A handler has added this id again, with other legs than before the restore.
                 return await self._adopt(entry, decided)
         if is_own and entry.state in (State.PENDING, State.CONFLICT, State.REFUSED):
             call = _adopt_call(tx_id, decided.labels.get(THEN_LABEL, ""), "...")
@@ -238,14 +242,15 @@ class Recorder(Generic[S]):
     async def _check_not_overtaken(self, payment: Transaction, handler: str, data: str, entry: Entry | None) -> None:
         """Raise _Overtaken if the handler of a later payment has already run.
 
-        An entry's keys say which items it concerns, and those of this payment were lost in the restore. So both
-        payments may concern the same item, and the older handler could overwrite what the newer one has delivered.
+        An entry's keys say which items it concerns, and the restore has lost the keys of this payment. So both payments
+        may concern the same item, and the older handler could overwrite what the newer one has delivered.
+
         `data` is the handler's data as Python source, for the call that the question suggests.
         """
-        idle_names = [name for name in self._sender.handlers.by_name if name not in self._on_done_names]
+        names_without_on_done = [name for name in self._sender.handlers.by_name if name not in self._on_done_names]
         if handler not in self._on_done_names:
             return
-        if later := await self._entries.first_handled_after(payment.index, idle_names):
+        if later := await self._entries.first_handled_after(payment.index, names_without_on_done):
             deliver = _adopt_call(payment.tx_id, handler, data)
             refund = _give_up_advice(payment.tx_id, entry)
             answer = f"to deliver it, call {deliver}; if that would undo a later order, {refund}"

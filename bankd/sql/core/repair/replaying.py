@@ -139,8 +139,8 @@ class _Replayer:
         for group in takewhile(lambda group: all(entry.has_request for entry in group), self._groups):
             window.append(group)
             size += len(group)
-            # End the round after releases, so that the next payments get a later log entry. If the bank loses them
-            # again, the releases then still fall between two groups.
+            # End the round after releases, so that the payments before and after them get different log entries. If the
+            # bank loses these payments again, they form two groups, and the releases still fit in between.
             if not self._run.is_dry and (size >= resending.BATCH_LEGS or isinstance(group[0], Release)):
                 break
         return window
@@ -161,9 +161,12 @@ class _Replayer:
         return await self._rehearse([self.left[entry.tx_id] for entry in self._groups.popleft()])
 
     async def _rehearse(self, stored: list[Entry]) -> list[Entry]:
-        """Search for a working order of a group in which a payment differs or lacks its request. Raises Question.
+        """Search for a working order of a group in which a payment differs or lacks its request.
 
-        The order may include pending entries, or releases from the next group.
+        An entry without a request cannot be resent, so it is only recorded, provided that the bank has its payment. For
+        the other entries, two searches follow. The first reorders the group, and may add pending entries that the old
+        bank could have paid. If the group does not work on its own, the second moves releases from the next group in
+        between its payments. Raises Question if neither finds an order.
         """
         for erased in [entry for entry in stored if not entry.has_request]:
             if (payment := await resending.erased_payment(self._bank, erased)) is None:
@@ -266,6 +269,10 @@ class _Replayer:
         return ""
 
     async def _send(self, order: list[Entry]) -> None:
+        """Send the entries in batches, and record what was paid, even if a question or a denial stops a batch.
+
+        Entries with hidden limits are sent one by one, each after a trial. A dry repair only adds them all to its plan.
+        """
         if self._run.is_dry:
             self._plan.planned += map(requests.decode, order)
             stored = [self.left[entry.tx_id] for entry in order if entry.state == State.LOST]
@@ -305,8 +312,8 @@ class _Replayer:
     async def _prepare_adapted(self, pending: Entry) -> None:
         """Store a pending entry's changes to its holds, and mark it, before it is sent with adapted legs.
 
-        Both must come first, in case of a crash. Once the bank has the entry, no later run sends it or stores its
-        changes. And without the mark, a worker would send the stored legs, and get an id conflict.
+        Suppose that the repair sent the entry first, and then crashed. The bank has the entry, so no later repair would
+        send it or store its changes. And without the mark, a worker would send the stored legs, and get an id conflict.
         """
         sender = next(one for one in self._senders if one.name == requests.outbox_of(pending))
         await self._expiries.record_changes({pending: sender})

@@ -1,4 +1,4 @@
-"""Check that snapshots keep the log bounded, in memory and on disk (B1).
+"""Check that snapshots keep the log bounded, in memory and on disk (B1 in docs/reference/guarantees.md).
 
 For example, a run fails if a node applies an entry at which a snapshot is due, and begins none. Such an entry is a
 *milestone*. This module computes the milestones on its own; core/replica/snapshot_policy.py has the reasons for them.
@@ -13,8 +13,9 @@ description of a violation, or None.
   meanwhile, it takes a snapshot only for the newest.
 - A snapshot becomes durable or fails within a bounded time, if the process runs and its disk is healthy.
 - In the turn in which a snapshot became durable, the log in memory drops the entries that two snapshots cover. Two
-  things may delay this: an older snapshot on its way to a follower that answers, and entries that are not durable here
-  yet. A suspended leader cannot hear its followers, so that time does not count as their silence.
+  things may delay this: entries that are not durable here yet, and an older snapshot on its way to a follower, unless
+  that follower has been silent for long. A suspended leader cannot hear its followers, so the time of a suspension does
+  not count as their silence.
 - A restarted node finds at most two of the log files that were due for deletion.
 
 So the log in memory holds at most two snapshot intervals, plus what is applied while a snapshot is written.
@@ -163,6 +164,7 @@ class LogCompaction:
         return any(now // step > then // step for then, now, step in zip(before, after, steps, strict=True))
 
     def _counts(self, index: LogIndex) -> tuple[int, int, int, int]:
+        """Return the four counts of `_is_history_milestone`. They are 0 until the cluster version has history files."""
         if index == 0 or self._cluster.chain.configuration_at(index).members.version < HISTORY_SINCE:
             return 0, 0, 0, 0
         counts = self._bank.counts[index]

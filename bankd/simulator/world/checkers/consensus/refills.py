@@ -3,11 +3,11 @@
 A node loses data if the run's plan flips a bit on its disk (`Rot`), puts back an `OlderCopy` of its directory, or
 empties it (`Wipe`). The node then *sets aside* its log, begins an empty one, and is *refilled*: the leader sends it the
 data again. `NodeRecord.lost` keeps what the disk had before. The file META has the node's identity, and STATE the copy
-of its term and vote.
+of its term and vote. Codes such as S1 and D1 refer to docs/reference/guarantees.md.
 
 A commit, now or later, may depend on an acknowledgement that the node sent before the loss. So the node counts again
-only when it has recovered every entry that it once held and that is committed by then. `commits` checks that
-acknowledgements during the refill do not count, and `disks` checks that the entries are on disk after a start.
+only when it has recovered every entry that it once held and that is committed by then. commits.py checks that
+acknowledgements during the refill do not count, and disks.py checks that the entries are on disk after a start.
 
 A node whose directory was replaced may not know that it lost data. Then the others must notice,
 and refuse its connections.
@@ -56,9 +56,9 @@ class Refills:
         self._flipped[node].add(flip.path.name)
 
     def process_started(self, node: NodeRecord, found: StartupState, before: DiskContent, *, is_whole: bool) -> None:
-        """Check a start.
+        """Check that a start begins or ends a refill only if it may, and note what the node has lost.
 
-        `before` is what the disk had before it, and `is_whole` tells whether all of that is still there.
+        `before` is what the disk had before this start, and `is_whole` tells whether all of that is still there.
         """
         cluster = self._cluster
         # `node` still describes the previous process, and `found` is what the new one has read from the disk.
@@ -118,7 +118,7 @@ class Refills:
             if isinstance(message, VoteRequest) and not message.pre_vote:  # a learner's pre-vote asks if it was removed
                 raise node.violation("S2", f"asks {message.to} for its vote, and is not refilled")
             return
-        # It does not know of the loss, so its peers should have refused it.
+        # The node is not refilling, so it does not know of its loss. Its peers should have refused it.
         if isinstance(message, AppendResponse) and message.accepted:
             text = f"acknowledges entry {message.match_index}, and has forgotten what it acknowledged before"
             raise node.violation("S1", text)
