@@ -50,6 +50,10 @@ def requests_for(
 ) -> list[TransferRequest]:
     """Return one request for each payment, in order. A leg has the id of its transaction.
 
+    Each payment first gets the id that the file names. Without one, it gets the id that release 0.1.0 gave it if that
+    release has sent the file and `run` is not given. Otherwise it gets a computed id. In a second pass, each row that
+    an older version has recorded differently is adapted to that record, so that it is not paid again.
+
     `accounts` is the result of `find_accounts`. `content` has the bytes of the file, from which release 0.1.0 computed
     its ids. `run` is the name given with --run or --batch-id.
 
@@ -57,11 +61,12 @@ def requests_for(
       BatchInvalid: the file was sent before in another form.
       BankError: the ledger could not be asked.
     """
-    in_0_2_0 = older_versions.payments_in_0_2_0(payments)  # Ids are always hashed from the values as 0.2.0 parsed them.
+    # Computed ids are always hashed from the values as release 0.2.0 parsed them.
+    in_0_2_0 = older_versions.payments_in_0_2_0(payments)
     computed = choose_ids(payments, in_0_2_0, run, ledger, id_prefix)
     # A named run is meant to pay the file again, so the ids of 0.1.0 do not count then.
     old_prefix = None if run else older_versions.prefix_on_record(payments, content, ledger)
-    # The older spelling of ids in the column `reverses`.
+    # This maps an id in the column `reverses` to the spelling under which release 0.2.0 has recorded that payment.
     originals = older_versions.originals_in_0_2_0(payments, ledger)
 
     requests: list[TransferRequest] = []

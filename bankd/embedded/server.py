@@ -112,13 +112,17 @@ def _claiming(folder: Path) -> Iterator[None]:
 
 
 class _HandoverDisk(OsDisk):
-    """The real disk, which asks the holder of the lock to hand over. A host gets `drain_timeout_s` to close."""
+    """The real disk, except that `lock` asks the present host of the folder to hand it over."""
 
     def __init__(self, drain_timeout_s: float) -> None:
         super().__init__()
         self._drain_timeout_s = drain_timeout_s
 
     def lock(self, directory: Path) -> OsLock:
+        """Poll for the directory's lock, and meanwhile connect once to the host, so that it notices the claim.
+
+        Raise DataDirLocked after TIMEOUT_S. A host that was reached gets `drain_timeout_s` more to close.
+        """
         began = time.monotonic()
         has_asked = False
         while True:

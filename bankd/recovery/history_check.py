@@ -127,9 +127,10 @@ def _repeated(
 
 
 def find_wrong_hold(ledger: Ledger, files: HistoryFiles) -> Finding | None:
-    """Return the damage if the holds of a replayed ledger do not follow from its rows (M8, M9).
+    """Return the damage if the holds of a replayed ledger do not follow from its rows.
 
-    Snapshots are checked in the same way. This check also covers the log entries after the last snapshot.
+    These are the guarantees M8 and M9 of docs/reference/guarantees.md. Snapshots are checked in the same way, but this
+    check also covers the log entries after the last snapshot.
     """
     state = ledger.freeze()
     check = HoldCheck()

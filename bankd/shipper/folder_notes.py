@@ -70,7 +70,8 @@ class FolderNotes(ProcessNotes):
         self._stem = self._find_stem()
         # The hint files stay open. If another folder is moved to this path, our hints must not be written into it.
         self._hints: dict[str, BinaryIO] = {}
-        # If the file is damaged, assume the time 0, so that the restore may not discard any archived write.
+        # A restored bank may lack the writes that were archived up to the time in RESTORE_TIME. If that file is
+        # damaged, assume the time 0, so that the bank may lack none.
         if os.path.lexists(folder / RESTORE_TIME):
             self.restored_point = _read_note(Point, folder / RESTORE_TIME) or Point(0, EMPTY_DIGEST)
         self._note = self._read(ArchiveNote, ".archive")
@@ -108,7 +109,10 @@ class FolderNotes(ProcessNotes):
         return self._note is not None and self._note.has_shipped
 
     def note_opening(self) -> None:
-        """Write the first note. Call this before creating the lock file, which without a note means "has shipped"."""
+        """Write the first note, which says that the bank has not shipped yet.
+
+        Call this before creating the lock file, because a lock file without a note means that the bank has shipped.
+        """
         self._note = self._read(ArchiveNote, ".archive")
         if self._note is None and not self.has_shipped:
             with suppress(FileUnusable, OSError):
@@ -126,6 +130,11 @@ class FolderNotes(ProcessNotes):
         self._save()
 
     def find_restore(self, origins: tuple[int, ...]) -> None:
+        """Search the folder's notes on all archives for a restore, unless `restore_note` is already set.
+
+        The bank may have been restored from this archive under another path or URL. `origins`, the times at which the
+        archive's timelines began, identify it under any name.
+        """
         if self.restore_note is not None:
             return
         name_in_0_5 = _file_name(os.path.realpath(self._location)) if _is_folder(self._location) else None
@@ -137,7 +146,8 @@ class FolderNotes(ProcessNotes):
             if is_from_this_archive:
                 self.restore_note = restore
             elif restore.is_of_last_moment and restore.start:
-                # A restore of another archive's last moment was not meant to give up any write of this archive.
+                # The bank was restored to the latest state of another archive, so the operator did not mean to discard
+                # any write. It may therefore lack only what was archived up to the time of the restored state.
                 self.restored_point = attrs.evolve(restore.start, seen_ns=restore.start.time_ns)
 
     def is_running(self) -> bool:
@@ -163,7 +173,8 @@ class FolderNotes(ProcessNotes):
         before = self._position or self.position()
         super().note_position(position)
         # Sync when the bank moves to another timeline (a branch of the archive's history). Otherwise a power loss could
-        # bring back the old number. If an operator's `keep` has replaced that timeline, the real bank would be refused.
+        # bring back the note with the old timeline. If an operator has replaced the old timeline with `backup keep`,
+        # this bank would then be refused as a replaced copy, although it is the real one.
         self._write_hint(".position", position, must_sync=before is not None and before.timeline != position.timeline)
 
     def progress(self) -> Progress | None:
@@ -171,7 +182,8 @@ class FolderNotes(ProcessNotes):
         return self._read(Progress, ".progress") or self._read(Progress, ".progress")
 
     def note_progress(self, progress: Progress) -> None:
-        if self._note is not None or self.has_shipped:  # A first try that fails leaves no file.
+        # Write nothing if the bank has no note and has never shipped, so that a failed first attempt leaves no file.
+        if self._note is not None or self.has_shipped:
             problem = progress.problem and _printable(progress.problem)
             self._write_hint(".progress", attrs.evolve(progress, problem=problem))
 

@@ -42,7 +42,8 @@ LOCAL_FORMATS: Final = {
 }
 
 _TRUE: Final = ("1", "true")
-_ESCAPE: Final = re.compile(r"_x([0-9A-Fa-f]{4})_")
+_ESCAPE: Final = re.compile(r"_x([0-9A-Fa-f]{4})_")  # a UTF-16 unit in hex, such as _x000D_
+# The content type of the main part, which ends in ".sheet.main+xml". Templates and files with macros have variants.
 _WORKBOOK_TYPE: Final = re.compile(r".*\.(?:sheet|template)(?:\.macroEnabled)?\.main\+xml")
 _TEXT_PARENTS: Final = ("si", "is", "r")  # a shared text, an inline text, and a run of either; not a phonetic hint
 
@@ -118,7 +119,7 @@ def is_blank(value: object) -> bool:
 def _both_readings(runs: Sequence[str], *, is_shared: bool) -> tuple[str, str | None]:
     """Return the text of these runs, and how bankctl 0.3.0 read it if that differs. Spaces alone count as no text."""
     decoded, escaped = "".join(map(unescape, runs)), "".join(runs)
-    if is_shared:  # That version read with openpyxl, which does this to shared texts only.
+    if is_shared:  # bankctl 0.3.0 read with openpyxl, which removes "x005F_" from shared texts only.
         escaped = escaped.replace("x005F_", "")
     decoded = "" if decoded.isspace() else decoded
     escaped = "" if escaped.isspace() else escaped
@@ -248,7 +249,11 @@ class Sheet:
         raise ValueError(f"its part {part} has no table")
 
     def rows(self) -> Iterator[Row]:
-        """Yield the rows that are not blank. A row or a cell without an address follows the previous one."""
+        """Yield the rows that are not blank. A row or a cell without an address follows the previous one.
+
+        Each XML element arrives after its children. So the loop collects a cell's value, formula and runs until the
+        cell itself arrives, and collects the cells until their row arrives.
+        """
         number, column = 0, 0
         cells: dict[int, Cell] = {}
         content = _Content()

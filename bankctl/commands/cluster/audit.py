@@ -2,7 +2,7 @@
 
 The index comes from a linearizable read, so the audit covers every write that was acknowledged before it began.
 The audit fails if a node does not respond, because its state is unknown. A negative balance is not an error: floors and
-forced transfers allow it. `holds.audit` then checks the holds on one node.
+forced transfers allow it. After the balances, commands/holds/audit.py checks the holds on one node.
 
 If a node denies the caller access, that is no evidence about the money. The command then fails with the permission
 error and gives no verdict, unless the other nodes have shown a real discrepancy.
@@ -87,7 +87,10 @@ def audit(context: CommandContext, *, ended_holds: bool) -> Exit:
 
 
 def waits_to_be_added(node: NodeView) -> bool:
-    """Return whether the node is not a member, and reports that itself. A member without data must fail the audit."""
+    """Return whether the node is not a member, and reports that itself. The audit skips such a node.
+
+    A member that waits because it has lost its data is not skipped, and so fails the audit.
+    """
     return node.member is None and (node.is_waiting or (node.status is not None and node.status.role == "observer"))
 
 
@@ -115,7 +118,10 @@ def with_holds(head: Record, findings: Findings) -> Record:
 
 
 def sum_each_currency(context: CommandContext, view: ClusterView) -> tuple[int, Sequence[BalanceSum]]:
-    """Return the index of the audit, and the sums at that index. With one currency, the nodes' own sums suffice."""
+    """Return the index of the audit, and the sum of each currency's balances at that index.
+
+    A bank with one currency gets no sums, because each node reports its total (`imbalance`) with its digest.
+    """
     if (view.cluster_version or 0) < TRANSACTIONS_SINCE or len(Lookups(context).currencies()) == 1:
         return context.last_index(), ()
     found = context.bank.sum_balances(system=True, timeout_s=context.at_most_s(LOOK_UP_S))

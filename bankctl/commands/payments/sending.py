@@ -44,7 +44,7 @@ def begin(context: CommandContext, noun: str, tx_id: str | None) -> tuple[str, i
     sent_id = context.bank.make_tx_id() if tx_id is None else tx_id
     context.printer.detail(f"{noun} id {sent_id}")
     with before_sending(noun, tx_id):
-        # A new id cannot be recorded yet, so no read is needed.
+        # An id that was made just now has no earlier outcome, so the index 0 will do, and saves a read.
         return sent_id, 0 if tx_id is None else context.last_index()
 
 
@@ -67,9 +67,10 @@ def before_sending(noun: str, tx_id: str | None) -> Iterator[None]:
 
 
 def was_sent(error: TransferRefused) -> bool:
-    """Return whether the ledger made this refusal.
+    """Return whether the write was sent and the ledger refused it, rather than the client.
 
-    The client itself refuses a reversal if nothing is left. Any record under that id then belongs to another write.
+    The client refuses a reversal without sending it if too little of the original is left. The caller must not look up
+    the reversal's id then, because any record under that id belongs to another write.
     """
     return "client_tx_id" in error.metadata
 
@@ -83,7 +84,10 @@ def id_conflict(error: IdConflict, noun: str) -> CommandFailed:
 
 
 def refused_before(failure: Failure, what: str, time_ns: int, why: str = "") -> CommandFailed:
-    """Return the failure for an id whose refusal was recorded before this command."""
+    """Return the failure for an id whose refusal was recorded before this command, at `time_ns`.
+
+    `what` begins the message, as in "transaction t1 was refused". `why` follows the time, and includes its separator.
+    """
     refused_at = to_the_millisecond(time_ns)
     return CommandFailed(
         attrs.evolve(

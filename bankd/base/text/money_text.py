@@ -17,13 +17,14 @@ from bankd.types import BALANCE_MAX, DEFAULT_CURRENCY
 
 SHOWN_CHARS_MAX: Final = 40  # of a faulty amount in a message
 
-_DECIMAL: Final = re.compile(r"([0-9]+)(?:[.,]([0-9]+))?", re.ASCII)
+_DECIMAL: Final = re.compile(r"([0-9]+)(?:[.,]([0-9]+))?", re.ASCII)  # the whole part, and any decimals: 12 or 12,50
 _AMBIGUOUS: Final = re.compile(r"([1-9][0-9]{0,2})([.,])([0-9]{3})", re.ASCII)  # 1,250 or 1.250
 _SPACES: Final = " \N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}\N{THIN SPACE}"
 _GROUPED: Final = re.compile(  # digits in groups of three, all separated by the same character
     rf"([1-9][0-9]{{0,2}}(?P<mark>[.,'’{_SPACES}])[0-9]{{3}}(?:(?P=mark)[0-9]{{3}})*)"  # group 1: the whole part
     r"(?:(?!(?P=mark))[.,]([0-9]+))?"  # group 3: the decimals, after a mark other than the separator
 )
+# A number such as 1.25E+02. The groups are the first digit, the digits after the mark, and the power of ten.
 _SCIENTIFIC: Final = re.compile(r"([0-9])(?:[.,]([0-9]+))?[eE]\+?([0-9]{1,2})", re.ASCII)
 # The ways in which accountants write an amount below 0. 30.- is not among them, because it means 30 without cents.
 _NEGATIVE: Final = re.compile(

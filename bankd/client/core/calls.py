@@ -4,9 +4,11 @@ Nothing is sent from here. A request that is wrong whatever the ledger holds is 
 before it costs a round trip.
 
 The client's methods pass each `ClientCall` to a driver, which sends it. A node announces its `Feature` flags in the
-handshake. Some calls have a `for_node` function, which picks a fallback request once these flags are known.
-Until then, such a call has the preferred request, but requires only the features of the fallback.
-`Feature.CARDS` stands for extensions of holds, captures with `beyond_hold`, and `GetRows`.
+handshake. `Feature.CARDS` stands for extensions of holds, captures with `beyond_hold`, and `GetRows`.
+
+Some calls have a preferred request, and a fallback for older nodes. Their `for_node` function takes the flags of the
+chosen node, and returns the call with the request that this node understands. No node is chosen yet when such a call is
+built. So it starts with the preferred request, but requires only the features of the fallback.
 
 A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
 several legs. `Transfer` represents all of these. A *tenant* is a caller that may read only the accounts with certain
@@ -176,7 +178,11 @@ def list_accounts(
     balances_only: bool = False,
     expires_before: object = None,
 ) -> ClientCall[AccountsPage]:
-    """Build the call. An older node ignores `at.index`, so its page is accepted only if it has exactly that index."""
+    """Build a read of a page of accounts, as of now or of the past moment `at`.
+
+    An older node ignores `at.index`, and lists its present state. So a page is accepted only if it has the requested
+    index. With `balances_only` or `at.time_ns`, the accounts come without their settings and holds.
+    """
     query = queries.ListAccounts(
         after=text("after", after),
         limit=page_limit(limit, "accounts"),
@@ -337,6 +343,7 @@ def list_changes(
         return ChangesPage(tuple(map(_change, changes)), reached, more, index, age_ms, rollback)
 
     encode = partial(codec.encode_list_changes, after=position, wait_ms=round(wait_s * 1000))
+    # A long poll is not traced, because a watch repeats it forever, and each poll would be a trace of its own.
     return _rows_call(query, mode, decode, encode)._replace(traced=not wait_s)
 
 
@@ -376,7 +383,8 @@ def get_transaction_rows(tx_id: TextLike, mode: ReadMode) -> ClientCall[tuple[li
         # `legs` is 0 for a single leg, which is exactly one row. Otherwise expect the header and at least one leg.
         # Some legs may be missing, because a tenant gets only its own.
         header_rows = min(legs, 1)
-        if not header_rows < len(rows) <= legs + 1:
+        rows_max = legs + 1  # the header and all legs, or the one row of a single leg
+        if not header_rows < len(rows) <= rows_max:
             raise ProtocolError(f"{len(rows)} rows that are not a whole transaction")
         return [*map(transfer_of, rows)], index
 

@@ -89,7 +89,10 @@ class Pool:
             self._wait(reservation, give_up_at)
 
     def give_back(self, reservation: Reservation) -> None:
-        """Pass the sockets on, or close them if the client was closed in the middle of their call."""
+        """End a reservation, and wake the next waiting thread.
+
+        Borrowed sockets can be borrowed again. Others are closed if the client was closed in the middle of their call.
+        """
         if reservation.is_borrowed:
             reservation.sockets.is_lent = True
         elif self.is_closed and reservation.lock is not None and reservation.sockets.is_closing:
@@ -117,6 +120,10 @@ class Pool:
             sockets.forget_inherited()
 
     def _try_acquire(self, reservation: Reservation, slots: Iterable[int]) -> bool:
+        """Reserve the first usable sockets among `slots` without waiting, and return whether there were any.
+
+        Sockets are usable if their lock is free, or if an outer call of this thread holds the lock and has lent them.
+        """
         for slot in slots:
             sockets = self._members.get(slot) or self._add(slot)
             if not _is_held_by_this_thread(sockets):
@@ -137,6 +144,10 @@ class Pool:
         return sockets
 
     def _wait(self, reservation: Reservation, give_up_at: float) -> None:
+        """Queue up until sockets are reserved, or raise DeadlineExceeded.
+
+        `wakeup` serves as an event: this thread blocks on acquiring it again, until `_wake_next` releases it.
+        """
         wakeup = threading.Lock()
         wakeup.acquire()
         try:

@@ -18,7 +18,12 @@ import attrs
 from bankd.client.payments.selection import Selection
 from bankd.errors import Code, InvalidArgument, Refusal
 
-# The format that `Cursor.encode` writes. `numbers` has the first six fields of the cursor, and `last_id` is in hex.
+# The format that `Cursor.encode` writes, in which brackets mark the optional parts:
+#
+#     p_<numbers>[-<lines_done>]_<token>_<last_id>[_<rival_token>]_<checksum>
+#
+# `numbers` has the first six fields of the cursor, joined by "_". `last_id` is in hex. The checksum covers all that
+# precedes it (the group `body`), and the selection.
 _TOKEN: Final = re.compile(
     r"""(?P<body>
         p_(?P<numbers>[0-9](?:_[0-9]{1,19}){5})

@@ -50,7 +50,7 @@ class LocalMember:
         self._state = state
         self._plausible_incarnation_max = INCARNATION_AT_START_MAX  # in the claims of others about this node
         self._is_name_taken = False  # by another live node, in the table that is being read
-        # This node's incarnation after it last saw its own directory id at another address.
+        # The incarnation with which this node last refuted a claim of its own directory id at another address, or 0.
         self._incarnation_elsewhere = 0
         self.has_joined = False
 
@@ -82,7 +82,11 @@ class LocalMember:
         self.set_claim(attrs.evolve(claim, state=MemberState.LEFT))
 
     def merge(self, claim: Claim) -> None:
-        """Handle the claim of another member about this node, or about another node with its name."""
+        """Handle the claim of another member about this node, or about another node with its name.
+
+        A claim about this node is refuted if it would win against this node's own claim. A claim with an implausibly
+        high incarnation is ignored.
+        """
         mine = self._state.local.claim
         if claim.incarnation > max(mine.incarnation, self._plausible_incarnation_max):
             self._state.report_ignored("incarnation_made_up")
@@ -130,12 +134,13 @@ class LocalMember:
     def _check_copied_directory(self, claim: Claim) -> None:
         """Check for a copied data directory, because others know this node's directory id at another address.
 
-        After a move that is the address from before this process started. But if the incarnation there has risen since
-        this node last refuted it, another process is alive with a copy of this data directory.
+        Usually the node has only moved, and the others remember its old address. This node then refutes the claim, and
+        no process at the old address answers that. But if a later claim with another address has a higher incarnation
+        than the refutation, another process is alive with a copy of this data directory.
         """
         if 0 < self._incarnation_elsewhere < claim.incarnation:
             self._report_conflict(claim, keeper=self._state.local.claim, other=claim)
-        self._incarnation_elsewhere = claim.incarnation + 1
+        self._incarnation_elsewhere = claim.incarnation + 1  # The caller refutes the claim with this incarnation.
 
     def _refute(self, claim: Claim) -> None:
         self.set_claim(attrs.evolve(self._state.local.claim, incarnation=claim.incarnation + 1))

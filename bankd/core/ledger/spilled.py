@@ -30,10 +30,11 @@ FILE_ROWS: Final = 262_144  # part of the file format: nodes could not use their
 # Also part of the format. Files of requests are this many times shorter, because a bank has far fewer requests than
 # transfers, and they must leave the memory, too.
 REQUEST_FILES_PER_FILE: Final = 8
-# `RowsWanted.entries` is one of these two sentinels if the rows are for a query, and not for applying log entries. The
-# rows *linked* to a row are its reversals, and those that changed or ended its hold.
+# `RowsWanted.entries` normally has the indexes of the log entries that need the rows. A query has no such entries, so
+# it puts one of these two sentinels there. Neither can be a real range of entries: one is empty, and the other has only
+# the index 0. The rows *linked* to a row are its reversals, and those that changed or ended its hold.
 WITH_LINKED_ROWS: Final = range(0)
-WITHOUT_LINKED_ROWS: Final = range(1)  # only the sums of reversals, as for an entry; no real entry has index 0
+WITHOUT_LINKED_ROWS: Final = range(1)  # Return only the sums of the reversals, as for a log entry.
 
 
 class RowKind(Enum):
@@ -128,10 +129,12 @@ class RowsRead:
 
 @value_class
 class PageWanted:
-    """A part of a page of a history, all of it in files. The answer is a `PageRead`.
+    """A request for the part of a page of transfers that lies in history files. The answer is a `PageRead`.
 
-    The query's `since_ns`, `until_ns` and `until_index` may narrow the range from `begin` to `end`. Even if the range
-    is empty, a first page still gets its balance. A *page of changes* is a page of the change feed.
+    The driver searches the rows from `begin` to `end`. The query's `since_ns`, `until_ns` and `until_index` may narrow
+    that range. Even if the range is empty, a first page still gets its balance.
+
+    The change feed uses this request too, for a *page of changes*.
     """
 
     query: ListTransfers
@@ -167,7 +170,10 @@ class LastRow:
 
 @attrs.frozen(eq=False)
 class BalancesWanted:
-    """A request to move all balances across one history file, towards a past moment. It gets a `BalancesRead`."""
+    """A request for one step in computing all balances at a past moment. The answer is a `BalancesRead`.
+
+    The driver applies or undoes the transfers of one history file, which brings `balances` closer to that moment.
+    """
 
     moment: Moment
     balances: "array[int]"  # by account number; they must not be changed

@@ -25,9 +25,9 @@ _PSEUDO_HEADERS: Final = frozenset({b":method", b":scheme", b":authority", b":pa
 _CONNECTION_SPECIFIC: Final = frozenset(
     {b"connection", b"proxy-connection", b"keep-alive", b"transfer-encoding", b"upgrade"}
 )
-_METHOD: Final = re.compile(rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
-_SCHEME: Final = re.compile(rb"[A-Za-z][A-Za-z0-9+.-]*")
-_PATH: Final = re.compile(rb"/[^\x00-\x20\x7f]*")
+_METHOD: Final = re.compile(rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+")  # a token (RFC 9110, 5.6.2)
+_SCHEME: Final = re.compile(rb"[A-Za-z][A-Za-z0-9+.-]*")  # as in RFC 3986, 3.1
+_PATH: Final = re.compile(rb"/[^\x00-\x20\x7f]*")  # a slash, and then anything but spaces and control characters
 _LENGTH: Final = re.compile(rb"[0-9]{1,19}")
 _DEFAULT_PORTS: Final = {b"http": b":80", b"https": b":443"}
 
@@ -91,7 +91,8 @@ def _is_request(
 
     This has a cache of its own, because its arguments stay the same when each call has another timeout or trace.
     """
-    # Pseudo-headers must come first, and each only once. So every name after that many must be a regular one.
+    # Pseudo-headers must come first, and each only once. So if the request has n distinct known ones, they must be its
+    # first n names, and all later names must be regular.
     pseudo_count = len(_PSEUDO_HEADERS.intersection(names))
     if not all(map(_is_regular, names[pseudo_count:])):
         return False  # a pseudo-header is unknown, repeated or late, or a field is connection-specific

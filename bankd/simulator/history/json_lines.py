@@ -11,7 +11,8 @@ A line has at most 16 MiB of UTF-8. examples/history.jsonl shows the lines.
 - A result is `{"refused": REASON}` if the call certainly had no effect. For a transaction, an id conflict is
   `{"differs": [...]}`.
 - The legs of a transaction have the fields of proto/ledger.proto. The account of an open, update or check is in
-  `source`. If the transaction took effect and a leg has `up_to`, `to_ceiling` or `rest`, the result needs `amounts`.
+  `source`. If the transaction took effect and a leg has `up_to`, `to_ceiling`, `continues` or `rest`, the result needs
+  `amounts`.
 - A balance needs `held` and `incoming` unless they are 0.
 - A move may have the columns `currencies` and `reverses`. Record all reversals with their original, or none.
 
@@ -228,7 +229,7 @@ def _operation(fields: dict[str, Any]) -> Operation:
     operation: Operation = _read_instance(OPERATIONS[kind], fields, "operation.")
     if isinstance(operation, Move):
         columns = attrs.astuple(operation, recurse=False)
-        required, optional = columns[:4], columns[4:]
+        required, optional = columns[:4], columns[4:]  # The required ones are the ids, sources, targets and amounts.
         lengths = set(map(len, [*required, *filter(None, optional)]))  # An optional column may be empty.
         if len(lengths) > 1 or not operation.tx_ids:
             raise FieldWrong("operation.tx_ids and the other columns must be equally long, and not empty")
@@ -381,7 +382,7 @@ def _labels(value: object, where: str) -> dict[str, str]:
 
 def _times(value: object, where: str) -> dict[int, int]:
     for key, time_ns in _require_type(dict, value, where).items():
-        if not re.fullmatch(r"0|[1-9][0-9]{0,19}", key):
+        if not re.fullmatch(r"0|[1-9][0-9]{0,19}", key):  # up to 20 digits, without leading zeros
             raise FieldWrong(f"{where} names {key!r}, which is no log index")
         if not 0 <= _require_type(int, time_ns, f"{where}.{key}") <= TIME_NS_MAX:
             raise FieldWrong(f"{where}.{key} must be nanoseconds since 1970, from 0 to 2**64 - 1")
@@ -403,7 +404,7 @@ def _by_row(read: Read, value: object, where: str) -> dict[int, Any]:
     """Read an object whose keys are row numbers, which JSON writes as texts."""
     by_row = {}
     for key, item in _require_type(dict, value, where).items():
-        if not re.fullmatch(r"0|[1-9][0-9]{0,8}", key):
+        if not re.fullmatch(r"0|[1-9][0-9]{0,8}", key):  # up to 9 digits, without leading zeros
             raise FieldWrong(f"{where} names {key!r}, which is none of the rows")
         by_row[int(key)] = read(item, f"{where}.{key}")
     return by_row

@@ -222,7 +222,10 @@ class Books:
     # Chains (K52, K53, K56 to K58)
 
     def _run_in_chain(self, leg_id: str, leg: Leg, place: Place, taken: int) -> Effect:
-        """Run a transfer or a hold for the rest of its chain's amount. The earlier legs have `taken` a part of it."""
+        """Run a transfer or a hold for the rest of its chain's amount. The earlier legs have `taken` a part of it.
+
+        A leg with `up_to` may leave something for later legs. Any other leg must cover the whole rest.
+        """
         source, target = self._existing(leg.source, leg.target)
         if target.state is AccountState.CLOSED:
             raise Declined(Reason.ACCOUNT_CLOSED)
@@ -234,7 +237,10 @@ class Books:
         return self._run_part(leg_id, leg, place, taken, part)
 
     def _run_in_waterfall(self, leg_id: str, leg: Leg, place: Place, taken: int) -> Effect:
-        """Run a transfer for as much of the remaining amount as its target and its cap allow."""
+        """Run a transfer for as much of the remaining amount as its target and its cap allow.
+
+        A leg with `to_ceiling` may leave something over. Any other leg is refused unless the whole rest fits.
+        """
         source, target = self._existing(leg.source, leg.target)
         self._check_currency(leg, source, target)
         part = remaining = leg.amount - taken
@@ -280,6 +286,7 @@ class Books:
         return Effect(amount, held=amount)
 
     def _has_room_for_hold(self, caller: str) -> bool:
+        # The last HOLDS_RESERVED slots are only for callers with few holds, and for calls without a named caller.
         if not caller or len(self.holds) < HOLDS_MAX - HOLDS_RESERVED:
             return len(self.holds) < HOLDS_MAX
         caller_holds = sum(hold.caller == caller for hold in self.holds.values())
@@ -308,7 +315,11 @@ class Books:
         return Effect(leg.amount, held=held)
 
     def _capture_beyond(self, leg_id: str, leg: Leg, place: Place) -> Effect:
-        """Run a capture with `beyond_hold`. It is an ordinary capture if the hold can give the whole amount."""
+        """Run a capture with `beyond_hold`. It is an ordinary capture if the hold can give the whole amount.
+
+        Otherwise the hold gives what it can (`covered`), which may be nothing. The excess (`beyond`) is tested like a
+        transfer, and then both parts move together.
+        """
         try:
             return self._settle(leg_id, leg, place)
         except Declined as refusal:
@@ -373,7 +384,8 @@ class Books:
     def unreserve(self, name: AccountId, hold: ReferenceHold, *, captured: int, released: int) -> None:
         """Take a part of a hold off one of its accounts.
 
-        What is released goes back to the limits that counted it. A hold that pays nothing counts as no payment (K44).
+        The released amount goes back to the velocity limits that counted the hold. If the hold ends without any
+        capture, these limits also take it off their count of payments (K44).
         """
         payments = 1 if released == hold.held and not hold.has_captured else 0
         counters = [

@@ -24,9 +24,12 @@ Later = Callable[[int, Callable[[], None]], None]  # It takes a delay in nanosec
 class LogWriter:
     """Writes the log by group commit, as in `storage/log/group_commit.py`: one group at a time, in order.
 
-    It writes a group at the beginning, and syncs when the write's time is over, so a crash in between may lose any part
-    of it. The duration of a sync is not known in advance, so that of the previous sync is used. A write without content
-    completes immediately if no group is in progress. The next segment is filled with zeros in the background.
+    A group is written at once, but synced only after the simulated time for the write and the sync has passed. So a
+    crash in between may lose any part of the group. The disk draws the duration of a sync only when the sync runs, so
+    the duration of the previous sync stands in for it.
+
+    A write without content completes immediately if no group is in progress. The next segment of the log is filled with
+    zeros in the background.
 
     `durable(write_seq, messages)` is called in the order of the writes.
     """
@@ -40,7 +43,7 @@ class LogWriter:
         self._group: Sequence[Persist] = ()  # This group is being written.
         self._sync_ns = 0
         self._preallocation: Iterator[None] | None = None
-        self._preallocated_after = 0  # The successor of this segment was the last to be filled.
+        self._preallocated_after = 0  # the number of the log's current segment when preallocation was last due
 
     def submit(self, persist: Persist) -> None:
         """Queue a write. If it begins immediately, this raises the DiskFailed or PowerLost of the disk."""

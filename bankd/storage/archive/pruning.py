@@ -4,6 +4,10 @@ A backup archive has *timelines*, each a gapless history of the bank. A timeline
 log objects after them, and two small objects that say where it began (ORIGIN) and how far it reaches (CURRENT). A
 *shipper* uploads these. This module only plans, and bankd/backup/changes.py deletes.
 
+A timeline is *superseded* if a newer one follows it, or if an operator has *replaced* it by choosing another. In a
+*fork*, several diverging timelines each claim to be the bank. `Work[T]` is a generator that yields I/O steps, and
+returns a T.
+
 Bases are deleted first, the oldest first, and then the log before the oldest remaining base. So wherever a prune is
 interrupted, each remaining base still has its whole log. A shipper relies on this order, too: as long as its base
 exists, no log object after that base has been pruned.
@@ -42,6 +46,10 @@ class Deletion:
 
 def plan_prune(catalog: Catalog, timelines: Sequence[Timeline], keep_ns: int, now_ns: int) -> Work[list[Deletion]]:
     """Plan to keep every moment of the last `keep_ns`, and all of each timeline that is part of a fork.
+
+    The *cutoff* is the start of this retention period. A superseded timeline that ended before the cutoff is dropped
+    whole, unless a restore to the cutoff needs it. Any other timeline loses only the bases and the log that no restore
+    from the cutoff on needs.
 
     The retention period ends at the newest log entry, or at `now_ns` if that is earlier. If it always ended now, a
     daily prune would eventually delete all earlier restore points of a bank that has stopped.
@@ -114,6 +122,6 @@ def _plan_cut(catalog: Catalog, timeline: Timeline, cutoff_ns: int) -> Work[Dele
         kept = index
     if kept is None:
         return Deletion(timeline.number, timeline.bases[0], (), ())
-    # The object with the base's own entry stays, because it may also have the entries after it.
+    # The last listed object has the base's own entry. It stays, because it may also have the entries after the base.
     needless = (yield from catalog.log_until(timeline.number, kept))[:-1]
     return Deletion(timeline.number, kept, [index for index in timeline.bases if index < kept], needless)

@@ -165,7 +165,7 @@ def read_state(disk: Disk, directory: Path, identity: Identity) -> StateFound:
       DiskFailed.
     """
     path = directory / STATE
-    data = read_if_there(disk, path, STATE_BYTES + 1)
+    data = read_if_there(disk, path, STATE_BYTES + 1)  # The extra byte reveals a file that is too long.
     if data is None:
         return StateFound(None, f"{path}, which is missing")
     stored = inspect_state(data, path)
@@ -272,6 +272,7 @@ def _decode_slot(sector: bytes, path: Path) -> Slot:
     _, magic, version, cluster_id, directory_id, sequence, boots, term, node_bytes, vote_bytes = _HEADER.unpack_from(
         sector
     )
+    # A slot with another magic counts as version 0, which is refused.
     require_format(path, version if magic == _MAGIC else 0, VERSION)
     vote_at = _HEADER.size + node_bytes
     nonces_at = vote_at + vote_bytes

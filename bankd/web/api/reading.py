@@ -18,7 +18,8 @@ FAULTS_SHOWN_MAX: Final = 5
 PARAMETERS_MAX: Final = 100
 FIELDS_MAX: Final = 100  # of one object; each wrong field would take a kilobyte while it is validated
 
-# An idempotency key is printable ASCII, in which "%" may only start an escape such as %25.
+# An idempotency key is printable ASCII, in which "%" may only start an escape such as %25. The ranges ` -$` and `&-~`
+# are the printable characters before and after "%".
 KEY_PATTERN: Final = "^(?:[ -$&-~]|%[0-9A-Fa-f]{2})+$"
 
 _KEY: Final = re.compile(KEY_PATTERN.encode())

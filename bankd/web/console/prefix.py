@@ -34,7 +34,8 @@ class NextExpiry:
 async def prefix(visit: Visit) -> Values:
     id_prefix = visit.id()
     totals = await visit.bank.sum_balances(prefix=id_prefix, timeout_s=HISTORY_S)
-    # With this index, the lines add up to the totals even while new payments arrive.
+    # List the payments as of the index of the totals, so that both agree even while new payments arrive. `time_share`
+    # divides the page's search time between this list and that of the accounts.
     latest = await find_payments(visit.bank, {"prefix": id_prefix, "until_index": totals.index}, time_share=0.75)
     return {
         "prefix": id_prefix,

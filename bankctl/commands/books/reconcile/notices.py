@@ -25,7 +25,9 @@ from bankd.base.text.tidy import tidy
 LINES_SHOWN: Final = 20  # in one warning
 TEXT_CHARS_MAX: Final = 100  # how much of a cell is examined to classify it
 
-# The label of a balance row in several languages, with an optional date, as in "Closing balance as of 30 Nov".
+# The label of a balance row, as in "Closing balance as of 30 Nov". The first three lines match "balance" with its usual
+# qualifiers. The next four match "brought forward", "total credits", German and Dutch labels, and those of Romance
+# languages. The last line allows a colon, and a date either after a word such as "as of" or in digits alone.
 _BALANCE: Final = re.compile(
     r"""
     (?: (?: (?:opening|closing|beginning|start(?:ing)?|end(?:ing)?|final|previous|new|current|available|account) [ ] )?
@@ -44,10 +46,13 @@ _BALANCE: Final = re.compile(
 _BALANCE_OR_PAYMENT: Final = re.compile(
     r"(?:(?:final|new|account) )?balance|(?:saldo|solde)(?: finale?)?", re.IGNORECASE
 )
-_NAME: Final = re.compile(r"(?![A-Z]{3}$)[^\W\d]\D{2,}")  # words, but not the code of a currency
-_PLAIN: Final = re.compile(r"-?[0-9]+(?:[.,][0-9]+)?")
+# Three or more characters without a digit, but not a currency code such as EUR. Here and below, `[^\W\d]` is a letter
+# of any alphabet, or an underscore.
+_NAME: Final = re.compile(r"(?![A-Z]{3}$)[^\W\d]\D{2,}")
+_PLAIN: Final = re.compile(r"-?[0-9]+(?:[.,][0-9]+)?")  # a bare number, such as 12 or -12,50
 _DIGIT: Final = re.compile(r"\d")
-# What shows that a cell with digits is not an amount: a word, a date, a time, or a page number such as "1 of 3".
+# What shows that a cell with digits is not an amount. In this order: four letters in a row, a date such as 28.11.25, a
+# date such as 2025-11-28, a time, or a page number such as "1 of 3".
 _WORD_OR_DATE: Final = re.compile(r"[^\W\d]{4}|\d\d?[./]\d\d?[./]\d\d|\d{4}[-/]\d\d?[-/]\d|\d:\d\d|\d of \d")
 _DATE: Final = re.compile(
     r"""
@@ -70,8 +75,12 @@ _AROUND_TOTAL: Final = frozenset(
 )
 _DAY_OF_MONTH: Final = re.compile(r"\d\d?(?!\d)")
 _LETTERS: Final = re.compile(r"[^\W\d_]+")
-_UNTIL: Final = re.compile(r" ?– ?| (?:-|to|bis) |-(?=\d\d?[./]\d\d?[./]\d{4})")  # between the days of a period
-_FIGURE: Final = re.compile(r"(?<![\d.,])\d+(?:[.,']\d{3})*[.,]\d\d?(?![.,]?\d)")  # 1,250.00, but not 30.11.2026
+# What separates the two days of a period: an en dash; "-", "to" or "bis" between spaces; or a bare hyphen before a date
+# such as 30.11.2026.
+_UNTIL: Final = re.compile(r" ?– ?| (?:-|to|bis) |-(?=\d\d?[./]\d\d?[./]\d{4})")
+# An amount such as 1,250.00: digits, any groups of thousands, and one or two decimals. The lookarounds reject a piece
+# of a longer number or of a date, such as the 30.11 in 30.11.2026.
+_FIGURE: Final = re.compile(r"(?<![\d.,])\d+(?:[.,']\d{3})*[.,]\d\d?(?![.,]?\d)")
 
 
 class Reason(StrEnum):
@@ -152,7 +161,11 @@ def _has_details_of_payment(row: Row) -> bool:
 
 
 def may_be_total(row: Row, reference: str) -> bool:
-    """Whether a row could be the total, if its amount fits. A row with a date is a payment, unless it says Total."""
+    """Whether a row looks like a total. The caller still has to check that its amount fits.
+
+    A total has no reference, or one that begins with "Total". If the row has a date, it also needs a label such as
+    "Total" or "Monthly total".
+    """
     if reference and not TOTAL.match(reference):
         return False
     has_date = any(_is_day(tidy(str(cell))) for cell in row.unread if cell is not None)

@@ -58,6 +58,10 @@ def plan_reversal(
 ) -> Plan:
     """Return how much a refund pays back of each selected leg that moved money (`part.paid`).
 
+    A retry gets the amounts that are recorded. A refund without an amount gets all that is left of each leg. Otherwise
+    the amount is split among the legs, either last first or pro rata. The *payers* are the accounts that get the amount
+    back: those that the refund names, or else those that paid more than they got.
+
     `recorded` is the transaction that already has the id of this refund, if any. `reservation` is the one that the
     original may have settled. The caller has checked `needs_pro_rata`.
 
@@ -69,6 +73,7 @@ def plan_reversal(
     payers = part.payers
     if refund.pro_rata and part.paid:
         currency = part.currency(refund.currency)
+        # The amount is in one currency, so only the payers in that currency count.
         payers &= {name for leg in part.paid if leg.currency == currency for name in (leg.source, leg.target)}
     if recorded is not None and (repeated := _plan_of_retry(part, refund, recorded, payers)):
         return repeated
@@ -111,7 +116,8 @@ def _plan_of_retry(part: Part, refund: Refund, recorded: Transaction, payers: Co
 def _all_that_is_left(part: Part, refund: Refund) -> Plan:
     """Return the rest of each leg, last first. Raises InvalidReversal."""
     left = [(leg, leg.amount - leg.reversed) for leg in part.paid if leg.reversed < leg.amount]
-    # The ledger refuses to reverse a refund, but a leg whose share is 0 is never sent to it. So check here.
+    # A leg that is itself a refund cannot be reversed. The ledger would refuse that, but it never sees a leg whose
+    # share of the amount is 0. So the client checks this itself.
     if not refund.has_only_amount and any(leg.reverses for leg, _ in left):
         why = "includes a refund, which cannot be reversed (reverse its other legs by their ids)"
     elif left:
@@ -185,7 +191,8 @@ def _sort_by_source(left: Plan, settlement: Transaction, reservation: Transactio
     """
     holds = [leg for leg in reservation.legs if leg.kind is LegKind.HOLD] if reservation else []
     hold_positions = {hold.tx_id: hold.leg for hold in holds}
-    # A reservation may name a source twice, so each transfer searches on from the last match.
+    # A reservation may name a source twice. All transfers share this iterator, so each one continues the search for its
+    # source after the hold that the previous transfer has matched.
     later_holds = iter(holds)
     # A payee that may read only its own accounts does not see the holds that reserved nothing (rule K49).
     has_hidden_sources = reservation is not None and not has_all_legs(reservation)
@@ -194,9 +201,9 @@ def _sort_by_source(left: Plan, settlement: Transaction, reservation: Transactio
         if leg.kind is LegKind.CAPTURE:
             positions[leg.tx_id] = hold_positions.get(leg.hold)
         elif has_hidden_sources and leg.kind is LegKind.TRANSFER and not leg.force:
-            # The settlement ends with one transfer for each source. So the n-th leg from its end belongs to the n-th
-            # hold from the end of the reservation. In a row, `leg` is its number, and `legs` the count in its
-            # transaction.
+            # The hold of this source may be hidden, so match by position. The settlement ends with one transfer for
+            # each source, so its n-th leg from the end belongs to the reservation's n-th hold from the end. A row's
+            # attribute `leg` is its number in its transaction, and `legs` is how many legs that transaction has.
             from_end = leg.legs - leg.leg
             positions[leg.tx_id] = holds[0].legs - from_end
         elif leg.kind in (LegKind.TRANSFER, LegKind.EMPTY):

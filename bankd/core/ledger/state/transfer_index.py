@@ -81,7 +81,11 @@ class SortedRuns:
         return run.rows if tx_id <= run.greatest else None
 
     def forget(self, begin: int, end: int) -> Iterator[range]:
-        """Forget the runs that end by row `end`. Yield the rows from `begin` to `end` that are in no run."""
+        """Forget the runs that end by row `end`. Yield the rows from `begin` to `end` that are in no run.
+
+        The ids of the yielded rows are in the shards, from which the caller deletes them. A run that reaches beyond
+        `end` stays whole.
+        """
         while self._by_row and (run := self._by_row[0]).rows.start < end:
             if begin < run.rows.start:
                 yield range(begin, run.rows.start)

@@ -15,9 +15,8 @@ A new leader serves reads only after it has committed an entry, and its quorum m
 such a follower stores what it has missed once for each leader (core/raft/follower.py), as long as its free room is at
 least CATCH_UP_SHARE of the third limit. The rest is for its next start.
 
-A snapshot, the node's own or a leader's, must leave half of storage.min_free (storage/replica/start.py). So a follower
-that needs entries which the leader's log no longer has catches up only when there is room for the snapshot and for that
-half.
+A node stores a snapshot, its own or a leader's, only if half of storage.min_free stays free (storage/replica/start.py).
+So a follower that needs the leader's snapshot to catch up waits until it has that much room.
 
 tasks/resource_watch.py measures the resources and applies these decisions. The members tell each other by gossip that
 they are short.
@@ -145,7 +144,8 @@ class Resources:
     def fit(self, rows: int) -> Fit:
         """Return whether a snapshot of `rows` rows fits into memory beside the current state, or only instead of it.
 
-        The reserve for the next start must stay free.
+        The reserve for the next start, which is the "used up" limit, must stay free. As long as the memory has not been
+        measured, every snapshot fits beside the state.
         """
         memory = self.memory
         needed_bytes = rows * ROW_BYTES

@@ -2,7 +2,7 @@
 
 To *draw* is to generate from a seeded random stream, and a *teller* is a generator of client requests. Calls and faults
 happen in the first `safety_ns` of a run. A hold is *due* from its expiry time on. A choice that is listed several times
-is that much more likely.
+is that much more likely. Codes such as K38 name rules in docs/reference/rules.md.
 
 Most holds live for a part of the run. Some become due during a fault, and some at the moment when a client captures
 them. Clients pause now and then, and some runs end with a long idle time. Then only the leader's own entries can expire
@@ -70,7 +70,10 @@ def has_holds(seed: int) -> bool:
 
 
 def with_holds(plan: Plan, count_max: int | None, kind: "type[HoldTeller]") -> Plan:
-    """Return the plan with calls that use holds, with a midnight, and perhaps with a backlog or an idle time."""
+    """Return the plan with calls that use holds, with a midnight, and perhaps with a backlog or an idle time.
+
+    `kind` is the class of the teller that draws the calls. `count_max` roughly limits their number, unless it is None.
+    """
     stream = Stream(plan.seed, "holds")
     calls_stream = Stream(plan.seed, "calls with holds")
     safety_ns = plan.safety_ns
@@ -115,7 +118,7 @@ def with_holds(plan: Plan, count_max: int | None, kind: "type[HoldTeller]") -> P
 
 
 def with_hasty_leader(plan: Plan) -> Plan:
-    """In some runs, make a node the leader, and then set its clock so far ahead that most holds are due by it."""
+    """In some runs, make a node the leader, and then set its clock so far ahead that it considers most holds due."""
     stream = Stream(plan.seed, "hasty leader")
     timeout_ns = plan.product.election_timeout_ns
     node = stream.pick(plan.founders)
@@ -236,6 +239,7 @@ class HoldTeller(Teller):
 
     def _remember(self, transaction: Transaction) -> Transaction:
         """Note the holds and transfers of a transaction, so that later calls can refer to them, and return it."""
+        # A transaction with several legs has a header row first, which the slice leaves out.
         legs = list(zip(transaction.row_ids[-len(transaction.legs) :], transaction.legs, strict=True))
         self._holds += [(leg_id, leg) for leg_id, leg in legs if leg.kind is LegKind.HOLD]
         self._placed_by |= {leg_id: transaction for leg_id, leg in legs if leg.kind is LegKind.HOLD}
@@ -301,6 +305,7 @@ class HoldTeller(Teller):
         if coming and self._one_in(3):
             fault = self._stream.pick(coming)
             into_ns = self._stream.below(min(fault.for_ns, S) + 1) if isinstance(fault, LastingFault) else 0
+            # Adding 1 rounds up, and avoids the invalid lifetime 0.
             return {"expires_in_ms": 1 + (fault.at_ns + into_ns - self._now_ns) // MS}
         return {"expires_in_ms": self._stream.pick(LIFETIMES_MS)}
 
@@ -326,7 +331,7 @@ class HoldTeller(Teller):
         return make_leg(LegKind.CAPTURE, hold.source, hold.target, amount, **values)
 
     def _in_one_transaction(self) -> list[Leg]:
-        """Draw a hold, and legs that use it at once. They guess the id that their transaction will get."""
+        """Draw a hold, and legs that use it at once. They name the hold as leg 1 of the next transaction's id."""
         hold_id, hold = TxId(f"t{self._count + 1}#1"), self._hold()
         return [hold, *(self._taking(hold_id, hold) for _ in range(self._stream.between(1, 2)))]
 

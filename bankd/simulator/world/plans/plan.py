@@ -200,7 +200,8 @@ class OlderCopy(NodeFault):
 class Wipe(NodeFault):
     """The process is killed, and starts again with an empty data directory.
 
-    With `joins`, a founder starts as a node that joins from then on, as under `bankd recover`.
+    With `joins`, a founder (one of the first members) no longer bootstraps the cluster when it starts. From then on it
+    starts as a node that joins, as it does under `bankd recover`.
     """
 
     joins: bool = False
@@ -363,7 +364,8 @@ class Operation:
 class Plan:
     """One run.
 
-    Until `safety_ns` there are faults. Then everything is repaired, and the cluster must make progress (V1).
+    Until `safety_ns` there are faults. Then everything is repaired, and the cluster must make progress (V1 in
+    docs/reference/guarantees.md).
 
     `joining` nodes are not members at first: they start with an empty log and wait to be added. `upgraded` nodes run
     the new release from the beginning. The other nodes run the old release, which supports the cluster versions up to

@@ -1,4 +1,6 @@
-"""Check a leader's flow control: its appends in flight and its queues are bounded (B1, core/raft/options.py).
+"""Check a leader's flow control: its appends in flight and its queues are bounded.
+
+This is guarantee B1 of docs/reference/guarantees.md. The limits are those of core/raft/options.py:
 
 - An append has at most `append_bytes_max`, unless it has a single entry.
 - A follower is sent at most `inflight_messages_max` unanswered appends, and none while `inflight_bytes_max` are
@@ -90,7 +92,7 @@ class FlowControl:
     def turned(self, node: NodeRecord, events: Sequence[Event], effects: Effects) -> None:
         """Check one iteration (turn) of a leader's event loop. `node` already shows the state after the turn."""
         replication = self._replications[node.name]
-        if replication.term != node.leads:
+        if replication.term != node.leads:  # `leads` is the term in which the node leads.
             replication = self._replications[node.name] = Replication(node.leads)
         for event in events:
             if type(event) is Received:
@@ -142,6 +144,7 @@ class FlowControl:
         The no-op that opens a term is exempt: a leader needs it, however much earlier leaders left uncommitted.
         """
         proposed = node.proposals_in([entry for persist in persists for entry in persist.entries])
+        # A single uncommitted entry may have any size.
         if not proposed or proposed[-1].index == node.commit_index + 1:
             return None
         waiting_bytes = _bytes_of(node.log.between(node.commit_index, proposed[-1].index))
