@@ -358,7 +358,7 @@ def release(
 ) -> Leg:
     """Return a leg that gives `amount` minor units of a hold back to its source, by default all that is still held.
 
-    The hold ends if nothing is left. The arguments and errors are those of `capture`.
+    The hold ends if nothing is left. The arguments mean the same as in `capture`, and raise the same errors.
     """
     return _hold_leg(LegKind.RELEASE, hold, amount, source, target, currency, notes(memo, reference, value_date))
 

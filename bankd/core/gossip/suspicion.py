@@ -12,6 +12,8 @@ calls others dead.
 **The final ping** is our addition. When the timeout ends, this node pings the suspect once more, directly, and calls it
 dead one period later. Each member does this for itself, and does not adopt a death that it only hears about. Otherwise,
 when the halves of a network partition meet again, each half would make the other call all its members dead.
+
+Without the option `lifeguard`, the timeout is always the shortest, and there is no final ping.
 """
 
 from math import log, log10

@@ -378,8 +378,8 @@ class TransferRecord:
     reversals: tuple[TxId, ...] = ()  # the ids of the transfers that returned it
     missing: tuple[AccountId, ...] = ()  # invalid account: those that did not exist
     reason: Reason = attrs.Factory(lambda own: Reason(own.status), takes_self=True)
-    # The currency of the row's amounts. An update or a check has the currency of its account. A code that the bank does
-    # not have comes with the exponent 2.
+    # The currency of the row's amounts. An update or a check has the currency of its account. If the row was refused
+    # because the bank does not know its currency code, the exponent is 2.
     currency: Currency = DEFAULT_CURRENCY
 
     @property
@@ -447,7 +447,10 @@ def has_ended(spend_until: int, time_ns: int) -> bool:
 
 
 def effective_amount(amount: int, values: Values) -> int:
-    """Return what a row that took effect has moved, or else what it has reserved or given back."""
+    """Return the amount to show for a row that took effect.
+
+    That is the money that it moved. A row that moved none shows what it released from a hold, or else what it reserved.
+    """
     if amount:
         return amount
     # `held` is the hold's total after the row, so for an extension only `asked` says what was added.

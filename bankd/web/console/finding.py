@@ -49,7 +49,7 @@ async def fill(
 ) -> Found[T]:
     """Call `read` until the page is full, or this `time_share` of SEARCH_S has passed.
 
-    `read` takes a cursor and the number of missing rows. It returns at most that many rows, and the next cursor.
+    `read` takes a cursor and the number of missing rows, and returns rows and the next cursor. All those rows are kept.
     """
     deadline = anyio.current_time() + SEARCH_S * time_share
     rows: list[T] = []
@@ -100,7 +100,10 @@ def has_name(account: Account, name: str) -> bool:
 
 
 def owner_of(account: Account, name: str) -> str:
-    """Return `wallet:ann:` for `wallet:ann:paid` and the name `ann`, or the whole id if it ends with the name."""
+    """Return the prefix that all accounts of the person `name` share, such as `wallet:ann:` for `wallet:ann:paid`.
+
+    If the name is no part of the id that a colon follows, as in `wallet:ann`, return the whole id.
+    """
     parts = account.account.split(":")
     for count in range(1, len(parts)):
         prefix = ":".join(parts[:count]) + ":"
@@ -114,16 +117,29 @@ async def find_named(
 ) -> Found[Account]:
     """Find accounts by a part of their id, such as `wallet:ann` by `ann`. `keep` filters the accounts.
 
-    In a large bank, a scan of all ids runs out of time. Then this function skips from one top-level prefix, such as
-    `wallet:`, to the next, and looks up the name directly below each. It also looks up the name with a colon appended:
-    digits sort before the colon, so `ann1`, `ann2` and so on could fill the page before `ann:paid`.
+    It first scans all ids. In a large bank, that scan runs out of time. The function then looks the name up below each
+    top-level prefix, such as `wallet:`, and merges both results. Each of the two phases gets the whole `time_share`.
     """
+    scanned = await find_accounts(bank, keep=keep, limit=limit, time_share=time_share)
+    if not scanned.timed_out:
+        return scanned
+    looked_up = await _look_up_below_prefixes(bank, name, keep, limit, time_share)
+    by_id = {one.account: one for one in (*scanned.rows, *looked_up.rows)}
+    return attrs.evolve(scanned, rows=[by_id[account] for account in sorted(by_id)[:limit]])
+
+
+async def _look_up_below_prefixes(
+    bank: BankClient, name: str, keep: Callable[[Account], bool], limit: int, time_share: float
+) -> Found[Account]:
+    """Skip from one top-level prefix to the next, and list the accounts in which `name` directly follows the prefix."""
+    # Digits sort before the colon, so `ann1`, `ann2` and so on could fill the page before `ann:paid`. That is why the
+    # name is also looked up with a colon appended.
     spellings = {name, f"{name}:", name.lower(), f"{name.lower()}:"}
 
     async def read(after: str, count: int) -> tuple[Sequence[Account], str]:
         page = await bank.list_accounts(after=after, limit=ROWS)
-        # Collect the prefixes below which to look for the name: the top-level prefix of each id on this page, and every
-        # prefix of the id at its end. For `shop:credit:42`, those are `shop:` and `shop:credit:`.
+        # Collect the top-level prefix of each id on this page. The other ids below the page's last prefix will be
+        # skipped, so the last id also gives its longer prefixes: `shop:credit:42` gives `shop:` and `shop:credit:`.
         prefixes = {one.account.partition(":")[0] + ":" for one in page.accounts if ":" in one.account}
         prefixes.update(accumulate(f"{part}:" for part in page.next_after.split(":")[:-1]))
         rows: dict[str, Account] = {}
@@ -140,12 +156,7 @@ async def find_named(
         cursor = f"{top_level};" if colon else page.next_after
         return [*rows.values()], cursor
 
-    scanned = await find_accounts(bank, keep=keep, limit=limit, time_share=time_share)
-    if not scanned.timed_out:
-        return scanned
-    looked_up = await fill(read, "", limit, time_share)
-    by_id = {one.account: one for one in (*scanned.rows, *looked_up.rows)}
-    return attrs.evolve(scanned, rows=[by_id[account] for account in sorted(by_id)[:limit]])
+    return await fill(read, "", limit, time_share)
 
 
 async def find_holds(
@@ -157,11 +168,12 @@ async def find_holds(
     time_share: float = 1,
     at_least: int | None = None,
 ) -> Found[tuple[Hold, str]]:
-    """Find open holds, each with its memo."""
+    """Find open holds, each with its memo. `at_least` is a log index that the answering node must have applied."""
 
     async def read(after: str, count: int) -> tuple[Sequence[tuple[Hold, str]], str]:
         page = await bank.list_holds(account, after=after, limit=count, at_least=at_least)
-        # Only a hold's row has its memo. Read the rows from a state as new as the page, with the default timeout.
+        # Only a hold's row has its memo. Read the rows from a state as new as the page. The last argument supplies the
+        # timeout of each call, and None means the client's default.
         reader = PaymentReader(NodeReads(bank, AtLeast(LogIndex(page.index)), lambda: None))
         await reader.read_rows([hold.id for hold in page.holds])
         return [(hold, reader.rows[hold.id].memo) for hold in page.holds], page.next_after

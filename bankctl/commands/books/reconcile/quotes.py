@@ -1,6 +1,10 @@
-"""Repair CSV whose writer has not doubled the quotes inside a text, as in `"UAB "Gintaro Takas"","120.50"`.
+"""Repair CSV whose writer has not escaped the quotes inside a text.
 
-A second kind of writer quotes no cells, so a cell may merely start with a quote, as in `"Blue Door" cafe;120,50`.
+Banks' exports break the rules of CSV in two ways:
+- The first kind of writer puts quotes around its cells, but does not double the quotes inside them:
+  `"UAB "Gintaro Takas"","120.50"`.
+- The second kind writes each text as it is. If the text begins with a quote, the cell looks like a quoted cell that
+  goes on after its closing quote: `"Blue Door" cafe;120,50`.
 
 Valid rows are not changed. Repair stops at a row that cannot be split unambiguously, which the CSV reader then refuses.
 
@@ -50,7 +54,10 @@ def double_quotes(text: str, separator: str, header_line: int, width: Width | No
 
 
 def _certain_cells(row: str, separator: str, width: Width | None) -> list[str] | None:
-    """Return the cells of an invalid row, or None if it fits neither kind of writer, or both with different cells."""
+    """Return the cells of an invalid row, or None if it fits neither kind of writer, or both with different cells.
+
+    A row without a `width` is a title or the header, which has no amounts. It is split as the first kind if both fit.
+    """
     quoted = _split_quoted_texts(row, separator, width)
     unquoted = _split_unquoted_texts(row, separator, width)
     is_in_doubt = width is not None and quoted and unquoted and quoted != unquoted
@@ -59,9 +66,10 @@ def _certain_cells(row: str, separator: str, width: Width | None) -> list[str] |
 
 def _split_quoted_texts(row: str, separator: str, width: Width | None) -> list[str] | None:
     """Split a row of the first kind of writer, which quotes its cells. Keep the quotes. Return None if in doubt."""
-    # A quoted cell ends at the first quote that a separator follows, or else with the row. That wrongly cuts
-    # `"UAB "Takas", Vilnius"` in two, which shows as an unpaired quote in each half.
-    cells = re.findall(rf'("(?:.*?"|.*)|[^{separator}]*)[{separator}]', row + separator)
+    quoted_cell = r'"(?:.*?"|.*)'  # up to the first quote that a separator follows, or else to the end of the row
+    plain_cell = rf"[^{separator}]*"
+    cells = re.findall(rf"({quoted_cell}|{plain_cell})[{separator}]", row + separator)
+    # That rule wrongly cuts `"UAB "Takas", Vilnius"` in two at its comma. Each half then has an unpaired quote.
     unpaired = [column for column, cell in enumerate(cells) if cell.count('"') % 2]
     if len(unpaired) > 2:
         return None
@@ -75,12 +83,16 @@ def _split_quoted_texts(row: str, separator: str, width: Width | None) -> list[s
 
 def _split_unquoted_texts(row: str, separator: str, width: Width | None) -> list[str] | None:
     """Split a row of the second kind of writer, where text may follow a closing quote. Return None if in doubt."""
-    # A cell either begins with a quoted part, which plain text and more quoted parts may follow, or with no quote.
-    cell = rf'(?:"[^"]*+"(?:"[^"]*+"|[^"{separator}])*+|(?!")[^{separator}]*+)'
+    # In a cell that begins with a quote, a separator between two quotes is text, as in `"Salt; Pepper" Ltd`.
+    quoted_part = r'"[^"]*+"'
+    cell_with_quote_first = rf'{quoted_part}(?:{quoted_part}|[^"{separator}])*+'
+    plain_cell = rf'(?!")[^{separator}]*+'
+    cell = f"(?:{cell_with_quote_first}|{plain_cell})"
     if not re.fullmatch(rf"{cell}(?:[{separator}]{cell})*+", row):
         return None
     cells = re.findall(rf"({cell})[{separator}]", row + separator)
-    # In `"UAB "Takas;Vilnius" AB"`, the last quote may end one cell that began with the first.
+    # `"UAB "Takas;Vilnius" AB"` splits into `"UAB "Takas` and `Vilnius" AB"`. The second cell ends with a quote that
+    # it has not opened, so the whole text may be one quoted cell of the first kind of writer.
     may_close_earlier_cell = any(one.endswith('"') and not one.startswith('"') for one in cells)
     return cells if _fits(cells, separator, width) and not may_close_earlier_cell else None
 

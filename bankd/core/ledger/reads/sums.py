@@ -39,8 +39,9 @@ class Summation:
     """One sum in progress, over a copy of the current balances, or over the `past` balances at an earlier `index`.
 
     `provisional` says that the requested time was still in the future when the sum began. It is not updated if that
-    time passes between two steps, because the copy still lacks the newer transfers. With `time_ns`, the funds that are
-    available at that time are added up, too.
+    time passes between two steps, because the copy still lacks the newer transfers.
+
+    If `time_ns` is given, the available funds are added up, too. They depend on the time, because credit can expire.
 
     `few` restricts the sum to the accounts with these numbers. Nothing is copied then, so the caller must run the
     single `step` before the ledger changes.
@@ -132,7 +133,7 @@ class Summation:
         for column, totals in ((self._held, self._held_sums), (self._incoming, self._incoming_sums)):
             # Skip the column if it is empty, as in a past sum, or has only zeros in this step. With `few`, the span
             # is the whole column, which would take too long to test.
-            if column and (self._few or any(column[span])):
+            if column and (self._few is not None or any(column[span])):
                 for number in numbers:
                     totals[currencies[number]] += column[number]
         self._counts.update(map(currencies.__getitem__, numbers))
@@ -178,7 +179,9 @@ class Summation:
 class Sums:
     """Computes the sums that clients ask for, one at a time.
 
-    A step for a waiting query advances the sum that is in progress. A sum of only a few accounts does not wait.
+    A *long* sum, over many accounts, takes several steps, and only one is in progress at a time. If a second query
+    needs a long sum, its steps first finish the one in progress, whose answer is kept until its own caller fetches it.
+    A sum of only a few accounts takes one step, and so does not wait.
     """
 
     _accounts: Accounts
@@ -187,32 +190,40 @@ class Sums:
     _finished: dict[SumBalances, SumsFound] = attrs.field(init=False, factory=dict)
 
     def step(self, query: SumBalances, index: LogIndex, time_ns: int) -> SumsFound | BalancesWanted | None:
-        """Do one step towards the answer, and return it if it is there. `index` and `time_ns` are the present ones."""
+        """Do one step towards the answer. `index` and `time_ns` are the present ones.
+
+        Returns the answer, or None if more steps are needed, or `BalancesWanted` if the caller must first read past
+        balances from history files.
+        """
         if query in self._finished:
             return self._finished[query]
-        running = self._running
         few = None
-        if running is None or running.query is not query:
+        is_in_progress = self._running is not None and self._running.query is query
+        if not is_in_progress:
             if not self._prepare(query):
                 return None
             few = self._find_few(query)
-        if running is None or few is not None:
+        is_long = few is None
+        if is_long and self._running is not None:
+            summation = self._running  # If this is the sum of another query, it must finish first.
+        else:
             started = self._begin(query, index, time_ns, few)
             if not isinstance(started, Summation):
                 return started
-            running = started
-        sums = running.step()  # This may be the sum of another query, which must finish before this one can begin.
-        if few is None:  # A sum of few accounts ends in one step, and must not displace the long sum in progress.
-            self._running = running if sums is None else None
+            summation = started
+        sums = summation.step()
+        if is_long:
+            self._running = summation if sums is None else None
         if sums is not None:
             if len(self._finished) >= FINISHED_MAX:
                 oldest = next(iter(self._finished))
                 del self._finished[oldest]
-            self._finished[running.query] = sums
+            self._finished[summation.query] = sums
         return self._finished.get(query)
 
     def _prepare(self, query: SumBalances) -> bool:
         """Do one step of the indexing that `_find_few` needs. Return True when it is complete."""
+        # A lookup by prefix needs the sorted ids, as a page of accounts does.
         if (query.prefix or query.within) and not self._accounts.prepare_page():
             return False
         return self._accounts.prepare_settings(query)
@@ -238,6 +249,7 @@ class Sums:
         The `Summation` is created only once those balances are known, so that computing them does not block other sums.
         """
         if not (query.at_index or query.at_ns):
+            # `@opening` has no floor, so a sum that includes the system accounts has no available funds.
             return Summation(self._accounts, query, index, time_ns=None if query.system else time_ns, few=few)
         past = self._past.step(Moment(query.at_index, query.at_ns), index)
         if not isinstance(past, Past):

@@ -1,10 +1,10 @@
 """The tasks of a running node, and their graceful shutdown.
 
     core nursery ── loop · receiver · timers · resources · connections · snapshots   any failure ends the process
-       ├ links nursery ── one link per peer          a link that fails dials again, with pauses
        ├ gossiper ── one connection per address      a failure ends only that connection
-       └ handler nursery ── one task per connection
-          └ accept nursery ── listeners              cancelled first at shutdown
+       └ links nursery ── one link per peer          a link that fails dials again, with pauses
+          └ handler nursery ── one task per connection
+             └ accept nursery ── listeners           cancelled first at shutdown
 
 A shutdown has this order: accept no new connections, transfer the leadership, refuse new calls, and finish those in
 progress. A leader that simply stopped would cost its cluster an election timeout, so it transfers its leadership first,
@@ -40,7 +40,7 @@ from bankd.storage.files.disk import OsDisk
 from bankd.storage.replica.start import tick_s
 
 LAST_ANSWERS_S_MAX: Final = 1.0  # how long the connections get to send their last answers after the drain
-# A leadership transfer at shutdown may take this share of the drain timeout, and this many election timeouts.
+# A leadership transfer at shutdown may take this share of the drain timeout, or this many election timeouts if less.
 LEADERSHIP_TRANSFER_SHARE: Final = 0.5
 LEADERSHIP_TRANSFER_ELECTION_TIMEOUTS: Final = 1.0  # Raft itself gives up a transfer after this
 

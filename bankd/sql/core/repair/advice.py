@@ -3,6 +3,12 @@
 A repair resends the payments that the bank has lost in a restore. If one would now be refused, or move other amounts,
 replaying.py stops and asks the operator. The `Question` has the cause, and in `answer` the advice on what to do.
 `entry` is always the outbox's row for the payment, and `result` is what the bank makes of it now.
+
+The entry is usually LOST. It can also be PENDING: the old bank may have paid an entry just before the failure, and a
+lost payment may have spent that money. The repair then sends the pending entry first, and asks if the bank refuses it.
+
+A hold that was open at the backup may have expired during the outage. An operator *replaces* it by placing a new hold
+of the same amount, so that the money is reserved as it was the first time.
 """
 
 from collections.abc import Mapping, Sequence
@@ -23,7 +29,9 @@ _FIXES: Final = {  # A subclass comes before its base.
     errors.AccountExpired: "move the account's spend_until with update_account until the repair is over",
     errors.VelocityExceeded: "the payments of several days now count in one: raise the limit with update_account",
     errors.CeilingExceeded: "raise the ceiling with update_account",
-    errors.InsufficientFunds: "repeat the lost writes that no outbox has made, or pass the bank's other outboxes",
+    errors.InsufficientFunds: (
+        "repeat the lost writes that no outbox has made, or pass the bank's other outboxes to repair"
+    ),
     errors.InvalidAccount: "open the account with create_account",
 }
 
@@ -36,16 +44,17 @@ async def question_about(
     `is_recorded` means that the result comes from a real write and not from a trial, so the id is used up.
     """
     named_holds = await expired_holds_named_by(bank, entry)
-    other_holds = []
     question = _question(entry, result, is_recorded=is_recorded, names_expired_hold=bool(named_holds))
-    # An expiry frees reserved money. So even a hold that the entry does not name can change its amounts, or fail a
-    # balance check.
-    if entry.state == State.LOST and (result.ok or isinstance(result.error, errors.CheckFailed)):
-        other_holds = [hold for hold in await _expired_of_sources(bank, entry, result) if hold not in named_holds]
+    holds = named_holds
     left: dict[str, int] = {}  # what each hold still reserved when the lost payment was first made
     if entry.state == State.LOST:
+        # An expiry frees reserved money. So even a hold that the entry does not name can change its amounts, or fail
+        # a balance check.
+        other_holds = []
+        if result.ok or isinstance(result.error, errors.CheckFailed):
+            other_holds = [hold for hold in await _expired_of_sources(bank, entry, result) if hold not in named_holds]
         left = {hold.id: await expiries.held_before(entry, hold) for hold in named_holds + other_holds}
-    holds = named_holds + [hold for hold in other_holds if left[hold.id]]
+        holds = named_holds + [hold for hold in other_holds if left[hold.id]]
     if not holds:
         return question
     return Question(entry.tx_id, f"{question}; {_describe_holds(holds, left)}", question.answer)
@@ -58,12 +67,15 @@ def _question(entry: Entry, result: Transaction, *, is_recorded: bool, names_exp
     if names_expired_hold and type(result.error) is errors.InsufficientFunds:
         fix = (
             "if you have replaced an expired hold, release the replacement with the bank's client; "
-            "otherwise lend the payer what is missing, to take it back with force after the repair"
+            "otherwise lend the payer what is missing, and transfer it back with force=True after the repair"
         )
     if result.ok:  # The payment succeeds, but with other amounts than the first time.
-        fix = "its accounts have more or less money than then: repeat lost writes, or replace an expired hold or credit"
+        fix = (
+            "the available money of its accounts differs from the first time: "
+            "repeat lost writes, or replace an expired hold or credit"
+        )
     if entry.state == State.PENDING:
-        cause = f"a lost payment needs the money of this pending entry, but the bank refuses it: {cause}"
+        cause = f"a lost payment needs the money of this pending entry, but the bank refuses the entry: {cause}"
         return Question(entry.tx_id, cause, f"{fix}, and call repair again")
     if is_recorded or result.repeated or isinstance(result.error, errors.IdConflict):
         answer = (

@@ -1,12 +1,13 @@
-"""Check that snapshots have the right state, stay on disk, and cover every entry that a log drops (S3, D1).
+"""Check that snapshots have the right state, stay on disk, and cover every entry that a log drops.
+
+A violation names its guarantee, S3, S5 or D1, as listed in docs/reference/guarantees.md.
 
 A node reports that a snapshot is durable with `SnapshotSealed` if it is its own, and with `SnapshotReceived` if the
-leader sent it. Until then it is *making* the snapshot, in both cases. It may crash just before the report, so a start
-may find a snapshot that was still being made.
+leader sent it. It may crash just before that report, so a start may find a snapshot that the node has *begun* to write
+or to receive, but never reported.
 
 A node's own snapshot must have the term, the configuration, the cluster version and the digest of its index. Its
-file must have the format of that version. A release that knows only the first cluster version writes configurations
-without a version.
+file must have the format of that version.
 
 A state that a node restores, at a start or from the leader, must match the reference bank (a simple model of the
 ledger) at that index.
@@ -36,15 +37,17 @@ IndexAndTerm = tuple[LogIndex, Term]  # the index and term of a snapshot's last 
 
 
 class Snapshots:
+    """The checker. The simulator calls its public methods when a node has done what their names say."""
+
     def __init__(self, cluster: ClusterRecord, bank: Bank, states: States, history: HistoryFiles) -> None:
         self._history = history
         self._cluster = cluster
         self._bank = bank
         self._states = states
-        # `_making` has the snapshots that each node has begun since its last start, including the finished ones.
-        # `_made` has those that were ever durable on the node.
-        self._making: dict[NodeId, set[IndexAndTerm]] = {node: set() for node in cluster.nodes}
-        self._made: dict[NodeId, set[IndexAndTerm]] = {node: set() for node in cluster.nodes}
+        # `_begun` has the snapshots that each node has begun since its last start, finished or not. `_durable` has
+        # those that became durable on the node, unless the node has begun the same snapshot again since.
+        self._begun: dict[NodeId, set[IndexAndTerm]] = {node: set() for node in cluster.nodes}
+        self._durable: dict[NodeId, set[IndexAndTerm]] = {node: set() for node in cluster.nodes}
         self._versions: dict[IndexAndTerm, set[int]] = {}  # the cluster versions of the snapshots made there
 
     # Starts
@@ -58,8 +61,8 @@ class Snapshots:
         node.sendable.clear()
         node.add_snapshots(found.snapshots)
         node.snapshots = found.snapshots[:SNAPSHOTS_KEPT]
-        self._making[node.name].clear()
-        self._made[node.name].update(map(_index_and_term, found.snapshots))
+        self._begun[node.name].clear()
+        self._durable[node.name].update(map(_index_and_term, found.snapshots))
 
     def state_restored(self, node: NodeRecord, replica: Replica, found: StartupState) -> None:
         """Check the state that a process starts with."""
@@ -80,7 +83,7 @@ class Snapshots:
             text = f"starts from {_name(found.restored)}, and {_name(found.snapshots[0])} is sound"
             raise node.violation("D1", text)
         for snapshot in found.snapshots:
-            if _index_and_term(snapshot) not in self._making[node.name] | self._made[node.name]:
+            if _index_and_term(snapshot) not in self._begun[node.name] | self._durable[node.name]:
                 raise node.violation("D1", f"has {_name(snapshot)}, which it never made")
         if self._cluster.is_tampered(node.name, Rot):
             return
@@ -92,6 +95,7 @@ class Snapshots:
     # Turns: iterations of a node's event loop
 
     def stepped(self, node: NodeRecord, events: Sequence[Event]) -> None:
+        """Record the snapshots that the events of a turn report as durable."""
         for event in events:
             if isinstance(event, SnapshotSealed | SnapshotReceived):
                 self._became_durable(node, event)
@@ -100,27 +104,28 @@ class Snapshots:
 
     def _became_durable(self, node: NodeRecord, event: SnapshotSealed | SnapshotReceived) -> None:
         snapshot = event.snapshot
-        if _index_and_term(snapshot) not in self._making[node.name]:
+        if _index_and_term(snapshot) not in self._begun[node.name]:
             raise node.violation("D1", f"has {_name(snapshot)}, which it never made")
-        self._made[node.name].add(_index_and_term(snapshot))
+        self._durable[node.name].add(_index_and_term(snapshot))
         node.add_snapshots([snapshot])
         self._accept_unreported(node, event.covered_index)
         if event.covered_index > node.covered_index:
             raise node.violation("D1", _dropped(event.covered_index, node.covered_index))
 
-    def _accept_unreported(self, node: NodeRecord, covered_index: LogIndex) -> None:
+    def _accept_unreported(self, node: NodeRecord, reported_index: LogIndex) -> None:
         """Allow for a snapshot that is already durable but not yet reported.
 
         A node may write its own snapshot and receive the leader's at the same time. If both reach the disk before
-        either is reported, the `covered_index` in the first report already counts both.
+        either is reported, the first report already counts both in its covered index, `reported_index`. That index is
+        then ahead of the one that this checker has recorded, `node.covered_index`.
         """
-        for index, term in sorted(self._making[node.name] - self._made[node.name]):
-            if index == covered_index and covered_index > node.covered_index:
+        for index, term in sorted(self._begun[node.name] - self._durable[node.name]):
+            if index == reported_index and reported_index > node.covered_index:
                 # The unreported snapshot is the older of the two. Its size and content id are not known here.
                 node.add_snapshots([SnapshotRef(index, term, size_bytes=0, content_id=b"")])
-            elif index > covered_index and any(snapshot.index == covered_index for snapshot in node.snapshots):
+            elif index > reported_index and any(snapshot.index == reported_index for snapshot in node.snapshots):
                 # The unreported snapshot is the newer of the two.
-                node.covered_index = max(node.covered_index, covered_index)
+                node.covered_index = max(node.covered_index, reported_index)
 
     def received(self, node: NodeRecord, replica: Replica, events: Sequence[Event]) -> None:
         """Check the states that the leader sent. By now the reference bank has applied all committed entries."""
@@ -144,26 +149,27 @@ class Snapshots:
         """A node makes a snapshot, or stores a part of the leader's."""
         if effects.snapshot_due is not None:
             self._check_due(node, effects.snapshot_due)
-            self._record_making(node.name, (effects.snapshot_due.index, effects.snapshot_due.term))
+            self._record_begun(node.name, (effects.snapshot_due.index, effects.snapshot_due.term))
         for received in effects.chunks_received:
-            self._record_making(node.name, _index_and_term(received.snapshot))
+            self._record_begun(node.name, _index_and_term(received.snapshot))
 
-    def _record_making(self, node: NodeId, last_entry: IndexAndTerm) -> None:
-        """Record that a node is making a snapshot. It may have had the same one before, until that was damaged."""
-        if last_entry not in self._making[node]:
-            self._making[node].add(last_entry)
-            self._made[node].discard(last_entry)
+    def _record_begun(self, node: NodeId, last_entry: IndexAndTerm) -> None:
+        """Record that a node has begun a snapshot. It may have had the same one before, until that was damaged."""
+        if last_entry not in self._begun[node]:
+            self._begun[node].add(last_entry)
+            self._durable[node].discard(last_entry)
 
     def _check_due(self, node: NodeRecord, due: SnapshotDue) -> None:
         index, head = due.index, due.state.head
         self._check_committed(node, (index, due.term))
-        written, with_version = self._bank.configurations(index)
-        is_new_release = node.version_max > CLUSTER_VERSION_FIRST
+        # A release that knows only the first cluster version writes its configuration without a version.
+        without_version, with_version = self._bank.configurations(index)
+        knows_versions = node.version_max > CLUSTER_VERSION_FIRST
         version = min(node.version_max, self._cluster.chain.configuration_at(index).members.version)
         wrong = ""
         if head.applied_index != index or head.digest != self._states.digests[index]:
             wrong = f"of {head.applied_index}, with digest {head.digest.hex()[:8]}"
-        elif due.configuration != (with_version if is_new_release else written):
+        elif due.configuration != (with_version if knows_versions else without_version):
             wrong = "with another configuration than the log has there"
         elif due.commands_bytes != self._bank.commands_bytes[index]:
             wrong = f"with {due.commands_bytes} bytes of commands before it, where the log has others"
@@ -178,7 +184,9 @@ class Snapshots:
             raise node.violation("D1", f"begins a new log after {_name(base)}, which is not durable here")
 
     def compacted(self, node: NodeRecord, base_index: LogIndex) -> None:
-        """Check that the log in memory has dropped only covered entries. It keeps the entry at its base."""
+        """Check that the log in memory has dropped only covered entries. `base_index` is its last dropped entry."""
+        # A starting node takes the first entry on its disk as the base of its log in memory, because it needs the term
+        # of its base. So that base may be one entry after the base of the log on disk.
         if base_index > max(node.covered_index, node.log.base_index + 1):
             raise node.violation("D1", _dropped(base_index, node.covered_index))
 
@@ -196,4 +204,4 @@ def _name(snapshot: SnapshotRef | None) -> str:
 
 
 def _dropped(index: LogIndex, covered_index: LogIndex) -> str:
-    return f"drops its log up to {index}, and two snapshots cover {covered_index} of it"
+    return f"drops its log up to {index}, but two snapshots cover {covered_index} of it"
