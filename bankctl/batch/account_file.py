@@ -166,6 +166,7 @@ def read_accounts(source: Source, currencies: Currencies = lambda: (DEFAULT_CURR
 
 
 def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
+    """Parse each row, and then check the rows against each other and against the headings. Raises BatchInvalid."""
     source = table.source
     layout = layout_of(table)
     if layout.is_ledger_export:
@@ -185,18 +186,18 @@ def _read_table(currencies: Currencies, table: Table) -> list[NewAccount]:
     rows: list[NewAccount] = []
     faults: list[Fault] = []
     # A spreadsheet may end with a row "Total". But a row with `created_at` is a real account, whatever its name.
-    ends_with_account = False
+    last_row_has_created_at = False
     for line, record in records():
         try:
-            if isinstance(record, ValueError):
+            if isinstance(record, ValueError):  # `records` yields an error in place of a row that it cannot read.
                 raise record
-            ends_with_account = "created_at" in record
+            last_row_has_created_at = "created_at" in record
             rows.append(reader.read(line, record))
         except ValueError as error:
             faults.append(Fault(line, str(error)))
     faults += _duplicate_account_faults(rows)
     faults += _missing_balances(rows)
-    if not ends_with_account:
+    if not last_row_has_created_at:
         faults += _total_row_faults(rows)
     if not faults:
         faults += _heading_faults(rows, table, layout, currencies)
@@ -307,8 +308,8 @@ class _RowReader:
 def _how_to_add(code: str, exponent: str, default: Currency) -> str:
     """Say how to add a currency that the bank lacks.
 
-    The user may mean the default currency, if that has no code yet. That advice comes first: once EUR is added as a
-    second currency, the default one can never be named EUR.
+    If the default currency has no code yet, a row in EUR may mean that currency. The advice to name it EUR then comes
+    first, because once EUR is added as a second currency, the default one can never have that code.
     """
     add = f"add it: bankctl currency add {shell_word(code)} --exponent {shell_word(exponent or 'DECIMALS')}"
     if default.code or exponent not in ("", str(default.exponent)):
@@ -320,7 +321,8 @@ def _parse_spend_until(cell: object) -> int:
     """Read a `spend_until`. A time without an offset is in UTC, and a day means its start."""
     text = tidy(str(cell))
     try:
-        # `Table.records` has converted each valid date like 31.12.2026. If one is left, `read_date` raises its error.
+        # `Table.records` has already converted each valid date of the form 31.12.2026. So a text that still has this
+        # form is invalid, and `read_date` raises the error that says why.
         if is_pointed_date(text):
             text = read_date(text)
         return end_ns(parse_end(text.lower() if text.isalpha() else text)) if text else NO_END

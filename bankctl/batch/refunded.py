@@ -63,7 +63,8 @@ class Refunds:
             self._add(row, (row.source, row.target), record)
 
     def _add(self, row: Payment, accounts: tuple[str, str], record: Transfer) -> None:
-        # After an id conflict, the record may be another row's, whose refund is no reason to pay this one again.
+        # The id may have been used for a payment between other accounts (an id conflict). The record is then that of
+        # the other payment, and its refund says nothing about this row.
         if (record.source, record.target) == accounts:
             self._rows[row.number] = row, record
 
@@ -85,7 +86,8 @@ class Refunds:
         _, record = self._rows[row.number]
         if not is_wholly_refunded(record):
             return refund_words(record)
-        # Do not advise deleting the row. That changes all computed ids of the file, and pays its other rows again.
+        # Do not advise deleting the row. A row without a `tx_id` gets an id that is computed from the whole file. So
+        # the shorter file would have new ids, and would pay its other rows again.
         return f"{WHOLLY} (nothing is owed {IF_SETTLED}; to pay it again, {how_to_pay_again([row])})"
 
     def summary(self) -> str:

@@ -41,8 +41,9 @@ class NotOwner(DataDirUnusable):
 class KnownBank:
     """Identifies the bank that a process has opened. Raises NodeError if the folder holds no bank.
 
-    A copy of the folder has the same identity, but may lack acknowledged writes. It differs in the inode of its log's
-    directory. That directory stays open until `close`, so that the kernel cannot give its inode to a copy.
+    A copy of the folder has the same identity, but may lack acknowledged writes. To tell a copy from the original, this
+    class remembers the inode of the original's log directory. It keeps that directory open until `close`, so that the
+    kernel cannot give the same inode to a copy.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -89,7 +90,8 @@ class HostDisk(FolderDisk):
           DataDirLocked, NotOwner: another process has to host.
           NodeError: the folder cannot be used, or no longer holds the known bank.
         """
-        self._require_bank(directory)  # Waiting for the owner or for a server would hide this error.
+        # Check this first. The errors below make the caller wait for another host, which would hide a missing bank.
+        self._require_bank(directory)
         require_owner(directory)
         if is_claimed(directory):
             raise locked_error(directory, SERVER)
@@ -143,7 +145,10 @@ def _owner_of(folder: Path) -> int | None:
 
 
 def _owner_of_new_files(folder: Path) -> int | None:
-    """Return who owns the files that we create here. A VM's shared folder, for example, gives all one owner."""
+    """Return the user id that a file gets if this process creates it in the folder, or None if it cannot create one.
+
+    That need not be this process's user. For example, all files in a folder mounted into a VM may have one owner.
+    """
     with suppress(OSError), tempfile.TemporaryFile(prefix=".", dir=folder) as file:
         return os.fstat(file.fileno()).st_uid
     return None

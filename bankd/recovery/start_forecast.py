@@ -7,12 +7,13 @@ to another node or cluster. A directory that is marked as a copy does not start 
 A node replaces a damaged log with an empty one only if it still knows its term and vote. The node is then *refilling*:
 it does not vote until a leader has sent it all data again.
 
-If the newest snapshot is damaged, that alone loses nothing. Either the log holds the same entries; or a leader had sent
-that snapshot, and nothing after the log was ever acknowledged.
+A damaged newest snapshot loses nothing, as long as the node can start from the log and an older snapshot, or from the
+log alone. If the node took the damaged snapshot itself, its log has the same entries. If a leader sent it, the node
+never acknowledged anything beyond the end of its log.
 
-Limits: a start knows the first members from the configuration file. This module takes the voters from the newest
-snapshot whose header can be read, or from the first configuration in the log. If there is neither,
-it assumes that other nodes exist.
+Limits: a starting node reads the first members from its configuration file. This module lacks that file, and takes
+the voters from the newest snapshot whose header can be read, or from the first configuration in the log. If there is
+neither, it assumes that other nodes exist.
 """
 
 from collections.abc import Sequence
@@ -174,6 +175,7 @@ def _history_repair(facts: StartFacts, newest: SnapshotCheck | None) -> str:
 
 
 def _with_advice(evidence: Evidence, refusal: str) -> str:
+    """Add what the operator should do to the reason why the node refuses to start."""
     if evidence.unfinished_refill is None:
         # If the log is intact, the node may lack only a history file of its snapshot. Copying that file loses nothing,
         # whereas restoring a whole backup would lose the writes since then.

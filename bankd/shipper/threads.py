@@ -48,8 +48,9 @@ NOTE_PROGRESS_S: Final = 0.5  # how often an unchanged progress report is rewrit
 class RunningShipper:
     """Runs a `Shipper` in background threads. It owns `bank`, `store` and `notes`, and closes them after `stop`.
 
-    `warn` and `inform` receive log messages. `may_ship` says whether this process is the folder's active shipper. While
-    it returns False, the shipper checks the archive once, and ships only while a caller is inside `requesting`.
+    `warn` and `inform` receive log messages. Several processes may have opened the bank's folder, and `may_ship` says
+    whether this one is the active shipper. The active one saves its progress in `notes`, for the others to read. While
+    `may_ship` returns False, this shipper checks the archive once, and ships only while a caller is in `requesting`.
     """
 
     def __init__(
@@ -92,7 +93,10 @@ class RunningShipper:
 
     @contextmanager
     def requesting(self) -> Iterator[int]:
-        """Ship all that is acknowledged by now, and yield the ticket to look for in `core.answer`."""
+        """Begin to ship all that is acknowledged by now, and yield the *ticket*, the number of this request.
+
+        The request has been answered once `core.answer.ticket` has reached that number.
+        """
         with self._lock:
             ticket = self.core.request()
             self._tickets.add(ticket)
@@ -114,8 +118,9 @@ class RunningShipper:
 
         With a fixed timeout, a short-lived program with a slow store would exit before its first upload, on every run.
 
-        A suspension of the process counts as at most FROZEN_S. Otherwise the store would seem to be down after a
-        resume, and an outdated folder would open without being checked.
+        A suspension of the process counts as at most FROZEN_S. Otherwise a long suspension would use up the timeout,
+        and the store would seem to be down. A caller that waits for the first check of the archive would then open the
+        folder unchecked, even if the folder is outdated.
         """
         waited_s, polled_at_s = 0.0, real_monotonic()
         while not self.wait_until(is_reached, min(timeout_s, POLL_S)):
@@ -147,6 +152,7 @@ class RunningShipper:
         self.wait_until(lambda: not self._running, POLL_S)
 
     def _repeat(self, job: Callable[[], Work[bool]]) -> None:
+        """Run rounds of a job until `stop`. Back off after a failure, and poll when there is nothing more to do."""
         with self._lock:
             self._running += 1
             retry_s = POLL_S
@@ -200,7 +206,7 @@ class RunningShipper:
 
     def _take_step_unlocked(self, step: Callable[[], None]) -> None:
         if self.is_stopped:
-            raise InterruptedError
+            raise InterruptedError  # This ends the round, and `_repeat` then sees `is_stopped`.
         self._lock.release()
         try:
             take_step(step)

@@ -149,9 +149,13 @@ async def _reconcile_pair(clusters: Clusters, one: str, other: str, currency: st
 
 
 async def _candidates(clusters: Clusters, name: str, peer: str, account: Account) -> set[tuple[str, str, str]]:
-    """Return (source cluster, target cluster, id) for each payment that may be in only one of the two balances."""
+    """Return (source cluster, target cluster, id) for each payment that may be in only one of the two balances.
+
+    `account` is the settlement account that the cluster `name` keeps for `peer`. The candidates are its open holds, and
+    the payments of its rows after the log index at which its balance was read.
+    """
     bank = clusters.banks[name]
-    credit_suffix = credit_id("", peer)
+    credit_suffix = credit_id("", peer)  # The id of a credit is that of its payment, plus this suffix.
     candidates = {(name, peer, hold.id) async for hold in bank.iter_holds(account.account, read=LINEARIZABLE)}
     after: str | int = account.index  # first the log index of the balance, then the cursor of each page
     while True:
@@ -190,7 +194,8 @@ async def _look_up(
         if credit.ok:
             captures = [row for row in hold.rows if row.kind is LegKind.CAPTURE and row.index <= indexes[source]]
             credited = payment.amount if credit.index <= indexes[target] else 0
-            # What another caller has released will never arrive, so it is not in transit.
+            # Another caller may have released a part of the hold. The payee has got that money, but it will never be
+            # captured from the payer. So it is not in transit, and shows up as a difference.
             lost = max(payment.amount - hold.held - hold.captured, 0)
             # The credit lowers the sum of the two balances, and a capture raises it. This amount cancels out both.
             in_transit = credited - sum(row.amount for row in captures) - lost

@@ -106,7 +106,11 @@ def list_all(
     wide: bool,
     read: ReadMode,
 ) -> Exit:
-    """List the accounts as they were when the first page was read, or at the moment that is given."""
+    """Run the command. The keyword arguments are its flags.
+
+    With --sum it prints only sums. Otherwise it lists the accounts: at a past moment as a trial balance, which ends
+    with their sums, or else as they were when the first page was read.
+    """
     if not all(label.values()):
         raise usage("--label needs a value, because no account has an empty label", "write it as tier=gold")
     if sum and (after or limit):
@@ -161,6 +165,7 @@ def pages(
 ) -> Iterator[AccountsPage]:
     """Yield the pages of accounts, all as of the log index of the first page. Warn if the node cannot do that."""
     remaining = limit
+    # The log index to read at: first that of --at-index, if given, and after the first page the index of that page.
     index = None if moment is None else moment.after_index
     can_pin_index = True
     warned_of_settings = warned_of_holds = False
@@ -177,7 +182,8 @@ def pages(
                 **attrs.asdict(selection),
             )
         except BankError as error:
-            # An old node cannot read a later page at the first page's index. A plain listing continues without that.
+            # An old node cannot read a later page at the first page's index. A plain listing then warns, and reads
+            # its remaining pages at whatever index the node has reached.
             needs_newer_node = moment is not None or selection.expires_before is not None
             if needs_newer_node or index is None or error.reason != "PROGRAM_TOO_OLD":
                 raise
@@ -320,7 +326,8 @@ def add_up_past(context: CommandContext, selection: Selection, moment: PastMomen
         covers_all_accounts = covers_all_accounts and any(one.account == OPENING_ACCOUNT for one in found.accounts)
     else:
         found = ask(moment.after_index, system=True)
-        # A tenant sees only its own accounts. So if leaving out `@opening` changes nothing, the sums are not complete.
+        # Find out whether the caller is a tenant, whose sums cover only its own accounts. A tenant cannot see
+        # `@opening`. So if the sums stay the same without that account, they do not cover all accounts.
         if covers_all_accounts:
             without_opening = ask(found.index or None, system=False)
             covers_all_accounts = found.sums != without_opening.sums

@@ -90,7 +90,11 @@ def batch(
     read: ReadMode,
     **flags: Unpack[FileFlags],
 ) -> Exit:
-    """Run the command. The keyword arguments are its flags, as command_table/payments.py declares them."""
+    """Run the command. The keyword arguments are its flags, as command_table/payments.py declares them.
+
+    Both modes first parse the file and build a plan. A dry run plans at one fixed log index, and then prints what would
+    happen. A real run plans in `prepare`, and continues in `admit_and_send`.
+    """
     run = choose_run(context, run, batch_id)
     if label and (fault := labels_fault(label)):
         raise usage(fault.replace("labels:", "--label:", 1), "nothing was sent")
@@ -171,7 +175,10 @@ def admit_and_send(
 
 
 def add_refunds(error: SentBefore, refunds: Refunds, id_prefix: str) -> None:
-    """Add the refunded rows to a refusal that advises to send only the unpaid ones."""
+    """Name the refunded rows in a refusal that advises to send only the unpaid ones.
+
+    The earlier run may or may not have used the id prefix, so computed ids are looked up in both forms.
+    """
     prefixed = {id_prefix + row_id: row for row_id, row in error.rows.items() if not row.tx_id}
     refunds.add_rows({**error.rows, **prefixed})
     error.warning = "; ".join(filter(None, [error.warning, refunds.summary()]))
@@ -191,8 +198,12 @@ def read_with_notes(printer: Printer, source: Source) -> list[Payment]:
 
 
 def checked_plan(payments: Sequence[Payment], source: Source, run: str | None, ledger: Lookups, id_prefix: str) -> Plan:
-    """Return the plan, unless the file was sent in another reading, or may be misread. Raises BatchInvalid."""
+    """Return the plan, unless the file was sent in another reading, or may be misread. Raises BatchInvalid.
+
+    The other readings that this looks for are those without --ignore, and with another --date-order.
+    """
     if readings_with_ignored := parse_with_ignored_columns(source):
+        # Ids are computed from the values as early builds of bankctl 0.2.0 read them.
         refuse_ignored_columns(payments_in_0_2_0(payments), readings_with_ignored, run, EitherPrefix(ledger, id_prefix))
     plan = make_plan(payments, source, run, ledger, id_prefix)
     check_shown_signs(payments, source)
@@ -206,8 +217,9 @@ def checked_plan(payments: Sequence[Payment], source: Source, run: str | None, l
 def refuse_suspicious(unconfirmed: Source, run: str | None, ledger: Lookups, id_prefix: str) -> None:
     """Check the file again without --expect-total, and raise the errors that this flag had suppressed.
 
-    This is called if the total does not match. The guard would only print the computed sum, and the user might copy
-    that sum into the flag although the file is misread.
+    With --expect-total, some checks for a misread file are skipped, because a matching total confirms the reading. This
+    is called if the total does not match. The guard would then only print the computed sum. The user might copy that
+    sum into the flag, and so send a file that is misread.
     """
     try:
         checked_plan(read_batch(unconfirmed), unconfirmed, run, ledger, id_prefix)
@@ -229,7 +241,10 @@ def choose_run(context: CommandContext, run: str | None, batch_id: str | None) -
 def admit(context: CommandContext, file: str, source: Source, plan: Plan, options: BatchOptions, index: int) -> str:
     """Raise unless the rows may be sent. A new batch id is recorded last, so that a refusal leaves it unused.
 
-    An already recorded batch continues even if some rows will be refused, because its file can no longer be corrected.
+    The file is always checked as a whole. With a new batch id, every row must also pass a dry run. If confirmation is
+    on, the user then sees the result of a dry run, and must agree. A batch whose id is already recorded continues even
+    if some rows will be refused, because its file can no longer be corrected.
+
     Return the text of `dry.paid_before` for a new batch, and otherwise "".
     """
     verdict = check(context, plan, options, index)
@@ -290,7 +305,11 @@ def keep_or_warn(printer: Printer, payments: Sequence[Payment], flags: ExportFla
 def choose_reading(
     context: CommandContext, readings: FileVersions, run: str | None, lookups: Callable[[], Lookups]
 ) -> Source:
-    """Ask the ledger whether bankctl 0.3.0 has sent a workbook that it read in another way. Raises BatchInvalid."""
+    """Return the reading to send, which is normally the current one. Raises BatchInvalid.
+
+    bankctl 0.3.0 read some rows of a workbook differently (`rows_in_0_3_0`). If the file has such rows, the choice
+    depends on whether the ledger shows that the file was sent in that old reading.
+    """
     if not readings.rows_in_0_3_0:
         return readings.present
     ledger = lookups()

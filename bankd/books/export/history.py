@@ -87,12 +87,16 @@ class History:
         """Yield the table in parts, skipping the first `row` ledger rows and the first `opening` openings.
 
         Both counts must describe the same position in the log. `blocks` must start with the block that contains `row`.
+
+        Each batch of blocks is converted to ledger rows, and merged with the openings up to the log index of its last
+        row. `row` and `opening` then advance past what was yielded.
         """
         for batch in _batches(blocks):
             first = batch[0].first_row
             rows = self._rows(batch, slice(row - first, self._accounts.head.transfers - first))
             indexes = rows["log_index"].to_numpy()
             opening_range = slice(opening, self.openings_until(indexes[-1]))
+            # For each of these openings, count the ledger rows of earlier log entries.
             rows_before = row + np.searchsorted(indexes, self._opening_indexes[opening_range])
             yield from self._merged(rows, opening_range, rows_before)
             row = row + len(rows)
@@ -159,7 +163,8 @@ class History:
         available = pa.array(arrays.numbers([block.available for block in blocks]))
         sources = arrays.numbers([block.sources for block in blocks])
         targets = arrays.numbers([block.targets for block in blocks])
-        # Rows after the wanted ones may name accounts that were opened after the end of the export.
+        # Rows after the wanted ones may name accounts that were opened after the end of the export. Clear those
+        # numbers, because looking them up would fail.
         sources[wanted.stop :] = targets[wanted.stop :] = NO_ACCOUNT
         # Some refused rows store account ids as text (see `_names`). In `names`, sources and targets alternate.
         named = np.array([block.first_row - first + row for block in blocks for row in block.named], np.int64)

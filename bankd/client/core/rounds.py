@@ -1,25 +1,29 @@
 """Decide whether and when a client without a connection tries the nodes again, and remember why they have failed.
 
 A *round* tries each known node once (endpoints.py). A node *refuses* the client if its error is permanent, such as a
-wrong token or a wrong cluster. When all nodes have failed, the first rule that applies decides:
+wrong token or a wrong cluster. A *bank* is one ledger, identified by its *bank number*. A restore from a backup keeps
+that number, but changes the cluster id.
+
+When all nodes have failed, the first rule that applies decides:
 
 - If some failures were *excused*, because they say nothing about the node (an idle connection ended, or DNS is slow),
-  those nodes are tried again in the same round. After a refusal this happens only once, and only if the refusal came
-  from another bank that does not look like a restored copy.
+  those nodes are tried again in the same round. A refusal normally prevents this. The exception is a refusal from
+  another bank that does not look like a restored copy of the client's: then the excused nodes get one more try.
 - If a node is *late*, which means that a connection still waits for its Hello (the handshake message), and a new
   round cannot help, the calls wait for that Hello.
 - If a node refused the client, or the retry policy is exhausted, the calls fail with `failure`.
 - Otherwise the calls wait for a new round at `retry_at`, which skips the late nodes.
 
-Reaching another bank is not always a permanent error: that bank may just have taken over a member's old address. Its
-node is treated as unreachable if the address is *stray*, which means unrelated to the client's cluster
-(known_cluster.py), or if the responding nodes of the client's own bank outnumber those of other banks. On a tie, the
-client keeps retrying, unless the other side may be a restored copy of this bank. So calls survive an election even if
-the client has not yet learned a member's new address.
+Reaching another bank is not always a permanent error. Suppose that n3 has moved, and a node of another bank now has its
+old address. During an election the client tries n1, n2 and that address, and its calls should survive the refusal. So
+a node of another bank counts as merely unreachable in two cases:
 
-The *bank number* identifies a ledger, and survives a restore, which changes the cluster id. A *shared folder* is the
-data directory of an embedded bank that several processes have opened. One process hosts the node, and the others
-connect to it.
+- Its address is *stray*, which means unrelated to the client's cluster (known_cluster.py).
+- The responding nodes of the client's own bank outnumber those of other banks. A tie is enough, unless one of the other
+  banks may be a restored copy of the client's.
+
+A *shared folder* is the data directory of an embedded bank that several processes have opened. One process hosts the
+node, and the others connect to it.
 """
 
 from collections.abc import Set
@@ -113,12 +117,13 @@ class Rounds:
     def _is_outnumbered(self, failure: Refusal) -> bool:
         """Return whether `failure` comes from another bank, and the client's own nodes outnumber the foreign ones.
 
-        A removed member that `Endpoints` has dropped is not counted, because it is never contacted again. Nor is a node
-        with a different bank number at an address that the client's bank is not known to have used.
+        The own nodes are those whose last connection got a Hello. The *rivals* are the nodes of other banks, except for
+        *strangers* at addresses that the client's bank is not known to have used.
         """
+        # A removed member that `Endpoints` has dropped is not counted, because it is never contacted again.
         own = {node for address, node in self._own_nodes.items() if address in self._endpoints.known}
-        # Only a different bank number proves that a node is unrelated. Any other may belong to this bank after a
-        # restore or a recovery, while the client is still talking to a leftover node.
+        # A stranger has a different bank number. Only that proves a node unrelated: a node that refused for
+        # another reason may serve this very bank after a restore or a recovery, and the own nodes may be leftovers.
         strangers = {address for address, one in self._other_banks.items() if mismatch_of(one) is Mismatch.BANK_NUMBER}
         rivals = sum(address not in strangers or self._known.was_own(address) for address in self._other_banks)
         wins_tie = bool(own) and not self._may_be_restored

@@ -75,7 +75,10 @@ async def plan_reverse(
     timeout_s: float | None = None,
     **notes: Any,
 ) -> RefundPlan:
-    """Preview `reverse` for one transfer or leg. The CLI and the HTTP API accept a leg's id, unlike `plan_refund`."""
+    """Preview `reverse` for one transfer or leg.
+
+    The CLI and the HTTP API need this because they accept the id of a single leg, which `plan_refund` does not.
+    """
     left_s = countdown(client, timeout_s)
     transfer = await run(client, calls.get_transfer_status(original, LINEARIZABLE), left_s())
     amount = await amount_to_reverse(client, transfer, amount, tx_id, left_s)

@@ -7,6 +7,8 @@ several legs. `Transfer` represents all of these. In a transaction with several 
 A *waterfall* is a run of legs that fills several targets in order, each up to its ceiling. A *tenant* is a caller that
 may read only the accounts with certain prefixes. An *outbox repair* (`bankd.sql`) replays the writes that a restore
 from a backup has lost.
+
+See docs/reference/rules.md for K23 and K49.
 """
 
 from collections import Counter
@@ -58,7 +60,10 @@ def is_one_waterfall(legs: Sequence[Transfer]) -> bool:
 
 
 def hidden_waterfall_note(payments: Iterable[Transfer]) -> str:
-    """Return a note to end a message with, if these payments may be a waterfall whose flags are hidden (K49)."""
+    """Return a note to end a message with, if these payments have one source and so may be a waterfall. Else return "".
+
+    The flags that mark a waterfall may be hidden from a tenant (K49), so `is_one_waterfall` can miss one.
+    """
     if len({row.source for row in payments}) > 1:
         return ""
     return "; a tenant sees a waterfall as separate payments unless it may read the source and all targets"

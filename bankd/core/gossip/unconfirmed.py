@@ -4,8 +4,9 @@ Gossip messages carry *claims*, which state a node's incarnation, state and addr
 nodes that do not exist. If they entered the member table, it would have no room for real members, and probes would find
 a dead member late. So this node pings each node that it only hears about, and adds it to the table when it answers.
 
-It also pings a known member for which others report an implausibly high incarnation. The report may be true: the member
-may have raised its incarnation to refute a false claim, and this node may have a false address for it.
+This node also pings a known member if others report an implausibly high incarnation for it, because the report may be
+true. For example, a false claim has given this node a wrong address for the member, and the member has raised its
+incarnation to refute that claim.
 
 **The number of pings** follows the answers, as a TCP sender's window does. This node sends a few in each probe period.
 Each answer allows two more immediately, so a new node knows a large mesh after a few round trips. After a period
@@ -60,6 +61,10 @@ class UnconfirmedMembers:
             self._pings_left += PINGS_PER_ANSWER
 
     def begin_period(self) -> None:
+        """Adapt the rate to the last period's answers, repeat the unanswered pings, and then ping queued nodes.
+
+        Repeated pings do not count against the rate.
+        """
         if self._has_answer:
             self._pings_per_period = PINGS_MAX
         elif self._pinged:

@@ -140,6 +140,7 @@ def decide(
         ledger.applied_index = index
         ledger.apply(LogIndex(index + 1), time_ns, [])
         yield
+    # A large command is cut into slices of STEP_ROWS rows, so that no step takes long.
     outcomes: list[Outcome] = []
     rows_in_step = 0
     for command in commands:
@@ -156,6 +157,7 @@ def decide(
                 yield
         outcomes.append(_join(slice_outcomes))
 
+    # Copy what `keep` names from the resulting state.
     spilled = state.transfers.read_back
     kept = Excerpt(state.accounts.currencies.by_number, state.copy_accounts(state.numbers(keep.accounts), gains={}))
     kept.requests.update(state.copy_requests(keep.requests, spilled, index + 1))
@@ -230,6 +232,9 @@ def _restore(excerpt: Excerpt) -> Steps[State]:
 def _restore_holds(state: State, excerpt: Excerpt) -> Steps[list[TxId]]:
     """Add the holds whose amounts the copied accounts already include, and return their ids.
 
+    An open hold is part of its source's `held`, of its target's `incoming`, and of the usage of their velocity limits.
+    The copied accounts can include a hold only if releasing it would make none of these negative.
+
     Any other hold is left out, and so counts as not open. That happens if the commands do not name both of its
     accounts. It also happens in a dry run of several calls, if an earlier call copied an account before the hold was
     placed.
@@ -243,21 +248,21 @@ def _restore_holds(state: State, excerpt: Excerpt) -> Steps[list[TxId]]:
     for chunk in cut(filter(None, excerpt.holds.values()), STEP_ROWS):
         for source_id, target_id, hold in chunk:
             source, target = [accounts.numbers.get(id_, NO_ACCOUNT) for id_ in (source_id, target_id)]
-            # The accounts can include this hold only if releasing it would make no reserved amount, and no usage of a
-            # velocity limit, negative. `left` has the usages after such a release.
-            payments = 0 if hold.captured else 1  # A partly captured hold would still count as a payment.
+            # A release gives a velocity limit one payment back, unless a part of the hold was captured.
+            payments = 0 if hold.captured else 1
             sides = (source, "out", hold.counts_out), (target, "in", hold.counts_in)
-            left = {
+            usages_after_release = {
                 account: given_back(usages[account], direction, hold.number, hold.held, payments, totals.time_ns)
                 for account, direction, limits_apply in sides
                 if limits_apply and account in usages
             }
             is_reserved = hold.held <= min(held[source], incoming[target])
-            is_included = is_reserved and not any(map(_is_negative, left.values()))
+            is_included = is_reserved and not any(map(_is_negative, usages_after_release.values()))
+            # Also leave out a hold whose number could clash with that of a later hold, or of one that is added already.
             if is_included and hold.number < totals.next_hold and holds.can_add(hold):
                 held[source] -= hold.held
                 incoming[target] -= hold.held
-                usages |= left
+                usages |= usages_after_release
                 accounts.reserve(source, target, -hold.held)  # `holds.add` reserves the amount again.
                 holds.add(hold._replace(source=source, target=target))
                 added.append(hold.hold_id)

@@ -7,8 +7,9 @@ The handover is an ordinary leadership transfer, so elections and the protocol k
 transfer pauses the writes, so two rules prevent flapping:
 
 - The target must have been *prompt* for PROMPT_S: at each check, it had acknowledged all that was committed at the
-  check before. That excludes a node that is down, has just restarted, or has a slow disk or link. In a quiet bank even
-  a slow node has everything most of the time. So a node that was late must first acknowledge a new entry in time.
+  check before. That excludes a node that is down, has just restarted, or has a slow disk or link. But if no entries
+  are committed, even a slow node catches up and looks prompt. So a node that has responded and still failed this test
+  is *late*, and stays so until it acknowledges a new entry in time.
 - Some faults show only once the target leads, and the target's own configuration may prefer another node. So this node
   doubles its wait after a handover that fails, or whose target loses the lead within PROBATION_S. A handover that lasts
   resets the wait.
@@ -42,7 +43,7 @@ class LeaderPreference:
         self._raft = raft
         self._preferred = list(dict.fromkeys(preferred))  # A target that has failed moves to the end.
         self._prompt_since_s: dict[NodeId, float] = {}  # since when each candidate is prompt, in order of preference
-        self._due_index = LogIndex(0)  # the commit index at the last check
+        self._due_index = LogIndex(0)  # the commit index at the last check, which peers must have by the next one
         self._is_due_index_new = False  # whether the commit index advanced between the last two checks
         self._late: set[NodeId] = set()  # peers that responded, but lacked the newest entry when it was due
         self._on_probation: Handover | None = None  # the last handover, until it has failed or lasted
@@ -52,6 +53,9 @@ class LeaderPreference:
 
     def check(self, now_s: float, unfit: Set[NodeId]) -> NodeId | None:
         """Return the node to hand over to now, if any. Call this regularly, but not while that transfer runs.
+
+        Each call reviews the last handover, updates which peers are late and which are prompt, and then picks the most
+        preferred peer that has been prompt for long enough.
 
         `unfit` are nodes that must not lead for a reason that Raft does not know, such as a full disk.
         """

@@ -6,7 +6,8 @@ enforces what they all rely on:
 - The term never decreases, and a node votes at most once in a term.
 - Messages that promise something about this node's disk go through `send_durable`: votes, vote requests and
   acknowledged entries. All others go through `send`.
-- Everything that happened since the last `Ready` leaves with the next one, once.
+- Everything that happened since the last `Ready` leaves with the next one, once. As in etcd, a `Ready` is the batch of
+  writes, messages and committed entries that the caller must handle.
 """
 
 from collections import deque
@@ -142,8 +143,8 @@ class State:
     # The id of the data directory with which this node joined; None for a founding member.
     joined_with: DirectoryId | None = None
     refill: Refill | None = None  # set while this node recovers entries that its disk lost, and counts in no quorum
-    # While disk or memory is short, `takes_commands` is false, and a follower stores little more than the entries that
-    # a new leader needs (follower.py). If there is no room even for those, `catches_up` is false too.
+    # These two say how short disk or memory is (follower.py). While `takes_commands` is false, a follower stores little
+    # more than the entries that a new leader needs. If there is no room even for those, `catches_up` is false too.
     takes_commands: bool = True
     catches_up: bool = True
     applies_backlog: bool = False  # this node has so much to apply that another one should lead
@@ -154,7 +155,8 @@ class State:
     election_elapsed_ticks: int = 0  # since a leader was heard, a vote given or a campaign begun
     election_timeout_ticks: int = 0  # drawn again with every change of role
     read_round: int = 0  # the newest ReadIndex round that a leader's heartbeat has carried
-    read_round_tick: int = -(2**62)  # when a new round last arrived, or this node last forwarded a read
+    # When a new round last arrived, or this node last forwarded a read. The default stands for "never".
+    read_round_tick: int = -(2**62)
     read_rounds_in_row: int = 0  # consecutive rounds up to `read_round`, each within a heartbeat of the last
     quick_until_tick: int = 0  # while there is no leader, election timeouts are short until then
     writes: DiskWrites = attrs.field(factory=DiskWrites)
@@ -179,15 +181,20 @@ class State:
 
     @property
     def _is_namesake(self) -> bool:
-        """Whether the configuration means an earlier node with the same name, which this node has replaced."""
+        """Whether this node's name in the configuration means an earlier node, which this node has replaced.
+
+        For example, n2 has lost its disk, and has joined again with a new data directory. While it catches up, its log
+        has old configurations that name n2 as a voter. The ids of the data directories tell the two nodes apart.
+        """
         if self.joined_with is None:
             return False
         recorded = dict(self.configuration.directory_ids).get(self.node_id)
         if recorded is not None:
             return recorded != self.joined_with
-        # A founding member has no recorded id, and neither has the survivor of `force-new-cluster`. While the survivor
-        # is the only member, it starts every new term itself. So a newer term in which this node did not vote for
-        # itself shows that the configuration means another node.
+        # The configuration records no id for a founding member, nor for the survivor of `force-new-cluster`, which
+        # makes one node the only member. This node may be that survivor, or a later node of the same name. A sole
+        # member starts every new term itself. So if the term is newer than the log's last entry, and this node did not
+        # vote for itself in it, then the sole member is another node.
         is_term_of_another = self.term > self.log.last_term and self.voted_for != self.node_id
         return is_term_of_another and self.configuration.members == {self.node_id}
 
@@ -302,9 +309,11 @@ class State:
         return progressed
 
     def _restart_election_timer(self, write_ticks: int) -> None:
-        """Give an election its full time from now on, because a vote or a request for votes leaves only now.
+        """Restart the election timer after a new term or vote has become durable, which took `write_ticks`.
 
-        The voters' disks may be as slow as this one, which took `write_ticks`. So a candidate also waits for their
+        A vote or a request for votes is sent only after that write, so the election needs its full time from now on.
+
+        The voters' disks may be as slow as this one, so a candidate also extends its timeout by the time of their
         writes. Otherwise it would begin the next term just before their votes arrive, again and again.
         """
         self.election_elapsed_ticks = 0
@@ -313,7 +322,10 @@ class State:
             self.election_timeout_ticks += min(VOTER_WRITES * write_ticks, ticks_max)
 
     def take_ready(self) -> Ready:
-        """Return everything that came up since the last call."""
+        """Return everything that came up since the last call.
+
+        This is a hot path. So the outbox is replaced only if it has one of the rare items, and is otherwise reused.
+        """
         outbox = self.outbox
         if self.refill is not None:
             self._report_refilled(self.refill)

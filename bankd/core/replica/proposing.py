@@ -57,7 +57,10 @@ class Proposer:
             self._quick_until_ns = now_ns + QUICK_FOR_NS
 
     def gathers(self, now_ns: int) -> bool:
-        """Whether the queued writes wait until the last entry is committed."""
+        """Whether the queued writes wait until the last entry is committed.
+
+        They wait if the network is fast, that entry is uncommitted but not yet late, and they are few and small.
+        """
         writes = self._writes
         return (
             now_ns < self._quick_until_ns
@@ -68,7 +71,10 @@ class Proposer:
         )
 
     def expects_burst(self, now_ns: int) -> bool:
-        """Whether more small writes are likely to come, which would only wait until the last entry is committed."""
+        """Whether more small writes are likely to come, and would be gathered instead of being proposed at once.
+
+        They count as likely if the last entry had several small writes.
+        """
         return self._is_burst and len(self._raft.configuration.voters) > 1 and self.gathers(now_ns)
 
     def elected(self) -> None:

@@ -60,7 +60,11 @@ def _misfits_under(group: Sequence[Decision], hypothesis: Hypothesis, hypotheses
 def _fitting(
     group: Sequence[Decision], index: int, hypothesis: Hypothesis, hypotheses: Hypotheses
 ) -> list[Hypothesis] | None:
-    """Return the hypothesis if some order fits it, or else its extensions that fit. None means the search gave up."""
+    """Return the hypothesis if some order fits it, or else its extensions that fit. None means the search gave up.
+
+    The cheapest attempt comes first: the order of the records, then any order, and then any order with further writes
+    of unknown outcome inserted. An *extension* is the hypothesis plus such writes.
+    """
     if next(_misfits_under(group, hypothesis, hypotheses), None) is None:
         return [hypothesis]  # nearly always the order of the records is right
     ordered = Search(group, hypotheses).any_order(hypotheses.view(hypothesis))
@@ -141,7 +145,10 @@ def _balances(group: Sequence[Decision], balance_of: BalanceOf) -> Balances:
 
 
 def rows_before(group: Sequence[Decision]) -> list[int]:
-    """Return for each decision the bit of the previous row of its batch, or 0 for a first row."""
+    """Return for each decision a bit mask of the previous row of its batch, or 0 for a first row.
+
+    Bit n stands for `group[n]`.
+    """
     last: dict[int, int] = {}
     before: list[int] = []
     for number, decision in enumerate(group):
@@ -156,6 +163,10 @@ def _extended(
     """Return the smallest extensions of a hypothesis in which the group fits in some order.
 
     Return None if there are too many to try.
+
+    This is a depth-first search. Each state is a bit mask of the decisions placed so far, and the hypothesis that they
+    need. A step places one more decision, once for each extension under which that decision fits. A hypothesis is
+    identified by `added`, the set of its unknown writes.
     """
     previous_row_bits = rows_before(group)
     everything = (1 << len(group)) - 1
@@ -200,7 +211,9 @@ def independent_parts(group: Sequence[Decision], hypotheses: Hypotheses) -> list
     """Split the decisions into parts that share no account and no record, and that no unknown write can connect."""
     key_sets = [_connecting_keys(decision, hypotheses) for decision in group]
     if OPENING_LIMIT_EXCEEDED not in [decision[_STATUS] for decision in group]:
-        key_sets = [keys - {OPENING_ACCOUNT} for keys in key_sets]  # Its balance matters only at its limit.
+        # `@opening` pays every opening balance, so it would connect all openings. But its balance matters only if an
+        # opening was refused because that balance had reached its limit.
+        key_sets = [keys - {OPENING_ACCOUNT} for keys in key_sets]
     return [[group[position] for position in part] for part in connected(key_sets)]
 
 

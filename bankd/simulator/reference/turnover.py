@@ -98,13 +98,20 @@ def _is_before(query: GetTurnover, payment: Payment, boundary: Boundary) -> bool
 
 
 def _is_listed(query: GetTurnover, figures: Figures) -> bool:
-    """An account that was opened after the period is listed only if value dates give it a part in the period."""
+    """Whether the report lists an account.
+
+    An account that was opened after the period is listed only if it has a payment that is backdated, by its value date,
+    into the period, or if such payments give it a balance before the period.
+    """
     was_open = query.until is None or figures.account.created_ns < query.until.time_ns
     return was_open or figures.opening_balance != 0 or figures.count > 0
 
 
 def _group_of(account: AccountId, groups: Sequence[AccountGroup]) -> str:
-    """Return the name of the group with the account's id, or else with its longest prefix, or else ""."""
+    """Return the name of the account's group, or "" if it has none.
+
+    A pattern is an exact id, or a prefix followed by `*`. An exact id wins, and otherwise the longest prefix.
+    """
     names = {pattern: group.name for group in groups for pattern in group.patterns}
     patterns = [account, *(f"{account[:length]}*" for length in range(len(account), -1, -1))]
     return next((names[pattern] for pattern in patterns if pattern in names), "")

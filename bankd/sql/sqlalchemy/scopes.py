@@ -24,7 +24,11 @@ from bankd.sql.core.background import log
 
 
 class Scopes:
-    """The known scoped sessions: the one passed to the outbox, if any, and those passed to `outbox.add`."""
+    """Redirects the application's scoped sessions to the outbox's session.
+
+    The *given* scoped session is the one that the outbox was made with, if any. The *known* ones are the given one and
+    all that were passed to `outbox.add`.
+    """
 
     def __init__(self, given: Any) -> None:
         self._given = [] if given is None else [given]
@@ -54,7 +58,10 @@ class Scopes:
 
     @contextmanager
     def in_block(self, session: Any) -> Iterator[None]:
-        """Keep a block of `begin` from committing while the request's session has changes that would be left out."""
+        """Keep a block of `begin` from committing while the request's session has changes that would be left out.
+
+        The check runs whenever the block commits, and again when the block ends with its transaction still open.
+        """
         outbox_session = sync_session(session)
         guard = _Guard(self._displaced[session])
         with ExitStack() as stack:
@@ -66,8 +73,9 @@ class Scopes:
             yield
         if outbox_session.in_transaction():
             guard.check()
-        # Only warn: the block may have committed its entries, and an error would make the customer order again.
         elif guard.has_changes():
+            # The block has ended the transaction itself, and may have committed a payment. An error would report that
+            # payment as failed, and the customer would order again. So only warn.
             log.warning("a block of begin has ended its transaction, but the request's session has uncommitted changes")
 
     @contextmanager
@@ -78,7 +86,9 @@ class Scopes:
             stack.enter_context(_standing_for(session, self._known))
             for scoped in self._given:
                 stack.enter_context(scoped.registry.createfunc.lending(session))
-            if self._known:  # `scoped.remove()` closes the session, which would roll the outcome back.
+            # A handler may call `scoped.remove()`, which closes the session. That would roll back the record of the
+            # payment's outcome, so `close` does nothing during the handler.
+            if self._known:
                 outbox_session.close = lambda: None  # type: ignore[method-assign]
                 stack.callback(delattr, outbox_session, "close")
             # In 0.6.0, a handler had to commit a scoped session that the outbox was not made with. Keep such handlers
@@ -225,7 +235,8 @@ def _session_can_be_patched() -> bool:
     return called == ["commit", "close"]
 
 
-# Each probe tries a patch on objects of its own, and says whether the patch has had its effect.
+# Each probe tries a patch on objects of its own, and says whether the patch has had its effect. sessions.py runs the
+# probes, and refuses a version of SQLAlchemy on which one fails. The key names the internals for that error.
 PROBES: Final = {
     "`createfunc`, `has`, `set` or `clear` of a scoped session's `registry`": _registry_can_be_patched,
     "`Session.commit` or `Session.close`": _session_can_be_patched,

@@ -9,8 +9,9 @@ Rules:
   time (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
 - A name is durable only after `fsync_dir` on its directory, bytes only after `sync` on their file.
 - A person or a tool may delete, move or overwrite what a running node has open, and the kernel lets its writes go on.
-  So in a directory that it has locked, `OsDisk` changes nothing once the lock is lost (lock.py). A write also fails
-  if the previous one was overwritten, and a sync fails if the file was moved or deleted.
+  So in a directory that it has locked, `OsDisk` changes nothing once the lock is lost (lock.py). In such a directory, a
+  write also fails if another program has overwritten the end of the previous write, and a sync fails if the file was
+  moved or deleted.
 """
 
 import errno
@@ -270,8 +271,9 @@ class LockedFile(OsFile):
     def _check_name(self, stamp: tuple[int, int, int]) -> None:
         """Raise DiskFailed unless the file still has its name.
 
-        While the folder's stamp stays the same, no name in the folder has changed. This holds only after SETTLED_S,
-        because two changes within one tick of the kernel's clock leave the same stamp.
+        Also decide whether `sync` may skip this check for as long as the folder keeps its stamp. A rename or a deletion
+        normally changes the stamp, but not if it comes within the same tick of the kernel's clock as the change before.
+        So a stamp is trusted only once the name has been checked at least SETTLED_S after the stamp was first seen.
         """
         now_s = time.monotonic()
         if stamp != self._folder_stamp:
@@ -288,8 +290,9 @@ class LockedFile(OsFile):
     def _is_listed(self) -> bool:
         """Whether the folder still lists the file that is open.
 
-        False proves nothing on some file systems, such as overlays, so the caller then checks with `stat`. It does not
-        begin with `stat`, because since Linux 6.13 that makes the next write update the inode, which slows every sync.
+        False proves nothing on some file systems, such as overlays, so the caller then checks with `stat`. The listing
+        comes first because since Linux 6.13, a `stat` of the file makes the next write update the inode. That would
+        slow every sync.
         """
         with suppress(OSError), os.scandir(self._folder) as entries:
             for entry in entries:
@@ -314,10 +317,7 @@ class OsDisk:
         return lock
 
     def take_lock(self, directory: Path) -> OsLock:
-        """Take the lock.
-
-        Subclasses override this method instead of `lock`, which also registers the lock for checks.
-        """
+        """Take the lock. A subclass overrides this to change how it is taken, and `lock` registers it for checks."""
         return OsLock(directory)
 
     def _check_lock(self, path: Path) -> OsLock | None:

@@ -112,7 +112,8 @@ def set_log_aside(
     """
     hard_state = _certain_hard_state(disk, directory, identity, reason)
     _delete_earlier(disk, directory)
-    # If an older copy is damaged before its refill is complete, its term and vote may still be outdated.
+    # An earlier refill may be unfinished, and its marker may say that this directory is an older copy. Keep that flag,
+    # because the term and vote may still be outdated.
     earlier = read_marker(disk, directory)
     copied = copied or (earlier is not None and earlier.copied)
     first_sequence = _last_sequence(disk, directory) + 1
@@ -135,7 +136,7 @@ def finish_setting_aside(
     Call this at each start that finds a marker for which `is_set_aside` is false, after opening the data directory and
     before opening its log and snapshots. Raises the same errors as `set_log_aside`.
     """
-    if refill.is_damaged:
+    if refill.is_damaged:  # The number of the new log's first segment is lost, so begin again at step 1.
         is_void = refill.state_is_void
         copied = refill.copied
         set_log_aside(disk, directory, identity, options, refill.reason, state_is_void=is_void, copied=copied)
@@ -177,7 +178,7 @@ def encode_marker(refill: RefillMarker) -> bytes:
 
 
 def decode_marker(data: bytes, path: Path) -> RefillMarker:
-    """Decode a marker. A marker that cannot be read still marks the log as damaged.
+    """Decode a marker. If it is damaged, assume the worst: the state is void, and the directory is an older copy.
 
     Raises DataDirForeign: a newer program wrote it.
     """

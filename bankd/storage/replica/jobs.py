@@ -65,7 +65,7 @@ def next_step(work: Work[T], error: Exception | None = None) -> Step:
 def keeping_pace(work: Work[T], slices_due: Callable[[], int]) -> Work[T]:
     """Run `work`, and skip its pauses while it has done fewer slices than `slices_due` returns.
 
-    Only a few pauses are skipped in a row, so that heartbeats are not late.
+    A pause is a step of None. At most SLICES_IN_A_ROW_MAX slices run in a row, so that heartbeats are not late.
     """
     error: Exception | None = None
     done = in_a_row = 0
@@ -110,7 +110,8 @@ class JobQueue:
 
     An `urgent` queue may slow down other work, because the node is of little use until its jobs are done.
 
-    Invariant: at most `jobs_max` wait; more are refused. A peer whose request is refused sends it again.
+    `put` refuses a job while `jobs_max` are waiting. A peer whose request is refused sends it again. The next step of
+    an `in_round_robin` job is never refused.
     """
 
     def __init__(self, *, jobs_max: int, urgent: bool = False) -> None:

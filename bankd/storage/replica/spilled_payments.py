@@ -33,6 +33,7 @@ def read_payments(reader: HistoryReader, wanted: PaymentsWanted, period: range, 
     """
 
     def may_count(first: int) -> bool:
+        """Whether the block that begins at row `first` overlaps the period, or may have a value date that matters."""
         if first + ROWS_MAX > period.start and first < period.stop:
             return True
         # A block from before the period counts only if it has a value date from the period's start on, and a later
@@ -43,7 +44,7 @@ def read_payments(reader: HistoryReader, wanted: PaymentsWanted, period: range, 
     stop = min(reader.end_row, end)
     remaining_starts = range(reader.block_rows(wanted.row).start, stop, ROWS_MAX)
     block_starts = list(islice(filter(may_count, remaining_starts), BLOCKS_STEP))
-    if len(block_starts) == BLOCKS_STEP:
+    if len(block_starts) == BLOCKS_STEP:  # More blocks may count, so the next call continues after the last one read.
         stop = min(block_starts[-1] + ROWS_MAX, stop)
     # Optional columns are slow to decode, so read them only for the blocks that have any value date.
     dated = reader.with_value_dates(block_starts, date_min="", date_max="") if wanted.by_value_date else ()
@@ -52,15 +53,20 @@ def read_payments(reader: HistoryReader, wanted: PaymentsWanted, period: range, 
 
 
 def _payments(blocks: Sequence[HistoryBlock], wanted: PaymentsWanted, stop: int) -> Payments:
-    """Join the blocks. Their rows before `wanted.row` and from `stop` on get the amount 0."""
+    """Concatenate the columns of the blocks.
+
+    The first block may begin before `wanted.row`, and the last may reach beyond `stop`. Those extra rows get the amount
+    0, so that they do not count.
+    """
     offsets = [0, *accumulate(map(len, blocks))]  # where each block starts in the joined columns
     amounts = joined([block.amounts for block in blocks])
     amounts[: max(wanted.row - blocks[0].first_row, 0)] = 0
     last_block_offset = offsets[-2]  # `offsets` ends with the total length.
     stop_in_last_block = stop - blocks[-1].first_row
     amounts[last_block_offset + stop_in_last_block :] = 0
-    # A time is stored once for each run of rows, with the run's first row. Convert those rows to offsets in the joined
-    # columns. The blocks need not be adjacent, so each has its own shift.
+    # Consecutive rows with the same time are a *run*. A block stores the time of each run in `times`, and the number of
+    # its first row in `first_rows`. Convert those row numbers to offsets in the joined columns. The blocks need not be
+    # adjacent, so each has its own shift.
     shifts = [offset - block.first_row for offset, block in zip(offsets, blocks, strict=False)]
     run_counts = [len(block.first_rows) for block in blocks]
     dated = {
@@ -82,8 +88,9 @@ def _payments(blocks: Sequence[HistoryBlock], wanted: PaymentsWanted, stop: int)
 def _value_dates(columns: Mapping[int, SparseColumn]) -> dict[str, npt.NDArray[Any]]:
     """Return the `dated_rows` and their `days`. `columns` has the value dates of blocks, by the offset of each.
 
-    Each block has a bitmap of its rows with a date, a dictionary of its distinct dates, and an index into that
-    dictionary for each such row. This concatenates the bitmaps and the dictionaries, and shifts the indexes to match.
+    Each block has a bitmap of its rows with a date (`places`), a dictionary of its distinct dates (`values.distinct`),
+    and an index into that dictionary for each such row (`values.places`). This concatenates the bitmaps and the
+    dictionaries, and shifts the indexes to match.
     """
     bits = 0
     days = list[int]()

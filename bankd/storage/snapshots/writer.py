@@ -129,18 +129,23 @@ class IncomingSnapshot:
         return self._history.files
 
     def _take(self, data: bytes) -> None:
-        """Store the part of `data` that belongs to the current file of the stream."""
+        """Store the part of `data` that belongs to the current file of the stream.
+
+        Until the header has arrived, all data belongs to the snapshot's own file. The header then gives the size of
+        that file, and all data beyond that size belongs to the history files.
+        """
         if self._own_bytes is None:
             self._first_bytes += data[: HEADER_BYTES_MAX - len(self._first_bytes)]
             self._own_bytes = own_bytes(self._first_bytes, self.snapshot.size_bytes)
-        if self._own_bytes is None:
+        if self._own_bytes is None:  # The header is still incomplete.
             self._pending.append(data)
             return
         if self._pending.size < self._own_bytes:
             self._pending.append(data[: self._own_bytes - self._pending.size])
         else:
             self._history.take(data)
-        # This runs once, when the snapshot's own file is complete. Its header says which history files follow.
+        # When the snapshot's own file is complete, read from its header which history files follow. Emptying
+        # `_first_bytes` ensures that this runs only once.
         if self._pending.size == self._own_bytes and self._first_bytes:
             self._first_bytes = b""
             if not self.is_complete:

@@ -18,10 +18,12 @@ from bankd.client.rules.lines import amounts_in
 from bankd.types import Currency
 
 _SIGNS_BY_NAME: Final = {"euro": "€", "dollar": "$", "pound": "£", "yen": "¥", "franc": "Fr", "rupee": "Rs"}
-_CURRENCY_NAME: Final = re.compile(rf"({'|'.join(_SIGNS_BY_NAME)})s?\b", re.IGNORECASE)
+_CURRENCY_NAME: Final = re.compile(rf"({'|'.join(_SIGNS_BY_NAME)})s?\b", re.IGNORECASE)  # such as "euro" or "Euros"
 # Names and ordinary words that would be currency codes in capitals.
 _CODE_LOOKALIKES: Final = ("Aud", "Cad", "Cop", "Php", "Ron", "Rub", "Try")
-_NO_CENTS: Final = re.compile(r"(?<=[0-9])[.,][-–]+(?![0-9])")  # as in 49,- €
+# The ",-" of "49,- €": a point or a comma that follows a digit, and then dashes that no digit follows.
+_NO_CENTS: Final = re.compile(r"(?<=[0-9])[.,][-–]+(?![0-9])")
+# A number such as 1,250: one to three digits without a leading 0, a point or a comma, and exactly three digits.
 _THOUSANDS: Final = re.compile(r"([1-9][0-9]{0,2})[.,]([0-9]{3})")
 
 

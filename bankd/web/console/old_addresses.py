@@ -45,8 +45,9 @@ async def index_of_saved(bank: BankClient, account: str | None, wanted: PaymentC
         bank.list_transfers, account, limit=min(skipped + 1, SCAN_BATCH_ROWS), page_token=token, timeout_s=HISTORY_S
     )
     page = None
-    # For an account with few rows, 0.4.0 did not send the search text to the node, and filtered the rows itself. A
-    # token does not show which way it was made, so try without the text first.
+    # For an account with few rows, 0.4.0 did not send the search text to the node, and filtered the rows itself. If the
+    # URL has no token, count the rows to learn whether that was the case. If it has one, try the token without the
+    # text first, because a token does not show whether it was made with the text.
     is_0_4_text_search = conditions["text"] and not is_0_3_url
     if account and is_0_4_text_search and (token or await _has_few_rows(bank, account, conditions)):
         with suppress(InvalidArgument):  # The node refuses a token that was made with the text.
@@ -63,7 +64,10 @@ async def _has_few_rows(bank: BankClient, account: str, conditions: Conditions) 
 
 
 def _saved_conditions(account: str | None, wanted: PaymentConditions, *, is_0_3_url: bool) -> Conditions:
-    """Return the conditions with which the old version read the history."""
+    """Return the conditions with which the old release read the history.
+
+    They must be exactly those of that release, however odd, or the node refuses the saved token.
+    """
     state = str(wanted["state"])
     words = wanted["text"].split()
     kinds = {LegKind.HOLD} if state == PaymentState.CAPTURED else {*KINDS_BY_STATE.get(state, LISTED_KINDS)}

@@ -112,14 +112,18 @@ class PastBalances:
         return self._past(walk.index, walk.row, walk.balances) if walk.is_done else self._advance(walk)
 
     def supply(self, read: BalancesRead) -> None:
-        """Advance the walk that asked for this read. Ignore a stale read, for which no walk is waiting."""
+        """Advance the walk that asked for this read. Ignore a stale read, for which no walk is waiting.
+
+        Every walk begins at the first row in memory, because a goal in the history files is unknown until the driver
+        has found it. Only here can the walk switch to row 0, if that is nearer to the goal.
+        """
         for walk in self._walks:
             if walk.wanted is read.wanted:
                 walk.balances = read.balances
                 walk.row = read.row
                 walk.goal = read.goal
                 walk.wanted = None
-                walk.index = self._last_index(walk.moment, read.goal_index - 1)
+                walk.index = self._last_index(walk.moment, read.goal_index - 1)  # the entry before the goal's
                 rows_to_undo = walk.row - read.goal
                 if rows_to_undo > read.goal:  # It is shorter to replay the history from row 0 up to the goal.
                     walk.balances = self._accounts.initial_balances(begin=0)
@@ -182,7 +186,10 @@ class PastBalances:
         return LogIndex(min(index_max, moment.index or index_max))
 
     def _start_walk(self, moment: Moment, row: int) -> _Walk | None:
-        """Begin a walk, replacing the least recently used finished one. Return None if all walks are unfinished."""
+        """Begin a walk to the moment. `row` is the result of `_first_row_after`.
+
+        If the cache is full, this evicts the least recently used finished walk, or returns None if there is none.
+        """
         if len(self._walks) >= MOMENTS_MAX:
             evicted = next((walk for walk in self._walks if walk.is_done), None)
             if evicted is None:

@@ -37,8 +37,9 @@ def find_rows(transfers: Transfers, query: GetRows) -> tuple[TransferRecord, ...
         return tuple(filter(None, [transfers.find_with_sum(id_) for id_ in query.ids if id_ not in unchanged]))
     found = filter(None, map(transfers.find_with_sum, dict.fromkeys(query.ids)))
     visible = _as_seen(within, found)
-    # Also resend the legs that store their requested amount in `asked`, such as the legs that pay one amount from
-    # several accounts. A list hides some of their fields from a tenant, which may see them in the whole transaction.
+    # A leg that has `asked`, its requested amount, is sent again even if it is unchanged. An example is a leg that pays
+    # a part of one amount from one of several accounts. The tenant got its copy from a list, which hides some fields of
+    # such a leg. Here the leg is shown with its whole transaction, where the tenant may be allowed to see those fields.
     return tuple([row for row in visible if row.tx_id not in unchanged or "asked" in row.optional])
 
 
@@ -66,14 +67,14 @@ def _as_seen(within: Within, rows: Iterable[TransferRecord]) -> Iterator[Transfe
     """Filter and redact rows for a tenant.
 
     What the tenant may see of a header depends on all legs, so a header is returned only if its whole transaction is in
-    `rows`.
+    `rows`. Such a transaction is redacted as a whole, and all other rows one by one.
     """
     transactions = defaultdict[str, list[TransferRecord]](list)
     for row in rows:
         transaction_id = row.tx_id.rpartition("#")[0] if "leg" in row.optional else row.tx_id
         transactions[transaction_id].append(row)
     for transaction_rows in transactions.values():
-        leg_count = transaction_rows[0].optional.get("legs", 1)
+        leg_count = transaction_rows[0].optional.get("legs", 1)  # A plain transfer has no `legs`.
         if len(transaction_rows) > leg_count:  # These are all legs, plus the header.
             yield from rows_as_seen(within, sorted(transaction_rows, key=lambda row: row.optional.get("leg", 0)))
         else:

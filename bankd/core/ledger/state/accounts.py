@@ -54,8 +54,8 @@ from bankd.types import BALANCE_MAX, BALANCE_MIN, NO_END, OPENING_ACCOUNT, Accou
 
 OPENING_NUMBER: Final = 0
 LARGE_BATCH_ROWS: Final = 128  # numpy needs some time for each call, so a loop is faster for fewer rows
-# `find_page` skips the accounts that fail a condition or are too new. Once it has read this many ids, the next skipped
-# account ends this part of the page, so that the search does not block the node.
+# `find_page` skips the accounts that fail a condition or are too new. Once it has read this many ids, it returns a
+# short page at the next account that it skips, so that a long search does not block the node.
 IDS_READ_MAX: Final = 5_000
 FEW_ACCOUNTS: Final = 2_000  # This many accounts can be found, sorted and added up in one step.
 CHUNKS_READ_MAX: Final = 256  # the most chunks of the label index that such a step scans: about 5 ms
@@ -84,8 +84,8 @@ def _pays_freely(bounds: Bounds) -> bool:
 class Accounts:
     """Owns the account columns.
 
-    The rules and the fast path change balances and currencies directly. The rules also replace the usages of an account
-    that has some.
+    Not every change goes through a method. The ledger's rules and the fast path change balances and currencies
+    directly. The rules also replace the entry in `usages` of an account that has velocity limits.
     """
 
     numbers: dict[AccountId, int] = attrs.field(factory=lambda: {OPENING_ACCOUNT: OPENING_NUMBER})
@@ -370,6 +370,8 @@ class Accounts:
         """Return a page of the accounts as they are now. The query's limit is clamped to between 1 and 1,000."""
         numbers, next_after = self.find_page(query, count=len(self.ids))
         records = tuple([self.record(number, self.balances[number], time_ns) for number in numbers])
+        # A page that is filtered by settings may end at a skipped account, so it must say where to continue. Any other
+        # page continues after its last record.
         return AccountsPage(records, bool(next_after), next_after if _selects_by_settings(query) else "")
 
     def find_page(
@@ -377,8 +379,9 @@ class Accounts:
     ) -> tuple[list[int], str]:
         """Return the account numbers of a page, and the `after` for the next page, which is "" on the last page.
 
-        Only accounts with numbers below `count` are listed, so a list of the past leaves out newer accounts. If many
-        accounts were skipped, the page is short, and reads/full_pages.py asks for the rest.
+        Only accounts with numbers below `count` are listed, so a list of the past leaves out newer accounts.
+        `is_wanted` is a further filter, by account number. If many accounts were skipped, the page is short, and
+        reads/full_pages.py asks for the rest.
         """
         if count == OPENING_NUMBER + 1:  # Only `@opening` existed then. That list must have only one page.
             has_prefix = OPENING_ACCOUNT.startswith(selected_prefixes(query.prefix, query.within))

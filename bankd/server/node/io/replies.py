@@ -37,7 +37,8 @@ class Replies(ABC):
         self.expected_bytes = 0  # estimated size of the answers still due
         self.expected_write_bytes = 0  # the part of them that answers writes
         self.forwarded_calls = 0  # calls that another node has not answered yet
-        # Set when no write was answered for STALL_S (tasks/requests.py), and cleared when a write gets its result.
+        # Set when unanswered writes have kept the connection congested for STALL_S (tasks/requests.py), and cleared
+        # when a write gets its result. While it is set, waiting writes alone do not stop the reading of requests.
         self.writes_stall = False
         self._bytes = 0  # queued for a socket, if there is one
 

@@ -1,11 +1,16 @@
 """Search for an order of calls that agrees with the log indexes in their answers.
 
-`claims` gives each call a *place*, its position in the log. A *claim* is a call that decided an id at a known place.
-The search is that of `all_orders`, with far less to try: calls are concurrent only if they share a log entry or name no
-index. If no order exists, `witness` reports a violation. `linearizability` uses the order as a first guess.
+The search works on one *part* of a history: a group of calls that share accounts or ids. claims.py gives each call a
+*place*, its position in the log. The writes of log index i have the place 2i, and its reads 2i+1. In a `Placed` part,
+`call_ns` and `return_ns` hold a call's first and last possible place instead of times. A *claim* is a call that decided
+an id at a known place.
 
-The writes of log index i have the place 2i, and its reads 2i+1. In a `Placed` part, `call_ns` and `return_ns` hold a
-call's first and last possible place instead of times. A *part* is a group of calls that share accounts or ids.
+The search is that of all_orders.py. It visits the calls in the order of their returns. To *pass* a return, it runs
+calls in progress on a model bank until the returning call gets its recorded answer, and it backtracks if that fails.
+Here it has far less to try, because calls are concurrent only if they share a log entry or name no index.
+
+There are two entry points. `witnessed` reports a violation if no order exists (witness.py). `proposed_order` gives
+linearizability.py its first guess.
 """
 
 from collections import Counter, deque
@@ -53,7 +58,7 @@ class LogOrders(AllOrders):
         self._places_with_one_state = set(_find_places_with_one_state(placed.part))
 
     def _latest_ns(self) -> int:
-        """Return the latest time that the log can have had at the first return that no order has passed."""
+        """Return the latest timestamp that the log can have had at the farthest return that the search has reached."""
         place = self.part.returns[self.farthest].return_ns or 0
         _, latest_ns = self.part.times.at_index(place // 2)
         return latest_ns
@@ -67,8 +72,9 @@ class LogOrders(AllOrders):
     def _states_after(self, number: int, state: State) -> Iterator[State]:
         """Yield the states in which the return with this number can be passed, and prune if all of them fail.
 
-        If it is the first return of a log entry before which every order leaves the same bank, another order of the
-        earlier calls cannot help.
+        The code after `yield from` runs only when the search is about to backtrack past this return. Suppose that this
+        is the first return of a log entry, and that every order of the earlier calls leaves the same bank. Then
+        backtracking would only reach that bank again, so the whole search ends.
         """
         yield from super()._states_after(number, state)
         previous_place = self.part.returns[max(number - 1, 0)].return_ns or 0
@@ -77,9 +83,10 @@ class LogOrders(AllOrders):
             raise _NoOrder
 
     def _run_no_ops(self, state: State, in_progress: Sequence[HistoryCall]) -> State:
-        """Also run each refusal as soon as it fits, because a refusal records its ids and changes nothing else.
+        """Run the calls that change nothing, and then each refused claim that gets its recorded answer now.
 
-        Only a read that does not find one of these ids must come before it.
+        A refusal records its ids and changes nothing else, so it can run as early as possible. The only calls that must
+        precede it are reads that did not find one of its ids, and they have run in the first step.
         """
         state = super()._run_no_ops(state, [call for call in in_progress if call.number not in self._claims])
         for call in in_progress:
@@ -99,7 +106,7 @@ def _is_refusal(call: HistoryCall) -> bool:
 
 def _find_places_with_one_state(part: Part) -> Iterator[int]:
     """Yield the places of the entries before which every order leaves the same state."""
-    in_progress_until = -1
+    in_progress_until = -1  # the last place at which one of the calls so far may still run
     for place, group in groupby(part.calls, key=lambda call: call.call_ns):
         is_entry = place % 2 == 0
         if is_entry and place > in_progress_until:
@@ -111,7 +118,10 @@ def _find_places_with_one_state(part: Part) -> Iterator[int]:
 
 
 def _has_write_without_place(part: Part, calls: Sequence[HistoryCall]) -> bool:
-    """Whether the place of a write is only known as a range. If holds can expire, a balance counts as a write."""
+    """Whether the place of a write is only known as a range.
+
+    If holds can expire, a read of a balance counts as a write, because the model bank may expire holds to answer it.
+    """
     reads = OutcomeOf if part.times.has_timed_legs else Balance | OutcomeOf
     return any(call.return_ns != call.call_ns and not isinstance(call.operation, reads) for call in calls)
 
@@ -145,6 +155,8 @@ def witnessed(claims: Claims, bounds: Bounds) -> tuple[list[Finding], int]:
             return [], claims.unindexed
         return [_finding(placed, orders.farthest)], claims.unindexed
     except WorkExhausted:
+        # The answers from the farthest return on were not checked. Count those with an exact place, because
+        # `claims.unindexed` already counts the answers that name no index.
         unchecked = [call for call in placed.part.returns[orders.farthest :] if call.return_ns == call.call_ns]
         return [], claims.unindexed + sum([len(call.together) + call.rows for call in unchecked])
 
@@ -180,7 +192,8 @@ def proposed_order(part: Part, work_max: int) -> list[HistoryCall]:
     except WorkExhausted:
         return []
     assert isinstance(orders.last.bank, FullBank)
-    # The bank's `trail` lists the operations that changed it, the newest first. Map them back to the real calls.
+    # The bank's `trail` is a linked list of the operations that changed it, the newest first. Each link is a pair of
+    # the older trail and one operation. Map these operations back to the real calls.
     origins = {id(call.operation): placed.origins[call.number] for call in reversed(placed.part.calls)}
     trail = orders.last.bank.trail
     writes = list[HistoryCall]()
@@ -192,7 +205,12 @@ def proposed_order(part: Part, work_max: int) -> list[HistoryCall]:
 
 
 def _with_other_calls(part: Part, writes: Sequence[HistoryCall]) -> Iterator[HistoryCall]:
-    """Yield the writes in their order, and each other answered call as early as real time and its answer allow."""
+    """Yield the writes in their order, and each other answered call as early as real time and its answer allow.
+
+    This replays the writes on a model bank. Before each write, it yields every other call that may come next, changes
+    nothing, and gets its recorded answer from that bank. Yielding one call may allow others, so it repeats until none
+    fits. `part` has the real calls, so here `call_ns` and `return_ns` are times.
+    """
     bank = part.bank()
     write_set = set(writes)
     done = set[HistoryCall]()

@@ -1,10 +1,9 @@
-"""Check liveness after the repair, which is the moment when the simulator ends the faults (V1).
+"""Check liveness after the repair, which is the moment when the simulator ends the faults.
 
-Writes must be acknowledged within 10 election timeouts, and all nodes must reach the same state.
-
-The time counts from the repair, or from the first write after it. If a quorum needs followers that must first receive a
-snapshot, the same time is granted again, plus some for each chunk of the snapshot. Nothing is expected unless the
-running nodes are a quorum in every configuration that may be in effect.
+A write must be acknowledged within 10 election timeouts (V1 in docs/reference/guarantees.md). The time counts from the
+repair if a write is in progress then, and otherwise from the first write after it. If a quorum needs followers that
+must first receive a snapshot, the same time is granted again, plus some for each chunk of the snapshot. Nothing is
+expected unless the running nodes are a quorum in every configuration that may be in effect.
 
 At the end of the run:
 - If a client made a linearizable read after the repair, one such read must have been answered.
@@ -35,7 +34,8 @@ class Progress:
         tampered = {fault.node for fault in plan.faults if isinstance(fault, Rot | OlderCopy | Wipe)}
         self._may_be_down = tampered | plan.stays_down
         self._limit_ns = ELECTION_TIMEOUTS_MAX * plan.product.election_timeout_ns
-        self._needed_snapshot_at_repair = frozenset[NodeId]()  # emptied when the deadline is first extended
+        # These nodes justify one extension of the deadline, even if their snapshot has arrived by then.
+        self._needed_snapshot_at_repair = frozenset[NodeId]()
         self._is_repaired = False
         self.calls: dict[tuple[int, int], Request] = {}  # in progress, by client and operation
         self._has_written = self._has_read = False  # since the repair; only linearizable reads count
@@ -102,10 +102,13 @@ class Progress:
                 raise node.violation("V1", "is down at the end, and was repaired")
 
     def finish(self, nodes: list[NodeRecord]) -> None:
-        """Check that these nodes have applied all committed entries. `states` checks that their states are equal."""
+        """The run is over: a linearizable read must have been answered if one was sent, and `nodes` must be up to date.
+
+        Another checker compares the states of the nodes.
+        """
         if self._reads_wanted and not self._has_read:
             raise Violation("V1", "no linearizable read was answered after everything was repaired")
-        length = len(self._cluster.chain)
+        length = len(self._cluster.chain)  # the number of committed entries
         for node in nodes:
             if not node.commit_index == node.applied_index == length:
                 text = f"has committed {node.commit_index} and applied {node.applied_index} of {length} at the end"

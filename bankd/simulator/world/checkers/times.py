@@ -6,9 +6,12 @@ timestamps into the log. `Times` checks these timestamps, and `ReadTimes` the ti
 The checker knows the true clocks from the plan. It ignores a clock that has jumped recently, because nodes may still
 rely on a reading from before the jump.
 
-Times in the log only rise. So an entry may be later than the majority's time, but only if it is at most 1 ns after an
-earlier entry. It may be earlier only if the leader could not know better: it has not heard from that majority, although
-it has waited for an election timeout since it was elected, and since its own clock jumped.
+An entry's time must be near the majority's time, with two exceptions:
+- It may be later if it is at most 1 ns after an earlier entry, because times in the log only rise.
+- It may be earlier if the leader has not heard from that majority, although it has waited for an election timeout. The
+  wait begins at its election, and again at each large jump of its own clock.
+
+K15 and K41 are rules in docs/reference/rules.md.
 
 Limits: nothing is checked while an old release may run, because it may not exchange clock readings.
 """
@@ -43,9 +46,12 @@ class Times:
         self._round_trip_ns_max = max(S, 2 * self._timeout_ns)
         self._near_ns = NEAR_NS + self._round_trip_ns_max
         self._window_ns = 2 * (REMEMBERED_NS + self._round_trip_ns_max)  # how long a clock is ignored after a jump
-        # Clocks that run at different rates seem further apart than they are, because their readings differ in age.
+        # Clocks that run at different rates seem further apart than they are, because their readings differ in age. So
+        # the checker demands closer agreement than a node does. Two clocks diverge at up to 2 * `drift_ppm`, and the
+        # margin is twice what that adds up to in one window.
         self._agree_ns = AGREE_NS - 4 * drift_ppm * self._window_ns // PPM
         has_downgrade = any(isinstance(fault, Downgrade) for fault in plan.faults)
+        # A plan that involves two releases is checked only if all nodes run the new one from start to end.
         all_stay_upgraded = plan.upgraded == set(plan.nodes) and not has_downgrade
         self._all_report_clocks = not plan.is_upgraded or all_stay_upgraded
         self._jumped_ns: dict[NodeId, int] = {}
@@ -96,8 +102,8 @@ class Times:
     def earliest_allowed_ns(self, node: NodeRecord) -> int:
         """Return the earliest time that a leader who hears all running nodes may use now.
 
-        Without a majority that agrees, a leader uses the earliest clock. Its reading may be from before a jump ahead,
-        so this bound counts only the jumps back.
+        That is normally the time of the majority that agrees. Without one, a leader uses the earliest clock. The leader
+        may have read that clock before it jumped ahead, so the bound uses clocks to which only jumps back are applied.
         """
         wall_times = self._steady_wall_times()
         running = {peer.name for peer in self._cluster.running}
@@ -140,7 +146,8 @@ class Times:
     def _has_heard(self, node: NodeRecord, agreeing: dict[NodeId, int]) -> bool:
         """Whether the leader knows a quorum of these clocks.
 
-        It knows its own, and those that it has read recently and after its own last jump.
+        It knows its own clock. It knows another clock from the response to a request that it sent within the last
+        HEARD_NS, and at least HEARD_NS after the last jump of its own clock.
         """
         # For a clock that never jumped, assume a jump so long before the run that it excludes no reading.
         jumped_ns = self._clocks[node.name].monotonic_ns(self._jumped_ns.get(node.name, -HEARD_NS))
@@ -167,8 +174,9 @@ def _agreeing_quorum(node: NodeRecord, wall_times: dict[NodeId, int], agree_ns: 
 class ReadTimes:
     """Checks that in a read, one wrong clock neither makes a hold due nor ends a velocity period early (K41).
 
-    A node answers reads by its last verified time, however old that time is. So the checker applies only forward jumps
-    to the true clocks, and requires that two clocks have reached that time.
+    The checker requires that two clocks have reached the time by which a node answers a read. A node uses the last time
+    that it has verified, however long ago that was, and the clocks may have jumped back since. So the checker applies
+    only the forward jumps to its clocks.
 
     Limits: a node is not checked once it has known a cluster of one voter, or a peer that is too old to tell its clock.
     """

@@ -1,13 +1,15 @@
-"""Carry out the plan of a gossip cluster, in three phases.
+"""Simulate a gossip cluster that runs "the product", which is bankd's real implementation of SWIM.
 
-    faults      until `plan.safety_ns`
-    agreement   everything is repaired except members that stay down; all members must agree with the facts (G1)
-    rest        as long as a suspicion may last: no member may change its view, and few messages may be sent (B1)
+A *plan* lists the members and faults of one run. The run has three phases:
 
-Exceptions of the product are violations, too, and called CRASH.
+    faults      The plan's faults happen, until `plan.safety_ns`.
+    agreement   Everything is repaired, except members that stay down. Each member must come to see exactly the running
+                members as alive.
+    rest        The cluster idles for as long as a suspicion may last. The members must still agree afterwards, and may
+                send only a few messages meanwhile.
 
-The plan lists the members and faults of one simulated run, and "the product" is bankd's real implementation of SWIM. A
-member agrees with the facts if it sees exactly the running members as alive.
+A violation is called G1 if members disagree, B1 if messages are too many or too large, and CRASH if the product raises
+an exception.
 """
 
 import re
@@ -78,7 +80,7 @@ class GossipCluster:
         repaired_ns = self._plan.safety_ns
         while next(disagreements(self.hosts), None) is not None:
             if queue.now_ns - repaired_ns > self._limits.settle_ns:
-                self._require_agreement("do not agree yet")
+                self._require_agreement("do not agree yet")  # The time is up, so this raises.
             queue.run_until(queue.now_ns + self._limits.period_ns)
         self.agreed_ns = queue.now_ns - repaired_ns
 
@@ -90,7 +92,8 @@ class GossipCluster:
         queue.run_until(queue.now_ns + limits.suspicion_ns_max)
         self._require_agreement("no longer agree")
         sent = network.messages - before
-        sent_max = sum(host.runs for host in self.hosts.values()) * limits.idle_messages_max
+        running_members = sum(host.runs for host in self.hosts.values())
+        sent_max = running_members * limits.idle_messages_max
         if sent > sent_max:
             raise Violation(
                 "B1", f"{sent} messages were sent while nothing happened, at most {sent_max:.0f} are allowed"
@@ -124,6 +127,7 @@ class GossipTrace(Trace, Watcher):
             self.note(now_ns, host.name, " ".join([host.name, type(event).__name__, *words]))
 
     def _concerned(self, violation: Violation) -> Collection[str]:
+        """Return the members whose notes the report shows. Any word of the violation's text may name a member."""
         return {violation.node or "", *re.findall(r"\w+", violation.text)}
 
 

@@ -25,10 +25,11 @@ Value = int | str | tuple[Link, ...] | tuple[NodeId, ...]
 TIMING: Final = ("at_ns", "for_ns")  # `text.py` writes these fields in front of the fault.
 
 TIME_UNITS: Final = (("s", 10**9), ("ms", 10**6), ("us", 10**3), ("ns", 1))
+# A time such as -1.25s. The groups are the sign, the whole part, the optional decimals and the unit.
 TIME: Final = re.compile(r"(-?)([0-9]{1,30})(?:\.([0-9]{1,30}))?(ns|us|ms|s)")
 COUNT: Final = re.compile(r"-?[0-9]{1,60}")
 UNSAFE: Final = re.compile(r"[^!-~]|[#\\>=]")  # all but visible ASCII, and the characters of a plan's syntax
-ESCAPED: Final = re.compile(r"\\\{([0-9a-f]{0,6})\}")
+ESCAPED: Final = re.compile(r"\\\{([0-9a-f]{0,6})\}")  # `\{hex}`, with the digits as its group; `\{}` has none
 CODE_POINT_MAX: Final = 0x10FFFF
 
 

@@ -116,6 +116,11 @@ class _Tracker:
         self._is_waterfall = False
 
     def check_rows(self, rows: Sequence[TransferRecord]) -> Broken:
+        """Apply and check each row by what it does: it pays, places a hold, changes a hold, or changes settings.
+
+        Refused rows are skipped, and so are rows without a source, such as headers. A leg of a chain is also checked
+        against the earlier legs of that chain.
+        """
         for row in rows:
             if row.reason is not Reason.OK or not row.source:
                 continue
@@ -141,7 +146,7 @@ class _Tracker:
         """Check that a chain takes no more than its amount, and uses an account only after exhausting the earlier ones.
 
         A *chain* is a run of legs that share one amount: each leg takes from what the earlier legs left. A *waterfall*
-        is a chain that fills its targets up to their ceilings.
+        is a chain that fills its targets up to their ceilings. Each leg but the first has the flag `continues`.
         """
         if "continues" not in row.optional:
             self._chain_remaining, self._passed_over = row.optional["asked"], ""
@@ -157,11 +162,14 @@ class _Tracker:
         if taken > row.optional.get("at_most", taken):
             yield "K58", f"{row.tx_id} took {taken}, which is more than its cap of {row.optional['at_most']}"
         self._chain_remaining -= taken
-        if taken != row.optional.get("at_most"):
+        if taken != row.optional.get("at_most"):  # A leg that has reached its cap need not exhaust its account.
             self._passed_over = self._passed_over or self._not_exhausted(row)
 
     def _not_exhausted(self, row: TransferRecord) -> str:
-        """Return the account of a leg if it certainly could have given more, or in a waterfall taken more."""
+        """Return the leg's source if it certainly could have given more, and otherwise "".
+
+        In a waterfall, return the leg's target instead, if it certainly could have taken more.
+        """
         if self._is_waterfall:
             target = self._accounts.get(row.target)
             if target is None or target["state"] == "closed":
@@ -182,6 +190,7 @@ class _Tracker:
         account = self._accounts[row.source]
         account |= {name: row.optional[name] for name in SETTINGS if name in row.optional}
         if "velocity" in row.optional:
+            # A new limit keeps the payments of an old one with the same direction, period and UTC offset (`key_of`).
             before = {key_of(limit): payments for limit, payments in self._counted.get(row.source, {}).items()}
             limits = unpack_limits(row.optional["velocity"])
             self._counted[row.source] = {limit: before.get(key_of(limit), []) for limit in limits}
@@ -205,6 +214,10 @@ class _Tracker:
             yield "K54", f"{row.tx_id} spent from {row.source} at {row.time_ns}, which had {source}"
 
     def _count_in_limits(self, payment: _Payment, name: str, direction: str) -> Broken:
+        """Add a payment to the current period of each "in" or "out" limit of the account `name`, and check the limit.
+
+        An addition to a hold counts towards a limit's amount, but not as another payment.
+        """
         for limit, payments in self._counted.get(name, {}).items():
             if limit.direction != direction:
                 continue
@@ -235,6 +248,8 @@ class _Tracker:
         is_due = expires_ns is not None and expires_ns <= row.time_ns
         if is_due != (row.kind is LegKind.EXPIRE):
             yield "M9", f"{row_name} has the time {row.time_ns}, and {hold_id} is due at {expires_ns or 'no time'}"
+        # An extension adds its requested amount to the hold, and a capture adds the part that goes beyond the hold.
+        # `growth` is the net change of what the hold reserves.
         added = row.optional.get("asked", 0) if row.kind is LegKind.EXTEND else beyond
         growth = added - row.amount - released
         if row.optional["held"] < 0 or row.optional["held"] != hold.held + growth:

@@ -2,8 +2,10 @@
 
 A hold and its capture are one payment: unless a query asks for holds, a statement has only the capture (K35).
 
-K46: no statement of a closed period changes, by record time or by value date. This check asks only the ledger, so it
-also notices a mistake that the reference bank shares.
+Also check that no statement of a closed period changes, by record time or by value date (K46). This check asks only the
+ledger, so it also notices a mistake that the reference bank shares.
+
+See docs/reference/guarantees.md for M4, and docs/reference/rules.md for K35 and K46.
 """
 
 from collections import defaultdict
@@ -48,8 +50,8 @@ def check_statements(
 def check_closed_statements(node: NodeRecord, ledger: Ledger, history: HistoryFiles) -> None:
     """Compare the payments of each closed period with those that it had at the log index of its closing.
 
-    A statement in any time zone consists of payments that were recorded before its last day had ended at UTC-12, or
-    that have a value date up to that day.
+    Two queries cover the period's statements in all time zones. One has the payments that were recorded before the
+    period's last day had ended at UTC-12, where a day ends last. The other has those with a value date up to that day.
     """
     found = ledger.read(ListClosedPeriods())
     assert isinstance(found, ClosingsFound), f"closed periods were asked for, not {found}"
