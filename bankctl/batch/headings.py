@@ -24,8 +24,11 @@ from bankd.base.text.tidy import tidy
 from bankd.types import Currency
 
 _CAMEL_CASE_BOUNDARY: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")  # between the words of amountInCents
-# Matches a sign such as US$, a run of letters, or one other symbol, such as € or a bracket.
+# Matches a sign such as US$, a run of letters, or one other symbol, such as € or a bracket. Digits, white space, dots,
+# hyphens and underscores only separate words.
 _WORD: Final = re.compile(r"[A-Z]{0,2}[$¥]|[^\W\d_]+|[^\w\s.-]")
+# In the lower-case words of a heading, this finds a word for cents, which may have "amount", "in" or a currency as a
+# prefix, as in "eurocents". It also finds "minor" before "unit", "amount", ")" or the end.
 _MINOR_UNITS: Final = re.compile(
     r"(?<!per )(?<!pour )(?<!and )(?<!und )(?<!& )"  # This excludes "5 per cent" and "dollars and cents".
     r"\b(?:amount|in|euro?|usd)*(?:cents?|centimes?|centavos?|pence)\b|\bminor(?: units?\b| amount| \)|$)"
@@ -33,13 +36,17 @@ _MINOR_UNITS: Final = re.compile(
 _NAMES: Final = {"dollar": "$", "dollars": "$", "euro": "€", "euros": "€", "pounds": "£", "yen": "¥"}
 # Codes that also have another meaning.
 _ALSO_WORDS: Final = frozenset({"ARS", "CAD", "COP", "PHP", "RON", "RUB", "TRY"})
+# A word is in the position of a unit if it stands between one of _BEFORE_UNIT and one of _AFTER_UNIT. "" is the end of
+# the heading.
 _BEFORE_UNIT: Final = frozenset({"(", "[", "in", "amount", "net", "total"})
-_SICK_PAY: Final = re.compile(  # Other statutory pay, such as SMP, may be listed before it.
+_AFTER_UNIT: Final = frozenset({")", "]", "", "cents"})
+# The first line matches SSP after a word such as "incl", "excluding", "plus" or "+". Other statutory pay may be listed
+# in between, as in "incl SMP / SSP". The second line matches "SSP included" and "SSP excluded".
+_SICK_PAY: Final = re.compile(
     r"(?:\b(?:(?:in|ex)c(?:l|ludes|luding)?|plus|less|with|without|and)|[+&]) (?:S[A-Z]P [/,] )*SSP\b"
     r"|\bSSP (?:in|ex)cluded\b",
     re.IGNORECASE,
 )
-_AFTER_UNIT: Final = frozenset({")", "]", "", "cents"})
 
 
 def find_heading_mismatch(
@@ -90,7 +97,10 @@ def how_to_confirm(currency: Currency) -> str:
 
 
 def other_currency(heading: str, currency: Currency, codes: Collection[str]) -> str | None:
-    """Return the sign or the code of a currency that the heading names, unless it also names this one."""
+    """Return the sign or the code of another currency that the heading names.
+
+    Return None if the heading names no currency, or if it also names `currency` or a sign that may stand for it.
+    """
     signs = [*named_currencies(heading, codes)]
     if not currency.code:  # An unnamed default currency may be any currency, except the bank's other ones.
         if any(sign not in codes for sign in signs):

@@ -105,7 +105,8 @@ class Lookups:
         last_index = max([answer.index for answer in found.values()], default=index)
         if last_index <= index:
             return balances
-        # Some accounts were read at a later index, so undo the changes after `index`.
+        # Some accounts were read at a later index. For each account, undo the changes between `index` and the index at
+        # which that account was read.
         for change in self.changes(index, last_index):
             if change.account is not None:  # This change opened the account.
                 balances.pop(change.account.account, None)

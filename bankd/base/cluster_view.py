@@ -26,7 +26,7 @@ WAITS_TO_JOIN: Final = "WAITS_TO_JOIN"
 WAITING_REASONS: Final = frozenset({WAITS_TO_BEGIN, WAITS_TO_JOIN})
 WRONG_SUMS_SHOWN: Final = 5  # as many currencies as fit on a line
 # Warn when the open holds exceed this share of their limit, as the alert BankHoldsNearlyTooMany does. The ledger begins
-# to refuse new holds at a share of 0.9 (K42).
+# to refuse new holds at a share of 0.9 (K42 in docs/reference/rules.md).
 HOLDS_SHARE_MAX: Final = 0.75
 OVERDUE_MS_MAX: Final = 60_000  # as in the alert BankHoldsOverdue
 
@@ -394,7 +394,7 @@ def check_holds(holds: HoldsStatus) -> Check:
 
 
 def check_digests(statuses: Iterable[NodeStatus]) -> Check:
-    """Nodes that have applied the same index must hold the same state (invariant S3)."""
+    """Nodes that have applied the same index must hold the same state (S3 in docs/reference/guarantees.md)."""
     by_index: dict[int, dict[bytes, str]] = {}
     for status in statuses:
         by_index.setdefault(status.applied_index, {})[status.digest] = status.node_id

@@ -84,6 +84,7 @@ class BankOperations(Client, Protocol):
             which is in the error's `tx_id`.
         """
         tx_id = id_or_new(self, tx_id)
+        # All three flags must be exactly False. Any other value, even 0, goes to `legs.transfer`, which validates it.
         if value_date is None and not labels and up_to is force is to_ceiling is False:
             row = calls.transfer_row(source, target, amount, tx_id, memo=memo, reference=reference, currency=currency)
             transfer = await send_row(self, row, timeout_s)

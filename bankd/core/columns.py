@@ -1,15 +1,15 @@
 """The table of columns, which describes each field of a row of the history once.
 
 A *row* is one recorded transfer, or one leg of a transaction. Every row has the REQUIRED columns. The ledger's rules
-are written in their terms, and it stores them in arrays.
+use these columns by name, and the ledger stores them in arrays.
 
 Few rows have a value in an OPTIONAL column. The code that validates, stores, compares, hashes, encodes and prints such
 values loops over this table, and does not name a column. The values travel in a mapping from the name of a column,
 which leaves out the columns without a value. So a plain transfer carries an empty mapping, however long the table is.
 
 A batch of transfers has only the REQUIRED and OPTIONAL columns. The legs of transactions have the columns OF_LEGS, too,
-which are stored in the same way. There 0 can be a value, such as a floor of 0: a row has a value exactly if its mapping
-has the name.
+which are stored in the same way. In those columns 0 can be a real value, such as a floor of 0. So a row has a value
+exactly if its mapping has the column's name.
 
 The .proto files, the signatures of the Python client and the flags of bankctl are written by hand, and
 tests/core/test_columns.py compares them with this table. docs/internals/development.md has the recipe for a new field.
@@ -160,8 +160,8 @@ OF_LEGS: Final = (
     _of_legs(48, "named_hold", Kind.ID, ID_BYTES_MAX, since=12),
 )
 STORED: Final[Mapping[str, Column]] = {column.name: column for column in (*OPTIONAL, *OF_LEGS)}
-# Snapshots and history files have a fixed place for each of the first three. They store the later ones by number, and
-# only where a row has a value.
+# Snapshots and history files have a fixed place for each of the first three OPTIONAL columns. They store the other
+# STORED columns by number, and only where a row has a value.
 FIXED: Final = OPTIONAL[:3]
 NUMBERED: Final[Mapping[int, Column]] = {column.number: column for column in STORED.values() if column not in FIXED}
 

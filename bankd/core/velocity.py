@@ -32,10 +32,12 @@ TEXT_BYTES_MAX: Final = 256  # for a packed list of limits, and for a packed `Li
 _MINUTE_NS: Final = 60 * 10**9
 _DAY_NS: Final = 24 * 60 * _MINUTE_NS
 _FIRST_MONDAY: Final = 4  # 5 January 1970, in days
-_NUMBER: Final = "(?:0|[1-9][0-9]{0,19})"
+_NUMBER: Final = "(?:0|[1-9][0-9]{0,19})"  # at most 20 digits, without leading zeros
+# A packed limit: its direction, its period, an offset that may be negative, an optional amount, and an optional count.
 _LIMIT: Final = rf"(?:{'|'.join(DIRECTIONS)}),(?:{'|'.join(PERIODS)}),-?{_NUMBER},{_NUMBER}?,{_NUMBER}?"
+# From 1 to VELOCITY_LIMITS_MAX limits, joined by ";".
 _LIMITS: Final = re.compile(rf"{_LIMIT}(?:;{_LIMIT}){{0,{VELOCITY_LIMITS_MAX - 1}}}")
-_USE: Final = re.compile(rf"{_LIMIT};{_NUMBER};{_NUMBER};{_NUMBER}")
+_USE: Final = re.compile(rf"{_LIMIT};{_NUMBER};{_NUMBER};{_NUMBER}")  # limit;amount;count;resets_ns
 
 
 def period_end_ns(limit: Limit, time_ns: int) -> int:

@@ -39,7 +39,9 @@ if TYPE_CHECKING:
 
 __all__ = ["MEMORY", "import_history", "open_bank", "open_bank_async"]
 
-_URL: Final = re.compile(r"\s*[A-Za-z][A-Za-z0-9+.-]+:/")  # One slash is enough, because a Path drops the second.
+# Matches the start of a URL: optional white space, a scheme, and ":/". The scheme has at least two characters, so that
+# "C:/bank" is a folder. One slash is enough, because a Path drops the second.
+_URL: Final = re.compile(r"\s*[A-Za-z][A-Za-z0-9+.-]+:/")
 
 
 class Options(TypedDict, total=False):

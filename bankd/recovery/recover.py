@@ -47,7 +47,8 @@ from bankd.storage.log.recovery import FIRST_INDEX
 from bankd.storage.replica.start import as_joining
 from bankd.storage.snapshots.format import log_position_in
 
-LEADER_ELECTION_TIMEOUTS: Final = 10  # A healthy majority elects a leader within this many timeouts (rule V1).
+# A healthy majority elects a leader within this many timeouts (V1 in docs/reference/guarantees.md).
+LEADER_ELECTION_TIMEOUTS: Final = 10
 STATUS_S: Final = 3.0  # the timeout of a status request
 PAUSE_S: Final = 1.0  # the delay between retries
 # How often a join may be refused. Seed nodes refuse it until they learn that the old member was removed.

@@ -102,7 +102,11 @@ class Replay:
                 self._compare(uncompared.popleft())
 
     def summary(self) -> LedgerSummary:
-        """Sum up the ledger. Balances that do not add up to 0, or are illegally negative, are damage (M1, M2)."""
+        """Sum up the ledger, and record damage if its balances do not add up to 0.
+
+        Before the cluster version with transactions, an account below 0 is damage, too, except for `@opening`. See M1
+        and M2 in docs/reference/guarantees.md.
+        """
         ledger = self.ledger
         totals = add_up_accounts(ledger.freeze())
         other_rows = ledger.other_row_count
@@ -144,5 +148,6 @@ class Replay:
             self.load_snapshot(snapshot)
 
     def _record_reread_damage(self, snapshot: SnapshotCheck, damage: SnapshotDamaged) -> None:
+        """Record that a snapshot was sound when it was checked, but is damaged now that it is read again."""
         message = f"expected {damage.expected}: the disk returned other bytes before"
         self.damages.append(Finding(snapshot.file, damage.offset, message))

@@ -4,8 +4,9 @@ A *group* is one Temporal workflow for many payments of the same *route*: source
 (group_worker.py).
 
 No payment enters a group until the settlement accounts of its route (the accounts that the two clusters keep for each
-other) are known to exist. Before that, a call may raise InvalidArgument, which promises that the payment's id stays
-unused. A pending group with the same payment would break that promise as soon as the settlement accounts were opened.
+other) are known to exist. The reason is that a call raises InvalidArgument if they are missing, and that error promises
+that the payment's id stays unused. If an earlier call had put the same payment into a group, that group could still
+make the payment once the accounts were opened, and so break the promise.
 """
 
 import asyncio
@@ -149,6 +150,7 @@ class Route:
         """Run the workflow of a group, and wake the calls whose payments have ended or must be sent again."""
         for payment in group:
             self._waiting[payment].group_id = group_id
+        # `finally` wakes the calls of the payments in `results`. A result of None makes them send the payment again.
         results: dict[Payment, Outcome | Exception | None] = dict.fromkeys(group)
         try:
             outcomes = await self._execute(GROUP, group_id, [payment.to_dict() for payment in group])

@@ -5,9 +5,10 @@ version and time), and appends each client request unchanged, with the tags and 
 CommandBatch.commands. This works because protobuf fields may be concatenated. So the log, the peers and the ledger all
 see the client's original bytes, including fields that this release does not know.
 
-Reading never fails (K14). A body that is committed cannot be rejected, so anything that is not a command becomes
-`Unreadable`, on every node alike. Only a version that this release cannot read stops the node, since the entry may be
-valid for a newer release. An entry is parsed with the schema of its own cluster version (`schemas`).
+Reading never fails (K14 in docs/reference/rules.md). A body that is committed cannot be rejected, so anything that is
+not a command becomes `Unreadable`, on every node alike. Only a version that this release cannot read stops the node,
+since the entry may be valid for a newer release. An entry is parsed with the schema of its own cluster version
+(`schemas`).
 
 The *cluster version* is the log format that all members have agreed to use (core/versions.py). `SealedBatch` is a
 second schema for the bytes of a CommandBatch, which leaves each command encoded.
@@ -88,7 +89,7 @@ def decode_batch(body: bytes, version_max: int = CLUSTER_VERSION_NEWEST) -> Deco
 
     Raises UnknownEntryVersion: the node must stop before it applies this entry.
     """
-    # Peek at the version to choose the schema. The leader writes it as the first field.
+    # Peek at the version to choose the schema. The leader writes it first, as one byte of tag and one byte of value.
     version = body[1] if body.startswith(_VERSION_TAG) and len(body) > 1 else 0
     try:
         batch = batch_class(version).FromString(body)

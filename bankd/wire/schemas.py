@@ -2,10 +2,11 @@
 
 The *cluster version* is the log format that all members have agreed to use. It may be older than this release.
 
-All nodes must decode an entry identically, whatever release they run (S3). An old release ignores a newer field, even
-if its content is invalid. This release knows the field, and would refuse the whole command if the field were not valid
-UTF-8. So it parses an entry of an older version with a schema that lacks the newer fields. That schema is derived from
-the current one (`core.versions.NEW_FIELDS`).
+All nodes must decode an entry identically, whatever release they run (S3 in docs/reference/guarantees.md). Suppose that
+an entry of an old version has a newer text field that is not valid UTF-8. An old release ignores the field, and applies
+the command. With its current schema, this release would refuse the whole command. So it parses an entry of an older
+version with a schema that lacks the newer fields. That schema is derived from the current one
+(`core.versions.NEW_FIELDS`).
 """
 
 from collections.abc import Collection, Iterator, Mapping

@@ -12,13 +12,14 @@ import re
 from ipaddress import AddressValueError, IPv4Address, IPv6Address
 from typing import Final
 
-_LABEL: Final = r"[A-Za-z0-9_][A-Za-z0-9_-]{0,62}"
-_NAME: Final = re.compile(rf"{_LABEL}(\.{_LABEL})*\.?")
+_LABEL: Final = r"[A-Za-z0-9_][A-Za-z0-9_-]{0,62}"  # one part of a name: 1 to 63 characters, no hyphen first
+_NAME: Final = re.compile(rf"{_LABEL}(\.{_LABEL})*\.?")  # labels with dots between them, and an optional final dot
 _NAME_CHARS_MAX: Final = 253  # RFC 1035; the size limits of gossip and handshake messages rely on it
 _ZONE: Final = re.compile(r"[A-Za-z0-9._-]{1,15}")  # Linux gives an interface at most 15 characters
 # A port without a host is refused, because a resolver would read 7401 as the IPv4 address 0.0.28.233. A number of more
 # than ten digits is allowed as a host, because it may be the id of a container.
 _PORT_ALONE: Final = re.compile(r":?[0-9]{1,10}")
+# The host, and then an optional ":port". The host is either in brackets (`v6`), or has no colon or bracket (`name`).
 _PARTS: Final = re.compile(r"(?:\[(?P<v6>[^\[\]]*)\]|(?P<name>[^:\[\]]+))(?::(?P<port>[0-9]{1,5}))?")
 
 

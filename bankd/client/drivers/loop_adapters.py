@@ -57,7 +57,7 @@ class Transport:
         if isinstance(stream, SocketStream):
             self._socket: socket = stream.extra(SocketAttribute.raw_socket)
             self._poller = new_poller()
-            self._poller.watch(self._socket, lambda: None)
+            self._poller.watch(self._socket, lambda: None)  # `has_unread` only polls, and needs no callback.
 
     def has_unread(self) -> bool:
         """Return whether bytes, or the end of the connection, have arrived and the reader has not taken them yet."""
@@ -83,8 +83,8 @@ class Transport:
     def send_now(self, data: bytes) -> int:
         """Write as much as the socket takes without waiting, and return the number of bytes.
 
-        Do not call this while `send` runs. Once `send` has returned, anyio's stream holds no bytes that these could
-        overtake.
+        Do not call this while `send` runs, or `data` could overtake bytes that anyio's stream still buffers. Once
+        `send` has returned, that buffer is empty.
         """
         if self._poller is None or sys.platform == "win32":  # on Windows a socket is not a file
             return 0
@@ -194,7 +194,8 @@ def _trio_loop() -> Loop:
         return Transport(stream)
 
     return Loop(
-        # A thread runs one loop at a time, and the client ends with it. A forked child's copy of it does not run.
+        # The thread identifies the loop, because a thread runs one loop at a time, and the client ends with its loop.
+        # The process is compared, too, because a forked child has a copy of the loop that does not run.
         is_current=lambda: get_ident() == thread and os.getpid() == process,
         now=current_time,
         new_event=TaskEvent,

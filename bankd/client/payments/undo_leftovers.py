@@ -39,7 +39,11 @@ def booking_day(row: Transfer, zone: tzinfo) -> date:
 async def months_of_earlier_refunds(
     node: NodeReads, payments: Sequence[Payment], known_rows: Iterable[Transfer], zone: tzinfo
 ) -> set[str]:
-    """Return the months that an undo cannot even out, because a payment and an earlier refund are in different ones."""
+    """Return the months whose totals stay changed after an undo, in the form "2026-11".
+
+    For example, a payment of 100 is booked in November, and a refund of 30 in December. The undo returns only the other
+    70. Whichever month that is booked in, it cannot bring both months back to 0.
+    """
     cache = RowCache(node, known_rows)
     refunded = [leg for payment in payments for leg in payment.legs if leg.reversed]
     await cache.read_refunds(refunded)
@@ -63,7 +67,7 @@ async def unselected_captures(node: NodeReads, matches: Sequence[Payment], selec
     await reader.read_with_follow_ups([payment.transaction.legs[0] for payment in with_holds])
     reported: dict[str, Payment] = {}
     for payment in with_holds:
-        # A transaction's follow-ups are the later captures of its holds. Only `with_originals` would add its refunds.
+        # Because the reader has `with_originals=False`, the follow-ups are only the later captures of the holds.
         for capture in reader.follow_ups(payment.transaction.legs[0]):
             capture_payment = reader.lines(capture)[0]
             if capture.tx_id not in selected and has_unrefunded_charge(capture_payment):

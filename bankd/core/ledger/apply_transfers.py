@@ -81,6 +81,7 @@ def apply_transfers(recorder: Recorder, batches: Sequence[SubmitTransfers]) -> l
         answers = _decide_well_formed(recorder, rows.select(well_formed)).scatter(well_formed, fill=ROW_MALFORMED)
     outcomes = bytes(answers.outcomes)
     recorder.trace.append(outcomes)  # The trace goes into the digest by which nodes compare their states.
+    # If no row has details, each outcome equals its status already.
     statuses = outcomes.translate(_TO_STATUSES) if answers.details else outcomes
     done = TransfersDone(recorder.index, recorder.time_ns, statuses, answers.details)
     parts = [done] if len(batches) == 1 else split_outcome(done, [len(batch.tx_ids) for batch in batches])
@@ -111,7 +112,11 @@ def _decide_well_formed(recorder: Recorder, rows: SubmitTransfers, batches: Sequ
 
 
 def _decide_new(recorder: Recorder, rows: SubmitTransfers) -> Answers:
-    """Decide and record rows whose ids are new."""
+    """Decide and record rows whose ids are new.
+
+    First the account ids are turned into account numbers. Then the money moves. Every row starts with the answer OK,
+    and `_SlowPath` decides the rows that the fast path does not accept. Last, all rows are recorded with their answers.
+    """
     accounts, optional = recorder.accounts, rows.optional
     amounts = array("q", rows.amounts)
     is_large = len(amounts) >= accounts.large_batch_rows
@@ -122,10 +127,10 @@ def _decide_new(recorder: Recorder, rows: SubmitTransfers) -> Answers:
         sources = list(map(accounts.numbers.get, rows.sources, repeat(NO_ACCOUNT)))
         targets = list(map(accounts.numbers.get, rows.targets, repeat(NO_ACCOUNT)))
     answers = Answers(bytearray([_OK]) * len(sources), {})
-    fast_sources = sources
+    fast_sources = sources  # A row with NO_ACCOUNT here goes to the slow path, which uses the real `sources`.
     if optional or len(accounts.currencies.by_number) > 1:
         fast_sources = _fast_path_sources(recorder, rows, sources, targets)
-    slow_path = None
+    slow_path = None  # made for the first row that needs it
     # `move_by_sums` either applies the whole batch, or changes nothing and returns False.
     if not (is_large and accounts.arrays.move_by_sums(fast_sources, targets, amounts)):
         for row in move(accounts.balances, accounts.lowest, accounts.highest, fast_sources, targets, rows.amounts):

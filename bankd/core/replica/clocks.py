@@ -129,8 +129,8 @@ class Clocks:
         self._checked_ns: int | None = None  # the last time that was valid for entries, as an offset like a Reading
         self._valid_from_ns = 0  # responses to earlier requests are ignored
         self._wait_until_ns = 0  # the end of the wait for more voters (step 5)
-        self._ask_ns = 0  # when the next requests are due
-        self._due_ns = 0  # when `update` has more to do than to read the clock
+        self._ask_ns = 0  # when the next requests are due; 0: at the next `update`
+        self._due_ns = 0  # when `update` has more to do than to read the clock; 0: at its next call
 
     def connected(self, peer: NodeId, *, tells_clock: bool) -> None:
         self._tells_clock[peer] = tells_clock
@@ -157,6 +157,7 @@ class Clocks:
         round_trip_ns_max = max(ROUND_TRIP_NS_MAX, 2 * self._election_timeout_ns)
         asked_ns_min = max(self._valid_from_ns, now_ns - round_trip_ns_max)
         if asked_ns_min <= asked_ns <= now_ns:
+            # The peer read `wall_ns` between `asked_ns` and `now_ns`. The later it did, the smaller its offset is.
             self._readings[message.sender] = Reading(
                 earliest_ns=wall_ns - now_ns, latest_ns=wall_ns - asked_ns, received_ns=now_ns
             )
@@ -193,7 +194,10 @@ class Clocks:
         self._ask_ns = self._due_ns = 0
 
     def _decide(self, own_ns: int, now_ns: int) -> None:
-        """Update the verdict on this node's clock, and decide whether enough voters were heard."""
+        """Update the verdict on this node's clock, and decide whether enough voters were heard.
+
+        `own_ns` is this node's wall clock, as an offset like a Reading.
+        """
         node_id, configuration = self._raft.node_id, self._raft.configuration
         voters = _voters(configuration)
         if voters == {node_id} and configuration is self._configuration and self._is_settled:
@@ -211,10 +215,10 @@ class Clocks:
             if peer in voters and now_ns - reading.received_ns < READING_NS_MAX
         }
         readings = self._readings | {node_id: Reading(own_ns, own_ns)}
-        self._verdict, time_ns = judge(configuration, node_id, readings)
+        self._verdict, chosen_offset_ns = judge(configuration, node_id, readings)
         self._configuration = configuration
         self._own_ns = own_ns
-        self._error_ns = own_ns - time_ns
+        self._error_ns = own_ns - chosen_offset_ns
         heard = readings.keys() | {peer for peer, tells_clock in self._tells_clock.items() if not tells_clock}
         # Step 5: which voters are worth waiting for, by verdict.
         connected_voters = voters.intersection(self._tells_clock)
@@ -223,7 +227,7 @@ class Clocks:
         waits = not has_heard_all and now_ns < self._wait_until_ns
         self._is_settled = has_quorum(configuration, heard) and not waits
         if self._is_settled:
-            self._checked_ns = time_ns
+            self._checked_ns = chosen_offset_ns
 
     def _take_messages(self, now_ns: int) -> tuple[ClockMessage, ...]:
         # Send only to peers that report their clocks. An older release would close the connection on such a message.

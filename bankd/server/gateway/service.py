@@ -19,6 +19,8 @@ A caller may be restricted to ids with a certain prefix. A node then denies the 
 gateway sends the call again, with an id that has it.
 
 Limits: fields of a newer bank.v1 are dropped from a TransferRequest and its response, and kept in all other messages.
+
+See docs/reference/rules.md for K4 and K8.
 """
 
 import logging

@@ -256,7 +256,11 @@ def _names(operation: Operation) -> Iterable[Name]:
 
 
 def _with_codes_of_their_ids(calls: Sequence[HistoryCall]) -> list[HistoryCall]:
-    """Give each call the currency codes of all calls with its ids, as these decide whether a retry conflicts (K25)."""
+    """Add to each call the currency codes that any call has sent with one of its ids.
+
+    For example, a transfer names no currency, and its retry names EUR. The retry is an id conflict unless the default
+    currency has the code EUR by then (K25 in docs/reference/rules.md). So both calls depend on the call that adds EUR.
+    """
     codes: dict[Name, set[Name]] = defaultdict(set)
     for call in calls:
         if isinstance(call.operation, Move | Transact):

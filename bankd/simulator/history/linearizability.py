@@ -11,7 +11,7 @@ The history is split into independent parts (`calls`). Each part goes through up
 2. Answers that exclude each other are a violation (`effects`). Otherwise an order is proposed and replayed
    (`proposal`). That decides nearly every right history with many concurrent calls or many unknown outcomes. With
    transactions, the proposal follows the log indexes (`legs.log_order`).
-3. `all_orders` with all the work that is left.
+3. `all_orders` again, with the full budget.
 
 Finding an order is NP-hard. So the work is bounded, and there is a third verdict, undecided. That is also the verdict
 where an expiry depends on a time that no answer gives. Reads that need not be linearizable (stale, bounded, at least)
@@ -82,7 +82,10 @@ def search(records: Sequence[Record], *, work_max: int = WORK_MAX) -> Searched:
 
 
 def _violation_in(part: Part, work_max: int) -> Explanation | None:
-    """Explain why this part has no linearization, or return None if it has one. Raises WorkExhausted."""
+    """Explain why this part has no linearization, or return None if it has one. Raises WorkExhausted.
+
+    This runs the three steps of the module's docstring. Step 1 is skipped if `work_max` is at most EASY_WORK.
+    """
     if work_max > EASY_WORK:
         orders = AllOrders(part, work_left=EASY_WORK, work_earned=EASY_WORK_EACH)
         with suppress(WorkExhausted):

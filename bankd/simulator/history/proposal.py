@@ -30,7 +30,10 @@ GUESS_STEPS: Final = 200  # One try of a guess counts as this many steps of the 
 
 
 def has_order(part: Part, steps_max: int) -> bool:
-    """Return whether a linearization was found. False does not prove that there is none. Raises Contradiction."""
+    """Return whether a linearization was found. False does not prove that there is none.
+
+    Raises Contradiction if the answers exclude each other, and so break a promise of docs/reference/guarantees.md.
+    """
     effects = effects_of(part)
     for effect, possible in explained(effects):
         if possible is False:  # No set of writes adds up to the balance that was read. None means undecided.
@@ -72,7 +75,7 @@ def gives_the_answers(order: Sequence[HistoryCall], part: Part) -> bool:
 def _all_calls(part: Part, order: Order) -> list[HistoryCall]:
     """Return the calls of the ordered effects, with the answered calls that had no effect inserted among them."""
     steps: list[tuple[Effect, int]] = []
-    while order is not None:
+    while order is not None:  # An `Order` is a linked list, from the last effect back to the first.
         order, effect, time_ns = order
         steps.append((effect, time_ns))
     steps.reverse()
@@ -90,6 +93,9 @@ def _all_calls(part: Part, order: Order) -> list[HistoryCall]:
 
 def _slot(call: HistoryCall, times_ns: list[int], decided: dict[Key, int]) -> int:
     """Return the position in the order at which to insert a call that has no effect.
+
+    The call goes after the effects up to the time at which it was made. It moves to a later position if it must
+    follow the write that decided one of its ids. A lookup that did not find its id must precede that write instead.
 
     `times_ns` has the time of each ordered effect, and `decided` the position of the effect that decided each id.
     """

@@ -51,6 +51,11 @@ class _ReplicaGuard:
         return bind_of_a_write(self._session, self._get_usual_bind)
 
     def get_bind(self, mapper: Any = None, clause: Any = None, **options: Any) -> Any:
+        """Return the router's choice, or the primary if the router has chosen a replica.
+
+        A write and a call that names its bind keep their route. For other calls, the application's list of replicas
+        decides. If there is no list, or the list leaves a doubt, `_seems_replica` guesses.
+        """
         if mapper is None and clause is None and not options:
             return self._primary
         usual = self._get_usual_bind(mapper=mapper, clause=clause, **options)
@@ -68,7 +73,12 @@ class _ReplicaGuard:
         return self._primary if self._seems_replica(usual, mapper, clause, options) else usual
 
     def _seems_replica(self, usual: Any, mapper: Any, clause: Any, options: dict[str, Any]) -> bool:
-        """Guess whether `usual` is a replica of the primary, and not a second database."""
+        """Guess whether `usual` is a replica of the primary, and not a second database.
+
+        It seems to be a replica if the router would send a write of the same tables to the primary, and the primary has
+        those tables. Three signs then still point to a second database: `usual` has another SQL dialect, the router
+        chose it from the SQL text, or the statement is a plain SELECT of tables that never had a row in the primary.
+        """
         tables = _tables_of(mapper, clause)
         if not (self._writes_go_to_primary(mapper, clause, tables, options) and all(map(self._has_table, tables))):
             return False

@@ -47,6 +47,7 @@ class Findings:
         later = [other for other in self.timelines if other.number > timeline.number and not other.is_replaced]
         # A repair (`--new-base`) begins a new timeline with the reason "damage".
         has_repair = any(other.origin is not None and other.origin.reason == "damage" for other in later)
+        # `has_had_base` is false after a prune, but also while the newest timeline still waits for its first base.
         is_pruned = bool(later) and not timeline.has_had_base
         return timeline.is_replaced or has_repair or is_pruned
 
@@ -91,7 +92,7 @@ def _check_newest(catalog: Catalog, timeline: Timeline, findings: Findings) -> N
 
 
 def require_sound_base(catalog: Catalog, timeline: int, index: int, in_place_of: Deletion) -> None:
-    """Verify a base before a prune deletes the older ones. Raises ArchiveDamaged.
+    """Verify the base at `index`, before a prune deletes the older bases in `in_place_of`. Raises ArchiveDamaged.
 
     A replay from an older base regenerates the history files that were written after it. So until the prune, a restore
     can work around damage in those files. The prune removes that fallback, so they are downloaded and their hashes

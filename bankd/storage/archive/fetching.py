@@ -46,7 +46,8 @@ def take_step(step: Callable[[], None]) -> None:
             call()
 
     helpers = []
-    with suppress(RuntimeError):  # If no thread can be started, the current thread makes the calls.
+    # The current thread makes calls, too, so one helper fewer is needed. If no helper can start, it makes them all.
+    with suppress(RuntimeError):
         for _ in range(min(len(waiting), REQUESTS_AT_ONCE) - 1):
             helper = Thread(target=make_calls, name="backup-request", daemon=True)
             helper.start()

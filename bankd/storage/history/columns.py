@@ -4,11 +4,12 @@ A history file stores old transfers in blocks, and a block stores each field as 
 encoding: [1000, 1003, 1001] is stored as the least value, 1000, and the one-byte differences [0, 3, 1], which the code
 calls `steps`. A *place* is a position in a column, counted from 0.
 
-This module does no I/O. It uses no library either, because these bytes must never change.
+This module does no I/O. It uses no serialization library either, because these bytes must never change.
 
     numbers   u32 how many · u8 bytes of each (0: all are equal) · u64 the least · differences to it
     texts     numbers (bytes of each) · u32 bytes of all · UTF-8
-    ids       numbers (places of those that are texts) · these texts · 16 bytes for each other one, a canonical UUID
+    ids       numbers (places of the ids that are no canonical UUIDs) · texts (these ids) · u32 bytes of all UUIDs ·
+              16 bytes for each UUID
 
 Format 2 adds these:
 
@@ -45,8 +46,9 @@ NEGATIVE: Final = 128  # added to the width in the head if the least value is ne
 _TOO_SHORT: Final = "the end of the bytes within a column"
 # The type codes of `array`, by the size of a value in bytes.
 CODES: Final[dict[int, Literal["B", "H", "I", "Q"]]] = {1: "B", 2: "H", 4: "I", 8: "Q"}
+# A canonical UUID has lower-case hex digits in groups of 8, 4, 4, 4 and 12.
 _UUID: Final = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
-_UUID_SHAPE: Final = b"00000000-0000-0000-0000-000000000000 "
+_UUID_SHAPE: Final = b"00000000-0000-0000-0000-000000000000 "  # with the space that `_uuid_bytes` puts after each id
 _DIGITS_TO_ZEROS: Final = bytes.maketrans(b"0123456789abcdef", b"0" * 16)
 UUID_BYTES: Final = 16
 _UUID_LETTERS: Final = 36

@@ -113,12 +113,14 @@ def segment_name(files: Sequence[HistoryFile], *, of_references: bool) -> str:
 
 def names_from(file: HistoryFile, names: Sequence[str]) -> list[str]:
     """Return the names of the segments that begin with this file, longest segment first."""
+    # This file's number, a hyphen, the ten digits of any last file, and the suffix (see `segment_name`).
     name = re.compile(rf"{file.number:010}-\d{{10}}{re.escape(SUFFIXES[file.kind] + IDS_SUFFIX)}", re.ASCII)
     return sorted(filter(name.fullmatch, names), reverse=True)
 
 
 def is_indexed(file: HistoryFile, names: Iterable[str]) -> bool:
     """Whether any of the segments in `names` covers this history file."""
+    # The two groups are the numbers of a segment's first and last file (see `segment_name`).
     name = re.compile(rf"(\d{{10}})-(\d{{10}}){re.escape(SUFFIXES[file.kind] + IDS_SUFFIX)}", re.ASCII)
     return any(int(found[1]) <= file.number <= int(found[2]) for found in filter(None, map(name.fullmatch, names)))
 

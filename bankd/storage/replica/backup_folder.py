@@ -73,6 +73,7 @@ class BackupFolder:
         first_part = bytearray()
         fetch(0, FIRST_PART, first_part.extend)
         header, _ = decode_header(bytes(first_part), self.path, cluster_id=None)
+        # This is the size without the history files. If `own_bytes` cannot tell it, take the whole stream.
         snapshot_bytes = own_bytes(bytes(first_part), size_bytes) or size_bytes
         name = file_name(header.index, header.term, header.cluster_version)
         if not (replace or self._may_replace(self.path / name, header.cluster_id)):

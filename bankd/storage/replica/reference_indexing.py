@@ -46,7 +46,7 @@ class ReferenceIndexer:
     def update(self, files: Sequence[HistoryFile]) -> Work[int]:
         """Index these files of transfers, the newest first, and forget all others. Return how many had to be read.
 
-        Searches use each segment as soon as it is there, and it stays if the work fails later.
+        Searches use each segment as soon as it is built. A finished segment stays even if the update fails later.
 
         Raises:
           SnapshotDamaged, HistoryUnreadable: a history file is needed, and cannot be read.
@@ -68,7 +68,7 @@ class ReferenceIndexer:
     def check(self, file: HistoryFile) -> None:
         """Verify a part of this file's segment, so that checking all files covers the whole index.
 
-        Blocks. Raises SegmentUnusable.
+        Unlike `update`, this is a blocking call. Raises SegmentUnusable.
         """
         if (segment := self.index.segment_of(file)) is not None:
             files = segment.contents.files

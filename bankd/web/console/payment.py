@@ -88,8 +88,9 @@ def notes(payment: Payment, prefix: str = "") -> list[str]:
     charges = charges_of(payment.legs, holds)  # the transfers and captures that can be refunded
     charged_sums = add_up(charges)
     refunded_by_currency = {charged.currency: refunded_of(charges, charged.currency) for charged in charged_sums}
-    # `payment.refunded` can be more accurate than the sum from these legs. It includes the refunds that only their
-    # label tells from a waived fee. In the list of a prefix, it also considers the other legs of the transaction.
+    # `payment.refunded` can be more accurate than the sum from these legs. Some refunds look like a waived fee except
+    # for their label, and only `payment.refunded` includes those. In the list of a prefix, it also considers the other
+    # legs of the transaction.
     if payment.refunded and (prefix or payment.refunded > refunded_by_currency.get(payment.currency, 0)):
         refunded_by_currency[payment.currency] = payment.refunded
     refunded = [

@@ -76,7 +76,8 @@ class Credentials:
         contents = {path: read_file(path) for path in attrs.astuple(self._files) if path}
         if contents == self._contents:
             if self.first_expiry is not None and self.first_expiry.has_expired:
-                # The file of CAs may hold a newer certificate for the same key, which OpenSSL uses from now on.
+                # The expired certificate may be that of a CA, and the file of CAs may also hold a renewed one with the
+                # same key. OpenSSL builds the chain with the renewed certificate from now on, so look again.
                 self.first_expiry = find_first_expiry(self.accepting, self._files.ca)
             return
         dialing, accepting = self._context(PROTOCOL_TLS_CLIENT), self._context(PROTOCOL_TLS_SERVER)

@@ -59,7 +59,8 @@ class Column(NamedTuple):
     """A column of debits, credits or fees whose sign convention is to be found."""
 
     name: str
-    amounts: Sequence[int]  # what each row's figure brings in, if the ordinary figures have no minus
+    # The money that each row's figure brings in if the ordinary sign is plus: a debit of 30.00 is -3000 here.
+    amounts: Sequence[int]
     guess: Guess
     reference: str = ""  # the ledger's reference for the column's sum; "" if each row's own reference applies
     has_minus: bool = False  # some figure in the column is negative
@@ -78,7 +79,7 @@ class Payment(NamedTuple):
 class Evidence:
     """What can tell an ordinary figure from a correction."""
 
-    bookings: Callable[[], Sequence[Booking]] = tuple  # returns the payments of the period
+    bookings: Callable[[], Sequence[Booking]] = tuple  # returns the payments of the period; by default none
     ledger_signs: Sequence[int] = (1, -1)  # 1 if the ledger may have the signs of the file, and -1 if the opposite ones
     minus: Mapping[str, str] = attrs.Factory(dict)  # one of MEANINGS, by the name of the column
     figure_of: Callable[[object], int | None] = lambda cell: None  # returns a cell in minor units, if it is an amount
@@ -100,7 +101,8 @@ def guess_of_payments(name: str, figures: Sequence[int]) -> Guess:
 def guess_of_fees(name: str, fees: Sequence[int], amounts: Sequence[int]) -> Guess:
     """Guess the sign of a charged fee. Stripe writes such a fee as 0.59, and PayPal as -0.59.
 
-    Fees on incoming payments show the convention: they are charges, unless a payout has come back with its fee.
+    `fees` has the column's figure in each row, and `amounts` the amount of that row's payment. Fees on incoming
+    payments show the convention: they are charges, unless a payout has come back with its fee.
     """
     of_incoming = sum(fee for fee, amount in zip(fees, amounts, strict=True) if amount > 0)
     total = sum(fees)
@@ -121,6 +123,9 @@ def payment_signs(
     columns: Sequence[Column], payments: Sequence[Payment], evidence: Evidence, warn: Warn
 ) -> tuple[Reading, Advise]:
     """Return the sign of the ordinary debits and credits. `payments` has the same rows as each column.
+
+    A --minus flag decides the sign of its column. Otherwise the column's guess holds, unless it is doubtful and a
+    running balance contradicts it. The loop over the columns only prints warnings, and notes which signs are guesses.
 
     The second result is a function to call after the comparison. It suggests --minus flags that would match more.
     """
@@ -159,7 +164,11 @@ def payment_signs(
 
 
 def fee_signs(columns: Sequence[Column], payments: Sequence[Payment], evidence: Evidence, warn: Warn) -> Reading:
-    """Return the sign of a charged fee in each column. `payments` has the same rows as each column."""
+    """Return the sign of a charged fee in each column. `payments` has the same rows as each column.
+
+    The possible readings are narrowed down to those that fit both a rising balance and the ledger best, if there are
+    any. The first remaining reading wins. The loop over the columns only prints warnings, which say what has decided.
+    """
     guesses = [column.guess for column in columns]
     scores = _Scores(columns, payments, evidence)
     possible = _possible_readings(guesses, scores)

@@ -92,6 +92,11 @@ def reconcile(
     fee_reference: str | None,
     **flags: Unpack[FileFlags],
 ) -> Exit:
+    """Check the flags, load the file, compare it with the ledger at one log index, and print the result.
+
+    The rows of the file are parsed only during the comparison, because parsing needs the ledger's references. So
+    `compare` gets the function `parse_file` in place of rows.
+    """
     if account is None:
         raise usage("reconcile needs the account that the file is about", "add --account, as in --account ext:cards")
     span = period_of_flags("reconcile", month, since, until, timezone, by)

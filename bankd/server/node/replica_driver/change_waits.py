@@ -67,7 +67,10 @@ class ChangeWaits:
         return wait.read()
 
     def hold(self, wait: ChangeWait, result: Result, now_ns: int) -> bool:
-        """Let a call wait if its read found nothing and it has time left. Return False if it must get this result."""
+        """Let a call wait if its read found nothing and it has time left. Return False if it must get this result.
+
+        A call without `after` asks only for the newest position of the feed, so it never waits.
+        """
         if self._is_closed or not isinstance(result, ReadDone) or wait.query.after is None or wait.until_ns <= now_ns:
             return False
         page = result.answer

@@ -10,6 +10,8 @@ however often the id was retried. The reads of one index become one call, becaus
 without an index gets the range of places that real time allows. For a write of unknown outcome, that range has no end.
 
 None of these steps excludes the order in which the bank really ran the calls.
+
+See docs/reference/guarantees.md for M3 and R1, and docs/reference/rules.md for K25.
 """
 
 from collections import defaultdict
@@ -68,7 +70,7 @@ class Claims:
 
     part: Part
     real_time: RealTime
-    drift_ppm_max: int = 0
+    drift_ppm_max: int = 0  # how far a node's clock may drift; a bounded read may be that much staler
     findings: list[Finding] = attrs.field(factory=list)
     unindexed: int = 0  # how many answers name no log index
     # By id: the calls that may have decided it. Of equal calls, only the first is here.
@@ -84,6 +86,11 @@ class Claims:
     _claims: set[HistoryCall] = attrs.field(factory=set)  # the calls in `_exact` that are claims
 
     def __attrs_post_init__(self) -> None:
+        """Go through the calls in three passes.
+
+        The first collects the senders of each id. The second adds the answered reads and writes. The third adds each
+        write of unknown outcome, unless answers have claimed all of its ids.
+        """
         sent_rows: dict[Operation, set[tuple[int, Name]]] = defaultdict(set)
         for call in self.part.calls:
             known = sent_rows[call.operation]
@@ -125,6 +132,10 @@ class Claims:
     # Writes
 
     def _write(self, call: HistoryCall) -> None:
+        """Add an answered write. Each of its ids becomes a claim, unless an equal claim is known from a retry.
+
+        An id is added without a claim if the answer does not say where it was decided, or if `_differ_in_codes` holds.
+        """
         if call.index is not None:
             self.real_time.add(2 * call.index, call.call_ns, call.return_ns, call.number)
         new: list[tuple[int, int, HistoryCall]] = []  # the row, where it was decided, the row as a call

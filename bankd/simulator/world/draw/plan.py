@@ -18,6 +18,8 @@ away need a snapshot.
 After the repair, delays and slow syncs continue, with limits that leave enough time to make progress in ten election
 timeouts (V1). In a run with *tight* limits a follower gets little more than one entry at a time. So such a run has few
 calls, and fast messages that are seldom lost.
+
+See tests/FAULTS.md for D09 and D10, and docs/reference/guarantees.md for V1.
 """
 
 from collections.abc import Sequence
@@ -99,6 +101,9 @@ STAYING_DOWN_PPM: Final = 300_000  # In this share of the runs, a minority stays
 def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_NS) -> Plan:
     """Return the plan of a seed. Without `nodes_count`, the number of nodes is drawn too.
 
+    This draws, in order: the nodes and the product's settings; the damaged disks, the membership changes and the other
+    faults; the client calls; the long absences and the upgrades; and the limits, the network, the disks and the clocks.
+
     The plan is the same in every process, until the modules of this folder change.
     """
     stream = Stream(seed, "swarm")
@@ -136,15 +141,15 @@ def draw(seed: int, *, nodes_count: int | None = None, safety_ns: int = SAFETY_N
     calls_stream = Stream(seed, "swarm calls")
     count_max = TIGHT_OPERATIONS_MAX if tight else None
     draw_calls = draw_transactions if transacts else draw_operations
-    # A run with holds gets its calls at the end, from `_with_calls_of_features`. `damage.among` merges the faults that
-    # damage disks with the others, in order of time.
+    # A run with holds has no clients and no calls yet, and gets them at the end, from `_with_calls_of_features`.
+    # `damage.among` merges the faults that damage disks with the others, in order of time.
     clients, operations = (
         (0, ()) if has_holds(seed) else draw_calls(calls_stream, safety_ns, damage.among(faults), count_max)
     )
     if has_absences:
         faults += draw_absences(Stream(seed, "swarm absences"), nodes, product, safety_ns)
 
-    # `upgraded` are the nodes that start with the new release. Below FIRST_SEED, all nodes run the old release.
+    # `upgraded` are the nodes that start with the new release. In a seed below FIRST_SEED, all run the old release.
     upgraded = frozenset[NodeId]()
     upgrades_stream = Stream(seed, "swarm upgrades")
     if seed >= FIRST_SEED and upgrades_stream.chance(UPGRADES_PPM):

@@ -13,6 +13,8 @@ transaction was refused, and so expose an incomplete rollback. Ids are reused: w
 changed, in another kind of call, or as the id of a leg.
 
 Seeds below `FIRST_SEED` draw no transactions, because tests and reports refer to their runs.
+
+See docs/reference/rules.md for K23 to K36.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence

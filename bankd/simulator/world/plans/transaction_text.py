@@ -10,9 +10,9 @@ Its other values follow under the names that they have in proto/ledger.proto: a 
 `name.KEY=VALUE`, the rest as `name=VALUE`.
 Velocity limits are as rows store them: `none`, or each as DIRECTION,PERIOD,OFFSET,AMOUNT,COUNT with `;` between.
 
-`caller` and `unforced` are what a node adds after it has checked a caller's rights: the caller's name, and the accounts
-that it does not manage, whose rules `force` does not skip. The recorded history of calls cannot express `unforced`, so
-it is empty for a plan that uses it.
+A node adds `caller` and `unforced` after it has checked a caller's rights. `caller` is the caller's name. `unforced`
+names an account that the caller does not manage, so `force` does not skip that account's rules. The history of calls
+cannot express `unforced`, so a run records no history if its plan uses `unforced`.
 
 A capture or a release with `rest` takes all that is still held, and is written with the amount 0.
 """
@@ -37,6 +37,8 @@ NUMBERS: Final = (
     "floor", "ceiling", "balance_min", "balance_max", "available_min", "available_max", "exponent", "expires_in_ms",
     "spend_until", "at_most", "limit",
 )  # fmt: skip
+# One velocity limit: the direction, the period, an offset that may be negative, and an amount and a count, each of
+# which may be empty.
 LIMIT: Final = r"(out|in),(day|week|month),-?[0-9]{1,9}(,[0-9]{0,19}){2}"
 LIMITS: Final = re.compile(rf"none|{LIMIT}(;{LIMIT})*")
 LABELS: Final = ("labels", "account_labels")

@@ -10,6 +10,8 @@ begins and ends at the times of rows.
 Limits: the state does not change between two pages. No query is made as a tenant. A search by reference scans the
 checkers' copies of the history files, and does not use the node's index. A run has too few accounts to use the index by
 `spend_until`.
+
+Ids such as K47 refer to docs/reference/rules.md.
 """
 
 from collections.abc import Sequence
