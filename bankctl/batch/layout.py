@@ -15,7 +15,9 @@ from bankd.base.text.tidy import to_key
 
 Cells = Sequence[object]  # what a row holds of each column of its layout, as it stands in the file
 
+# A key that may name the ids of payments: `id` or `uuid`, alone or after a word such as `tx`, `payout` or `end_to_end`.
 _ID_HEADING: Final = re.compile(r"(?:(?:client_?tx|tx|txn|trans[a-z]*|payment|payout|end_?to_?end)_?)?(?:id|uuid)")
+# A key that may name a date: it has `date`, `day` or `valuta` as a word between underscores, or `datum` anywhere.
 _DAY_HEADING: Final = re.compile(r"(?:\A|_)(?:date|day|valuta)(?:\Z|_)|datum")
 
 # The label of a total row, in several languages.
@@ -79,7 +81,11 @@ class Naming:
         return self.renamed.get(key, key)
 
     def headings(self, cells: Sequence[str], layout: Layout) -> list[str]:
-        """Return the headings of a row. An empty one becomes its column number if a flag refers to that number."""
+        """Return the headings of a row. An empty one becomes its column number if a flag refers to that number.
+
+        For example, `--ignore 3` gives an empty third heading the name "3". In an external statement --column does
+        this instead, as in `--column 3=amount`.
+        """
         named = self.renamed if layout.is_external_statement else self.ignored
         numbered = ((str(number), cell) for number, cell in enumerate(cells, 1))
         return [number if number in named and not to_key(cell) else cell for number, cell in numbered]

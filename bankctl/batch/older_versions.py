@@ -301,6 +301,10 @@ def choose_payments_reading(
 ) -> Source:
     """Return the workbook to send. Rows that 0.3.0 has sent keep its reading, so the ledger sees them as retries.
 
+    The workbook is parsed both ways with `read`. If 0.3.0 has begun it under computed ids that differ from today's, all
+    of it is read the old way. Otherwise only the rows that differ between the two readings are looked up, and those
+    that are on record in the old one keep it.
+
     Raises:
       BatchInvalid: it has a total row or another fault, or 0.3.0 sent it without some of its columns.
       BankError: the ledger could not be asked.

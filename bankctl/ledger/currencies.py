@@ -81,7 +81,11 @@ class Currencies:
         raise _not_sent("INVALID_ACCOUNT", f"no such account: {', '.join(accounts)}", hint, missing=",".join(accounts))
 
     def of_prefix(self, target: str, prefix: str) -> Currency:
-        """Return the currency of `target`, or, if the caller cannot read it, that of the accounts with `prefix`."""
+        """Return the currency for a payment to `target` from the accounts that begin with `prefix`.
+
+        That is the currency of `target`, or the bank's only currency. If neither is known, the accounts with `prefix`
+        decide, and must all have the same currency. If there are no such accounts, it is the default currency.
+        """
         if currency := self._of_account(target) or self.only():
             return currency
         accounts = self._context.bank.iter_accounts(prefix=prefix, read=LINEARIZABLE, timeout_s=self._context.left_s())
@@ -140,6 +144,7 @@ class Currencies:
                     raise
                 found = (DEFAULT_CURRENCY,)  # a cluster with a member this old has no currencies
             self._lists[read] = found
+            # The old entries come last and win, so that a list never overwrites what `expect_currency` has registered.
             self._by_code = {"": found[0]} | {currency.code: currency for currency in found} | self._by_code
         return self._lists[read]
 

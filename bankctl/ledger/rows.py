@@ -171,7 +171,10 @@ def money_of(holder: Transfer | Account | Hold, minor_units: int) -> str:
 
 
 def balance_values(row: Transfer, account: str | None, currencies: Currencies) -> Row:
-    """Return the currency for BALANCE. Only a row that moved money is sure to have the currency of its account."""
+    """Return the values that give BALANCE the currency of `account`, or none if the row's own currency will do.
+
+    Only a row that moved money is sure to have the currency of its account. A refused one may name another currency.
+    """
     if not account or row.balance is None or (row.ok and row.kind in PAYMENT_KINDS):
         return {}
     currency = currencies.of(account)

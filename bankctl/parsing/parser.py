@@ -249,7 +249,11 @@ def member(grammar: Grammar, group: Group, word: str) -> Command | Group:
 
 
 def refuse_flags_of_other_exports(given: Mapping[str, str]) -> None:
-    """Refuse a flag that this kind of export would ignore, because its files would not have what was asked for."""
+    """Refuse a flag that this kind of export would ignore, because its files would not have what was asked for.
+
+    A CSV or JSON lines export refuses --backup and --node. A Parquet export refuses LINE_EXPORT_FLAGS, and if it reads
+    a backup, also LIVE_BANK_FLAGS.
+    """
     if given.get("format") != "parquet":
         excluded, why, hint = ["backup", "node"], "is only for a Parquet export", "add --format parquet"
     elif "backup" in given and given.keys().isdisjoint(LINE_EXPORT_FLAGS):
@@ -290,7 +294,8 @@ def with_url_settings(
 ) -> Mapping[str, str]:
     """Return `environ` with the variables that a bank:// URL in the endpoints stands for, such as BANKCTL_CA.
 
-    So a flag wins over any URL. A variable wins only over a URL that is itself in the environment.
+    A flag such as --ca therefore wins over any URL. A URL in --endpoints overrides the variables that are set, but a
+    URL that comes from the environment fills in only those that are not set.
     """
     variables = {flag.name: flag.env for flag in grammar.global_flags}
     is_flag = "endpoints" in given

@@ -327,7 +327,8 @@ async def _take_step(
         except BankError as error:
             if absent_error is not None and isinstance(error, DeadlineExceeded):
                 continue  # If the time is up, the loop raises `absent_error`, which says more than a timeout.
-            # Keep waiting only in the second step of a replacement, while the removed node has not restarted yet.
+            # Keep waiting only if the one node to add is absent, and an earlier request has succeeded (`report`). That
+            # is usual in the second step of a replacement, while the removed node has not restarted yet.
             if error.reason not in ("NODE_NOT_SEEN", "FORMER_MEMBER") or report is None or len(step.add) != 1:
                 raise
             absent_error = error

@@ -4,8 +4,8 @@ A node keeps only a short log. So the shipper keeps reading while an upload is s
 BYTES_MAX.
 
 A `LogPage` is one response of the bank: some entries, and a description of its newest state. A `Point` is the state
-after one entry. Its `digest` is the ledger's running hash, and `last_write` is the digest after the last client write.
-Its `stamp` identifies that write, and every write that was acknowledged before `seen_ns` is included.
+after one entry. Its `digest` is the ledger's running hash, `last_write` is the digest after the last client write, and
+`stamp` is a fingerprint of that write. The state includes every write that was acknowledged before the time `seen_ns`.
 
 Invariant: the entries follow `stored` without a gap, and end at `end`.
 """
@@ -48,8 +48,11 @@ class Part:
 def last_write_after(before: Point, page: LogPage) -> bytes:
     """Return `Point.last_write` after the entries of a page.
 
-    A page has the index of only the bank's newest client write. If that index is beyond the page or missing, a write
-    cannot be told from a repeated request, so every entry with a command counts as a write.
+    `before` is the state before the page, and `page.write_index` is the index of the bank's newest client write. If
+    that write is in the page, its digest is the result. If it is before the page, `before.last_write` still holds.
+
+    If the index is beyond the page, or is 0 (unknown), the page does not show which commands wrote something and which
+    only repeated a request. Then the last entry with a command counts as the last write.
     """
     # The number of entries at the start of the page that may be client writes. Search them backwards.
     may_have_written = min((page.write_index or page.applied_index) - before.index, len(page.bodies))
@@ -63,6 +66,9 @@ def newest_point(page: LogPage, asked_ns: int, last_write: bytes, before: Point)
     """Return the bank's newest state, as reported in `page`.
 
     The read is linearizable, so this state includes every write that was acknowledged before `asked_ns`.
+
+    `before` is an earlier state. If no client has written since, the result keeps the `write_seen_ns` of `before`, and
+    also its stamp, provided that this is the stamp of the last write (`is_last`).
     """
     is_idle = last_write == before.last_write
     stamp = before.stamp

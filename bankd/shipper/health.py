@@ -75,7 +75,8 @@ class Health:
             return describe(failure)
         if now_s >= self.asked_at_s + HANG_S:
             return f"a request for {self._location} has had no answer for over {HANG_S:g} s"
-        # `covered` is the newest state that can be restored. If the archive has lost it, count from when that was seen.
+        # The lag is the age of `covered`, the newest state that can be restored. If the archive has lost that state,
+        # `covered` is None, and the lag counts from `lost_ns`, when the loss was noticed.
         age_s = (self._clocks.wall_ns() - (self._core.lost_ns if covered is None else covered.seen_ns)) / 1e9
         behind_s = min(age_s, now_s - self.working_since_s)  # Lag from before this shipper took over does not count.
         if behind_s <= self._interval_s + BEHIND_S:
@@ -91,7 +92,8 @@ class Health:
         """Log what has changed, and repeat a warning from time to time."""
         self._report_timeline()
         if (conflict := self._core.joiner.conflict) is not None:
-            # Lag that a conflict causes says nothing about the speed of the store.
+            # Restart the lag's clock, because lag from a conflict says nothing about the speed of the store. `max`
+            # keeps the value inf while this process is not the active shipper.
             self.working_since_s = max(self.working_since_s, self._clocks.monotonic_s())
             if self.warns_of_conflict:
                 self._warn_rarely(conflict_warning(self._location, conflict))

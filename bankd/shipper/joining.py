@@ -12,6 +12,9 @@ directory of an embedded bank. These objects of the archive matter here:
 - FORKS lists pairs of rival timelines, and CHOICE names the timeline that an operator has picked with
   `bankctl backup keep`. Together they are the `marks`.
 
+A `comparison` holds the facts about the bank and its archive (comparison.py), and `comparison.own` is the timeline that
+the bank may continue, if any. A method that returns `Work` is a generator, which yields each step of I/O to its caller.
+
 Invariant: a shipper that has seen a later timeline records that in FORKS before it appends to its own.
 """
 
@@ -83,7 +86,7 @@ class Joiner:
     _is_probed: bool = False  # The store has passed the test of its conditional puts.
     # The location is empty and usable. Only the bank is polled until it has an account.
     _waits_for_account: bool = False
-    _stalled: tuple[int, float] = (0, 0.0)  # for `_may_still_grow`: a timeline's last index, and since when it has it
+    _stalled: tuple[int, float] = (0, 0.0)  # for `_may_still_grow`: a timeline's end, and when it was first seen
 
     # Accepting the archive
 
@@ -194,6 +197,9 @@ class Joiner:
 
     def join(self, comparison: ArchiveComparison) -> Work[Timeline | None]:
         """Return the timeline to continue, which may be new, or None if it is too early to say.
+
+        The bank continues its own timeline if that is undamaged, and a node still has the entries after its end. If the
+        nodes have dropped those, another shipper gets PATIENCE_S to store them. Otherwise a new timeline begins.
 
         Raises BankReplaced if this bank has been replaced, and cannot continue its own timeline.
         """
@@ -364,10 +370,11 @@ def _earlier_ends(comparison: ArchiveComparison) -> tuple[Earlier, ...]:
 
 
 def _before_writes_of(timeline: Timeline, comparison: ArchiveComparison) -> Earlier:
-    """Describe a timeline without a base as if its writes had not arrived yet.
+    """Describe a timeline without a base as if it ended just before its start, and so had no writes yet.
 
-    Its bank may be alive, and confirm them as soon as the base is stored. They then count like any write after a
-    restore: they overtake the restored bank while that is idle, and otherwise make a fork.
+    A restore had to leave out this timeline, because it has no base. But the original bank may still be running, store
+    the base later, and confirm the timeline's writes. These then count like any write after a restore: they supersede
+    the restored bank if that has no write of its own, and otherwise make a fork.
     """
     start = timeline.end if timeline.origin is None else timeline.origin.start
     last_write = start.last_write
@@ -378,7 +385,15 @@ def _before_writes_of(timeline: Timeline, comparison: ArchiveComparison) -> Earl
 
 
 def _reason(comparison: ArchiveComparison, is_damaged: bool) -> str:
-    """Say why a timeline begins."""
+    """Say why a timeline begins. The first reason that applies is returned.
+
+    - "first": there is no earlier timeline, or only an undamaged timeline 1 that never got a base.
+    - "fork": the new timeline would fork from every head.
+    - "restore": the bank was restored since the previous timeline, which has raised its `generation`.
+    - "damage": the archive is damaged, or an operator has asked for a repair.
+    - "restart": the bank has no timeline of its own, or that timeline ends at the bank's current state.
+    - "gap": the bank has moved on, and its own timeline cannot be continued from the nodes' logs.
+    """
     last = comparison.own or newest_of(comparison.timelines)
     if last is None or not (last.has_had_base or last.number > 1 or is_damaged):
         return "first"

@@ -13,8 +13,8 @@ from typing import Final
 from bankctl.batch.layout import Cells, Layout, Naming, find_unknown_columns, words
 
 _BLANKS: Final = re.compile(r"\s*")
-_LINE: Final = re.compile(r"([^\r\n]*)(?:\r\n|\r|\n|\Z)")
-_LONE_BRACE: Final = re.compile(r"\{[ \t]*[\r\n]")
+_LINE: Final = re.compile(r"([^\r\n]*)(?:\r\n|\r|\n|\Z)")  # captures one line, without its line end
+_LONE_BRACE: Final = re.compile(r"\{[ \t]*[\r\n]")  # an opening brace with nothing after it on its line
 
 
 def json_records(text: str, layout: Layout, naming: Naming) -> Iterator[tuple[int, Cells | ValueError]]:

@@ -311,7 +311,8 @@ def health(context: CommandContext, *, wait: bool) -> Exit:
 def diagnose(context: CommandContext) -> Diagnosis:
     """Run all health checks.
 
-    Raises BankError if no node answers, or nothing is wrong except that a node refuses the caller.
+    Raises BankError if no node answers. If the only failed checks are those of nodes that deny this caller access, the
+    cluster may well be healthy, so the first such denial (NotAllowed) is raised instead of a diagnosis.
     """
     view = ask_nodes(context)
     checks = [*checks_of(view), *security_checks(view)]
@@ -327,7 +328,7 @@ def diagnose_until_healthy(context: CommandContext) -> Diagnosis:
     If the last try raises BankError, so does this function. But a try near the deadline may fail merely for lack of
     time, so then the diagnosis before it is returned, if there is one.
     """
-    last_reported: list[str] = []
+    last_reported: list[str] = []  # what the last note said we wait for: the failed checks, or a denial's reason
     diagnosis: Diagnosis | None = None
     while True:
         # Near the deadline the timeouts shrink, so a slow node may look unreachable. The previous diagnosis is then

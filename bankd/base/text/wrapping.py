@@ -22,15 +22,19 @@ CONTINUED: Final = " \\"  # the shell's line continuation
 
 # The patterns are compiled at their first use, because most commands print no long line.
 _CONTROL: Final = r"\r|\x1b\[[0-9;]*[A-Za-z]"  # a carriage return or an ANSI escape sequence
-_QUOTED: Final = r"""'[^']*'|"[^"]*"|\\."""
-# An argument ends at the punctuation of a sentence. But a colon before a flag belongs to a prefix, such as shop:.
+_QUOTED: Final = r"""'[^']*'|"[^"]*"|\\."""  # text in single or double quotes, or a character after a backslash
+# One argument of a command. It ends at a space or at the punctuation of a sentence. It consists of quoted text,
+# ordinary characters, commas and colons with no space after them, and a colon before a flag (`--prefix shop: --sum`).
 _ARGUMENT: Final = rf"""(?:{_QUOTED}|[^ '"\\`();,:]|[,:](?! )|:(?= -))+"""
+# A suggested command: an optional "(" or "`", an optional directory, one of the programs that our messages suggest, and
+# at least one argument. `export` counts only before NAME=, because it is also an ordinary word.
 _COMMAND: Final = rf"[(`]?(?:[^ ]*/)?(?:bankctl|bankd|chmod|mv|pip|export(?= \w+=))(?: {_ARGUMENT})+"
 _FLAG: Final = rf"--[a-z-]+[ =](?!--){_ARGUMENT}"  # a flag with its value
 _QUANTITY: Final = r"[^ ]*\d (?:[A-Z][A-Z0-9_]+|[KMGT]iB|B|ms|s|min|h)\b"  # such as "12.50 EUR" or "3 ms"
 # Captures a gap and a word. A whole command, a flag with its value, and a number with its unit each count as one word.
 _WORD: Final = rf"( *)((?:{_COMMAND}|{_FLAG}|{_QUANTITY}|[^ ])[^ ]*)"
-# The first of exactly two fields, with the gap after it: one word, or two or three short ones in lower case.
+# The start of a line that has exactly two fields: any indentation, the first field, and the gap after it. That field is
+# one word, or two or three short ones in lower case. The lookahead at the end rules out a further gap.
 _LABEL: Final = r" *(?:[^ ]{1,17}|[a-z]{1,8}(?: [a-z]{1,8}){1,2}) {2,}(?! |.*  )"
 
 
@@ -87,7 +91,7 @@ def _split_fields(line: str, room: float) -> Iterator[tuple[str, str]]:
 
 
 def _break_piece(gap: str, piece: str, indent: int, room: float) -> Iterator[str]:
-    """Break what should have stayed together, but is too long for a line of its own."""
+    """Break a piece that is too long for a line of its own. The lines of a command are joined by backslashes."""
     ending = CONTINUED if re.match(_COMMAND, piece) else ""
     # Split at the spaces outside of quotes, but keep a flag together with a short value.
     flag_before_short_value = rf"--[a-z-]+ (?=[^ -][^ ]{{0,{VALUE_CHARS_MAX}}}(?: |$))"

@@ -80,6 +80,7 @@ def _new_tables(source: BankSource, folder: ExportFolder, accounts: Accounts, hi
     if folder.rows > len(history):
         raise _folder_ahead_error(folder, "rows")
     last = folder.last_row().select(_COMPARED)
+    # Split the folder's row count into the two counts of a position: its openings, and its ledger rows.
     opening = history.openings_until(last["log_index"][0].as_py())
     row = folder.rows - opening
     # Step back by one opening or one ledger row, so that the first row read is the folder's last row.

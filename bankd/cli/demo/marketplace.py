@@ -59,12 +59,12 @@ class Marketplace:
     def open(self) -> None:
         """Record the past orders unless the bank has them, and continue numbering after the last order."""
         if self._bank.get_transaction("marketplace") is not None:  # `_open_accounts` has run.
-            # Every order pays a fee, so the newest fee has the last order number. Leave a gap after that number,
-            # because an interrupted `step` may have used ids with a later one.
+            # Every order pays a fee, so the newest fee has the last order number. Continue 10 numbers later, because
+            # an interrupted `step` may have used a later number for a top-up without placing its order.
             rows = self._bank.iter_transfers("fees", newest_first=True, text="INV-")
             self._number = next((int(row.labels["order"]) + 10 for row in rows if "order" in row.labels), FIRST_ORDER)
         else:
-            self.record_past(set_clock=lambda time: None)
+            self.record_past(set_clock=lambda time: None)  # The clock of an existing bank cannot be set back.
         if self._bank.get_transaction("top-up-ann") is None:  # the first of the showcase payments
             self._add_showcase_payments()
 

@@ -14,7 +14,7 @@ The life of a call
 2. It is sent with a number of its own. The answer with that number ends it.
 3. After a refusal or a lost connection it is sent again with the same ids. That happens immediately if the refusal
    names a leader or if the first try lost its connection, and otherwise after a backoff. Callers that have stopped
-   waiting are left out. A shared request is split if its transfers might not be refused alone (coalescer.py).
+   waiting are left out. A refused shared request is split if its parts might succeed separately (coalescer.py).
 4. At its deadline it ends with the most precise error that is true (call_errors.py).
 
 Invariant: a call that has not ended is in exactly one of these places.
@@ -362,11 +362,11 @@ class ClientCore:
     def _admit_waiting(self, now: float) -> None:
         while self._backlog and self._in_flight < self._in_flight_max:
             item = self._backlog.popleft()
-            for pending in _callers(item):
+            for pending in _callers(item):  # An item in the backlog has one caller, or none if that one has left.
                 self._admit(item, pending, now)
 
     def _enqueue(self, request: Request, now: float, *, delay_s: float) -> None:
-        if self._connector.current is not None and delay_s == 0.0:
+        if self._connector.current is not None and delay_s == 0.0:  # Nothing to wait for, so skip the queue.
             self._send(self._connector.current, request, now)
             return
         request.not_before = now + delay_s
@@ -396,14 +396,14 @@ class ClientCore:
             self._ensure_connection(now)
             return
         if connection.unpinned_cluster_id and request.call.unbound_body is not None:
-            request.call = request.call._replace(body=request.call.unbound_body)
+            request.call = request.call._replace(body=request.call.unbound_body)  # Make a stale read linearizable.
         if not connection.calls:  # The connection was idle, so the ping timer starts now.
             self.wake_at = min(self.wake_at, now + PING_AFTER_S)
         connection.send(request, self.next_call_id(), now)
 
     def _skip_old_node(self, connection: Connection, request: Request, now: float) -> None:
-        """Try each other node once, because this node is too old for the call. A rolling upgrade may be in progress."""
-        # Set the error at the first old node. Further old nodes do not overwrite the request's last refusal.
+        """Retry a call elsewhere, because this node is too old for it, as in a rolling upgrade. Try each node once."""
+        # Only the first old node sets the error, so that further old nodes do not hide a newer node's refusal.
         if request.refusal is None or not request.passed_over:
             request.refusal = too_old(connection.node_id, connection.software)
         is_new = connection.address not in request.passed_over
@@ -496,7 +496,7 @@ class ClientCore:
         else:
             self._fail(request, final_error(refusal))
             self._remove(connection, call_id, request)
-            if can_succeed:
+            if can_succeed:  # The refusal was transient, but no further try is allowed.
                 self._note_outage(refusal)
 
     def _renew_token(self, connection: Connection, call_id: int, now: float) -> None:

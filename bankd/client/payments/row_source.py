@@ -102,7 +102,13 @@ class RowSource:
     # The first stage
 
     async def choose_method(self) -> None:
-        """Set the cursor of a new list to the cheapest method."""
+        """Set the cursor of a new list to the cheapest method. It starts as a plain scan.
+
+        1. For an account or for held payments, look up the reference or the labels first. If few rows have them, the
+           open holds are not needed, and an account is scanned only for the period of those rows.
+        2. For held payments, jump between the open holds if one short read finds them all.
+        3. Otherwise, without an account, search for the texts if the caller may.
+        """
         selection = self.selection
         if selection.texts.are_indexed and (selection.account or self._open_holds is not None):
             matches = await self._list_rare_matches()
@@ -137,7 +143,7 @@ class RowSource:
 
     async def _list_rare_matches(self) -> Sequence[Transfer] | None:
         """Return the rows of the bank with the reference or the labels, if they are few and the caller is no tenant."""
-        if await self.node.read_prefixes() != ():
+        if await self.node.read_prefixes() != ():  # The caller is a tenant, or the node is too old to say (None).
             return None
         conditions = self.selection.texts.rarest.conditions | Conditions(kinds=KINDS_WITH_TEXTS, newest_first=True)
         page = await self._list(None, FEW_MATCHES, conditions)
@@ -150,7 +156,7 @@ class RowSource:
         # If nothing matches, [0] gives a period that has no rows.
         times_ns = [row.time_ns for row in reader.rows.values() if self.selection.is_in_period(row.time_ns)] or [0]
         self._pin_index(self.index)
-        self.cursor.since_ns, self.cursor.until_ns = min(times_ns), max(times_ns) + 1
+        self.cursor.since_ns, self.cursor.until_ns = min(times_ns), max(times_ns) + 1  # `until_ns` is exclusive.
 
     # Pages
 
@@ -207,7 +213,8 @@ class RowSource:
         reached_ns = page_rows[-1].time_ns
         period = holds.period_left(reached_ns)
         self._rows_near_holds = ROWS_PER_OPEN_HOLD * max(open_count, 1)
-        # All rows of a log entry share one time, so a jump by time cannot resume inside it. Keep the node's token.
+        # The page may have ended inside a log entry that has more open holds. All rows of an entry share one time, so
+        # a jump by time would list them again. In that case keep the node's token, and ask for a larger page.
         if reached_ns in period:
             self._rows_near_holds = max(self._rows_near_holds, 2 * len(page_rows))
         else:
@@ -253,6 +260,8 @@ class RowSource:
         # Ask for more kinds than holds. To fill a page with holds alone, the node might scan far past the open one.
         if stage is Stage.OPEN_HOLDS:
             return conditions | Conditions(kinds=LISTED_KINDS)
+        # The other stages belong to a search by text. A row that leads to a wanted payment may have any amount, and may
+        # be on any account, so these conditions are dropped. Only a tenant's search keeps its prefix.
         prefix = selection.prefix if stage is Stage.BY_LABELS_IN_PREFIX else ""
         conditions |= Conditions(prefix=prefix, amount_min=None, amount_max=None)
         if stage is Stage.LINKS_IN_PERIOD:

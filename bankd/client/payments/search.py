@@ -124,7 +124,7 @@ class Search:
             timed_out = now() >= deadline_s
             if timed_out and not source.has_sent_hints:
                 break
-            # Size the next request by how many rows each payment has needed so far.
+            # Size the next request by how many rows each payment has needed so far. Each `+ 1` adds a margin.
             rows_per_payment = rows_read // max(len(payments), 1) + 1
             rows_wanted = (limit - len(payments) + 1) * rows_per_payment
         self._may_have_listed |= bool(payments)
@@ -136,7 +136,11 @@ class Search:
         return PaymentsPage(tuple(payments), token, source.index, stopped_early, self._reached_ns)
 
     async def _consume_page(self, page: TransfersPage, payments: list[Payment], limit: int, deadline_s: float) -> bool:
-        """Append the matches in a node's page to `payments`. Return False if stopped by `limit` or the deadline."""
+        """Append the matches in a node's page to `payments`. Return False if stopped by `limit` or the deadline.
+
+        The transactions of the candidates are fetched in steps of several at a time, and `candidates_read` counts those
+        that are fetched. The cursor follows each row and each line, so the next call can resume where this one stops.
+        """
         cursor = self._source.cursor
         balances = _pop_balances(page)
         reader = PaymentReader(

@@ -263,7 +263,12 @@ def _verify_amounts(rows: TransferRows, kinds: Mapping[int, str]) -> None:
 
 
 def _verify_rows_of_holds(rows: TransferRows, kinds: Mapping[int, str]) -> None:
-    """Check that exactly the rows that change a hold name it, and exactly the successful ones say what is held."""
+    """Check which rows have the three optional columns of holds.
+
+    - `hold`, the id of a hold: exactly the rows that change a hold (extensions, captures, releases and expiries).
+    - `held`, what the hold still reserves: exactly the successful rows that place or change a hold.
+    - `released`: every successful release or expiry, and perhaps other successful rows that change a hold.
+    """
     # A capture with `named_hold` took nothing from its hold, and so did not change it.
     changes = _rows_of(kinds, *_CHANGE_A_HOLD).difference(rows.optional.get("named_hold", ()))
     placed = _rows_of(kinds, LegKind.HOLD)
@@ -349,10 +354,11 @@ def _verify_available(rows: TransferRows) -> None:
 
 
 def _verify_unknown_accounts(rows: TransferRows, account_ids: Sequence[AccountId], kinds: Mapping[int, str]) -> None:
-    """Check the account numbers of the rows. Only a refused row may lack the number of an account that it names.
+    """Check that each row has the account numbers that its kind and its status call for.
 
-    For example, a transfer to an account that does not exist has the target 0. The ids of its source and its target
-    are then stored in `rows.unknown_pairs`.
+    A row names two accounts (source and target), one (source), or none, depending on its kind. An unused side is 0.
+    Only a refused row may lack the number of an account that it names. For example, a transfer to an account that does
+    not exist has the target 0. Each refused row with a 0 on either side stores a pair of ids in `rows.unknown_pairs`.
     """
     rows_with_ids = named_rows(rows.statuses, rows.sources, rows.targets)
     refused_as_unknown = places(rows.statuses, Reason.INVALID_ACCOUNT)
@@ -397,9 +403,10 @@ def _rows_to_check(rows: TransferRows, kinds: Mapping[int, str], stored_ids: Map
 def _verify_stored_ids(
     ids: Sequence[AccountId], numbers: Sequence[int], count: int, account_ids: Sequence[AccountId]
 ) -> None:
-    """Validate the account ids of a row against its account numbers.
+    """Validate the (source, target) ids that a refused row stores against its (source, target) account numbers.
 
-    `count` is how many accounts a row of this kind names.
+    `count` is how many accounts a row of this kind names. A side with a number must have the id of that account, an
+    unused side must be empty, and if both sides are used, their ids must differ.
     """
     _require_ids(ids[:count])
     _require_customers(ids)
@@ -428,11 +435,12 @@ def _require_within(column: Sequence[int], least: int, most: int, what: str) -> 
 
 
 def _require_bytes(column: bytes, known: bytes, what: str) -> None:
-    unknown = column.translate(None, known)
+    unknown = column.translate(None, known)  # This deletes all known bytes.
     require(not unknown, f"an unknown {what}: {unknown[:1].hex()}")
 
 
 def _require_moments(indexes: Sequence[int], times: Sequence[int], head: StateHead, last: Moment) -> None:
+    """Require that log indexes and timestamps never decrease, and lie between `last` and the snapshot's own."""
     previous_index, previous_time_ns = last
     require(_ascends(indexes, max(previous_index, 1), head.applied_index), "log indexes out of order")
     require(_ascends(times, previous_time_ns, head.last_time_ns), "timestamps out of order")

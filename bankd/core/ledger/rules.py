@@ -1,6 +1,6 @@
 """The rules of the bank: whether a leg takes effect, and what it changes.
 
-They are K26 to K32, K38 to K45, K52 to K58 and K61 to K63 in docs/reference/rules.md.
+They are K26 to K32, K38 to K45, K52 to K58 and K61 to K63 in docs/reference/rules.md. M1 is in guarantees.md.
 
 A *leg* is one operation of a transaction, such as "move 500 from ann to bob". apply_transfers.py and
 apply_transactions.py, the *appliers*, pass each leg to `Rules`. If ann has only 300 available, `Rules.transfer` returns
@@ -23,8 +23,6 @@ A *chain* is a sequence of legs that together pay one amount from several source
 from one source to several targets, and fills each target up to its ceiling.
 
 The legs must be well formed (`leg_validation`), and their ids new. The appliers decide what is recorded.
-
-See docs/reference/guarantees.md for M1.
 """
 
 from collections.abc import Callable, Container
@@ -77,7 +75,7 @@ UndoLog = list[tuple[Callable[..., object], tuple[Any, ...]]]  # what to call, a
 _OK: Final = Reason.OK
 _CLOSED: Final = AccountState.CLOSED
 _NOTHING_MOVED: Final[Verdict] = (_OK, 0, NO_VALUES)
-_FORCED: Final = make_bounds(NO_FLOOR, NO_CEILING, AccountState.OPEN, NO_END)
+_FORCED: Final = make_bounds(NO_FLOOR, NO_CEILING, AccountState.OPEN, NO_END)  # an account's bounds under `force`
 # (payer, payee, counts_out, counts_in). The first two are the `Bounds` of the source and of the target: floor, ceiling,
 # state and `spend_until`. The last two say whether the velocity limits of the source and of the target count the leg.
 _Sides = tuple[Bounds, Bounds, bool, bool]
@@ -178,7 +176,9 @@ class Rules:
         """Decide one leg of a chain: a transfer or a hold of what the preceding legs have not covered (K53).
 
         Every leg carries the amount of the whole chain. If that is 100 and the first source gave 30, the second is
-        asked for 70. With INSUFFICIENT_FUNDS, the figure is what the sources so far could give together.
+        asked for 70. With INSUFFICIENT_FUNDS, the figure is what the sources so far could give together. A closed or
+        expired source can give nothing. With `up_to`, a source may give less than it is asked for, and leave the rest
+        to the next leg. The legs of a waterfall are decided by `_pay_target` instead.
         """
         values = leg.values
         is_hold = leg.kind is LegKind.HOLD

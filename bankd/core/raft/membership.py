@@ -115,7 +115,7 @@ class Membership:
             return False
         if newest.index > state.log.commit_index:
             if newest.configuration.voters_outgoing and self._only_old_voters_respond(newest.configuration):
-                self._transfer.abort()  # it waits for the change that is reverted here
+                self._transfer.abort()  # A leadership transfer waits for this change, and would block the revert.
                 self.revert()
             return False
         # During a leadership transfer, append nothing, and keep replicating to every member.
@@ -149,7 +149,7 @@ class Membership:
             return False
         self._transfer_tried_in_term = self._state.term
         try:
-            self._transfer.start(None)
+            self._transfer.start(None)  # None selects the voter that can lead soonest.
         except InvalidTransferTarget:
             return False
         return True

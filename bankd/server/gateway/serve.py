@@ -79,6 +79,7 @@ def load_files(config: Config) -> tuple[ClientOptions, ServerCertificate | None]
 async def _serve(
     config: Config, options: ClientOptions, certificate: ServerCertificate | None, reload_log: Callable[[], None]
 ) -> int:
+    """Build the server, serve until the first signal, and then shut down in the steps of the module's docstring."""
     systemd = ServiceManager.from_environment()
     # The connections and the server need each other. The lambda looks `server` up only when it is called.
     connections = CallerConnections(options, lambda work: server.together(work))
@@ -144,6 +145,7 @@ def _pages_certificate(config: Config) -> ServerCertificate | None:
     """Return the certificate for the monitoring pages at `gateway.http`, if they are served and there is one."""
     if not (config.gateway.http and config.tls.certificate):
         return None
+    # With `listen_tls`, the gRPC port has loaded the same files, and already warns of their expiry.
     return ServerCertificate(config.tls.certificate, config.tls.key, config.tls.ca, warns=not config.gateway.listen_tls)
 
 

@@ -70,7 +70,11 @@ class _Listener:
     closed_untrusted: int = 0
 
     def has_room(self, host: str) -> bool:
-        """Whether a host may connect once more. It may hold HOST_SHARE times the number of free slots."""
+        """Whether a host may connect once more.
+
+        Its connections are limited to HOST_SHARE times the number of slots that are still free. That limit shrinks as
+        the listener fills, so one host leaves room for the others.
+        """
         return self.by_host[host] < HOST_SHARE * (self.connections_max - len(self.connections))
 
     def oldest_untrusted(self) -> Transport:
@@ -123,7 +127,7 @@ class GrpcServer:
         self._unsent: dict[Transport, None] = {}  # an ordered set of the connections with output to flush
         self._is_batching = False  # true within `together`
         self._has_late_output = trio.Event()
-        self._all_closed: trio.Event | None = None  # created by `drain`
+        self._all_closed: trio.Event | None = None  # created by `drain`, so None means "not draining"
 
     def listen(self, address: str, key: str, tls_context: Callable[[], SSLContext] | None = None) -> int:
         """Listen on "host:port" with TLS or without, and return the port. `key` is the setting that gives the address.
@@ -222,6 +226,7 @@ class GrpcServer:
         self._on_received()
 
     def _accept(self, listener: _Listener, events: int = 0, *, accepts_max: int = ACCEPTS_AT_ONCE) -> None:
+        """Accept waiting connections. `events` is unused: every callback in `_on_ready` gets it."""
         for _ in range(accepts_max):
             # A draining server never pauses, because it must empty the backlog.
             if self._all_closed is None and listener.should_pause(self._untrusted_bytes_each):
@@ -293,7 +298,7 @@ class GrpcServer:
         while True:
             await self._has_late_output.wait()
             self._has_late_output = trio.Event()
-            self.together(lambda: None)
+            self.together(lambda: None)  # There is no work to do. This only flushes `_unsent`.
 
     @property
     def _untrusted_bytes_each(self) -> int:

@@ -10,7 +10,8 @@ the other parts, such as those with transactions or holds. The log order of all 
 time. Answers without an index are checked by real time alone.
 
 The checker finds wrong balances and statuses, one id with two outcomes (M3), an acknowledged id that is missing (S1), a
-log order that real time forbids (R1), and reads that are staler than requested.
+log order that real time forbids (R1), and reads that are staler than requested. docs/reference/guarantees.md explains
+these codes.
 
 Limits: it misses wrong money on an account that no client reads or debits. A payment without an index is not compared
 with the balances of its time, and counts as not checked. No answer shows the order of the commands within one entry, so
@@ -42,6 +43,9 @@ def check(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) -> l
 
 def examine(records: Sequence[Record], *, drift_ppm_max: int = DRIFT_PPM_MAX) -> Report:
     """Check a history, and report how much of it could be checked. The records may come in any order.
+
+    The plain parts are replayed index by index. Then the answers without an index are checked by real time, and the
+    parts that are not plain (`leg_parts`) by the package `legs`. What no check could decide counts as `unjudged`.
 
     `drift_ppm_max` says how far a node's clock may drift from the history's. A bounded read may be that much staler.
     """

@@ -12,6 +12,8 @@ A node may join the first attempt at a call with the calls of other clients (`bu
 and transactions, and to the linearizable balances of clients with odd numbers, which stand for gRPC clients.
 
 Limits: a client does not lose connections. Its messages are late or lost.
+
+See docs/reference/guarantees.md for V1, and docs/reference/rules.md for K11.
 """
 
 from collections import deque
@@ -107,7 +109,7 @@ class Client:
         self._operations.clear()
 
     def give_up_soon(self) -> None:
-        """Make at most one more attempt. A client that loses most answers could otherwise continue for long."""
+        """Schedule no further retries. A client that loses most answers could otherwise continue for long."""
         self._attempts_max = 1
 
     def _begin(self, request: Request) -> None:

@@ -175,7 +175,10 @@ class SimDisk:
         self.disarm()
 
     def lose_power(self, survives: Survives | None = None) -> None:
-        """End the process, and keep only what survives a power loss. Without `survives`, that is drawn."""
+        """End the process, and keep only what survives a power loss.
+
+        `survives()` decides about each unsynced sector, file size and directory entry. By default it is random.
+        """
         self.end_process()
         survives = survives or self.drawn_survival()
         for inode in dict.fromkeys([*self._durable_names.values(), *self._names.values()]):
@@ -183,7 +186,7 @@ class SimDisk:
         for change in self._name_changes:
             survived = [survives() for _ in change]
             for (path, changed), kept in zip(change, survived, strict=True):
-                if not kept:
+                if not kept:  # If a rename loses its new name, the old name is not removed either.
                     break
                 _set(self._durable_names, path, changed)
         self._name_changes.clear()
@@ -341,6 +344,7 @@ class SimDisk:
     def fsync_dir(self, path: Path) -> None:
         self._find(path, "fsync_dir")
         self.operate("fsync_dir", path)
+        # The changes of names in this directory become durable. Those in other directories stay unsynced.
         for change in self._name_changes:
             for name, inode in change:
                 if name.parent == path:

@@ -101,7 +101,7 @@ class Link:
 class Network:
     def __init__(self, nodes: Sequence[NodeId], odds: NetworkOdds, seed: int, queue: EventQueue) -> None:
         self._queue = queue
-        self._encoded = odds.encoded
+        self._encoded = odds.encoded  # If true, each message goes through the real encoder and decoder.
         self._endpoints: dict[NodeId, Endpoint] = {}
         self._running: dict[NodeId, None] = {}  # The nodes are in the order of their starts.
         self._without_power: set[NodeId] = set()  # These machines have had no power since their processes ended.
@@ -198,6 +198,10 @@ class Network:
         return new
 
     def _close_unwanted(self, node: NodeId) -> None:
+        """Close the links to peers that the node no longer wants or finds too old, and from peers that it now refuses.
+
+        The sender on a closed link is told with `lose_peer`, unless it no longer wanted the link.
+        """
         peers = self._endpoints[node].peers
         for other, link in self._links[node].items():
             incoming = self._links[other][node]

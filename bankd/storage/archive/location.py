@@ -16,7 +16,11 @@ from bankd.storage.archive.store import Patience, Store
 
 PREFIX_BYTES_MAX: Final = 900  # S3 allows 1,024 for a whole name.
 
-_SCHEME: Final = re.compile(r"""[\s"']*([A-Za-z][A-Za-z0-9+.-]+:/|[Ss]3:)""")  # A Path drops the second slash.
+# The start of anything that was meant as a URL: stray spaces or quotes, and then a scheme with ":/", or just "s3:". One
+# slash is enough, because a Path drops the second. A scheme has at least two characters, so "C:/" is a folder.
+_SCHEME: Final = re.compile(r"""[\s"']*([A-Za-z][A-Za-z0-9+.-]+:/|[Ss]3:)""")
+# A valid URL: "s3://" in either case, the bucket, a prefix of any number of "/segment" parts, and an optional final
+# slash. A segment has no "?", "#", "@" or control character.
 _S3_URL: Final = re.compile(r"(?i:s3)://(?P<bucket>[A-Za-z0-9._-]{3,255})(?P<prefix>(/[^/?#@\x00-\x1f]+)*)/?")
 # What an unset or unexpanded variable leaves behind, such as $ARCHIVE, %ARCHIVE%, {{ archive }} or None.
 _UNEXPANDED: Final = re.compile(r"\$[{(A-Za-z_]|%\w+%|\{\{|^(None|null|undefined)$")

@@ -214,8 +214,8 @@ def _new_client() -> Any:
         response_checksum_validation="when_required",  # Each object of an archive has its own checksum.
     )
     session = get_session()
-    # This appends a search path to the session's loader. Register the shared loader afterwards, or its list of paths
-    # would grow with every client.
+    # `boto3.Session` appends a search path to the session's loader. So register the shared loader only afterwards, or
+    # its list of paths would grow with every client.
     boto_session = boto3.Session(botocore_session=session)
     session.register_component("data_loader", _MODELS)
     return boto_session.client("s3", config=config)

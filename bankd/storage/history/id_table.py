@@ -53,7 +53,8 @@ Records: TypeAlias = "npt.NDArray[np.void]"
 def hash_ids(ids: Sequence[str]) -> bytes:
     """Return the 16-byte hashes of the ids, concatenated.
 
-    An id may be any string, even one that UTF-8 cannot encode, because every log entry must get an outcome (K14).
+    An id may be any string, even one that UTF-8 cannot encode, because every log entry must get an outcome (K14 in
+    docs/reference/rules.md).
     """
     hashes = []
     for id_ in ids:
@@ -109,7 +110,8 @@ def edges(records: Records, first: int, count: int, ranges: int) -> list[int]:
     All hashes are divided into `ranges` equal ranges, and the result starts with range `first`.
     """
     size = 2**64 // ranges
-    # Search for the last hash of each previous range, because the end of the final range, 2**64, would overflow.
+    # Range n begins after the hash `n * size - 1`. Search for that hash, because `n * size` is 2**64 at the end of the
+    # final range, and would overflow. Range 0 has no hash before it, so its position, 0, is prepended below.
     last_hashes = [number * size - 1 for number in range(max(first, 1), first + count + 1)]
     positions: list[int] = records["hash"].searchsorted(np.array(last_hashes, np.uint64), "right").tolist()
     return positions if first else [0, *positions]

@@ -129,7 +129,8 @@ class Batch:
 class BatchDamaged(Exception):
     """The bytes at a place are not the batch that belongs there. `read_batch` raises this, and only `scan` catches it.
 
-    `records` are the records before the damage whose checksums are correct.
+    The message says what was expected and what was found, as in "the header of batch 7, not zeros". `records` are the
+    records before the damage whose checksums are correct.
     """
 
     def __init__(self, expected: str, records: Sequence[Record] = ()) -> None:
@@ -328,6 +329,7 @@ def _free_after(start: int, size: int) -> Iterator[slice]:
 
 
 def _read_records(data: bytes, at: int, end: int, crc: int) -> tuple[tuple[Record, ...], int]:
+    """Decode the records in `data[at:end]`, given the running CRC before them. Return them, and the CRC after them."""
     records: list[Record] = []
     while at < end:
         body_at = at + RECORD_HEADER_BYTES

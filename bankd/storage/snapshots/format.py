@@ -3,9 +3,9 @@
 A snapshot is one state of the ledger, cut into chunks of at most 2 MiB; their content is up to the caller. Each chunk
 is compressed separately, so reading and writing hold only one in memory. All numbers are little-endian.
 
-    header   magic · u32 version · u32 bytes of the header · u64 cluster id · u64 index · u64 term · u64 time in ns ·
-             u64 bytes of commands in the log · 16 bytes state digest · since version 6: the history files, each with
-             its content id (16 bytes) and u64 size, after u32 how many · since version 7: the same for those of
+    header   magic · u32 format · u32 bytes of the header · u64 cluster id · u64 index · u64 term · u64 time in ns ·
+             u64 bytes of commands in the log · 16 bytes state digest · since format 6: the history files, each with
+             its content id (16 bytes) and u64 size, after u32 how many · since format 7: the same for those of
              requests · configuration, as the body of its log entry · u32 CRC32C of all that
     chunk    u32 stored bytes · u32 CRC32C of that number and the stored bytes · one zstd frame that names its size
     footer   magic · u64 chunks · u64 content bytes, before compression · u64 bytes of the file
@@ -33,7 +33,7 @@ treat a snapshot and its history files as one *stream*: the snapshot's file, the
 stream's size is the sum of all files. Its content id is that of the snapshot's file, which contains the hashes of
 the others.
 
-A snapshot is *sealed* once it has its footer. In all formats, the header begins with the magic, the version and its own
+A snapshot is *sealed* once it has its footer. In all formats, the header begins with the magic, the format and its own
 size, and ends with its CRC. So a program can tell a newer format from damage.
 
 A snapshot's file is called `<index>-<term>.snap`, both in decimal with 20 digits. Since format 6 it is called
@@ -124,7 +124,7 @@ def encode_header(header: SnapshotHeader) -> bytes:
     rest = _encode_files(header) + header.configuration
     fixed = _HEADER.pack(
         MAGIC,
-        header.cluster_version + 1,
+        header.cluster_version + 1,  # the format
         _HEADER_BYTES_MIN + len(rest),
         header.cluster_id,
         header.index,

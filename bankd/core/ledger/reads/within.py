@@ -114,8 +114,8 @@ def row_as_seen(within: Within, record: TransferRecord, own_legs: Container[TxId
     """Return a visible row without the fields that reveal the figures of other accounts.
 
     A leg of a chain also reveals how much the earlier sources had, or how much the earlier targets could take. So it is
-    made to look like a plain transfer or hold, unless it is in `own_legs`. Only a caller that has the other rows of the
-    transaction can compute that set, with `_own_legs`.
+    made to look like a plain transfer or hold, unless it is in `own_legs`: the legs whose amounts depend only on the
+    tenant's own accounts. `_own_legs` computes that set from all rows of the transaction, if they are at hand.
     """
     source, target = record.source, record.target
     if record.available is None and not record.optional:
@@ -169,6 +169,7 @@ def _own_legs(within: Within, rows: Iterable[TransferRecord]) -> set[TxId]:
         continues = "continues" in row.optional
         if "to_ceiling" in row.optional:
             with_ceiling.add(row.tx_id)
+        # A waterfall's first leg has `to_ceiling`, and each later leg continues a leg that has it.
         in_waterfall = (previous_id if continues else row.tx_id) in with_ceiling
         if _owns(within, row, in_waterfall=in_waterfall) and (not continues or previous_id in own):
             own.add(row.tx_id)

@@ -1,8 +1,8 @@
 """The logs as the checkers record them: the chain of committed entries, and the log of each node.
 
 Configurations are read from the entries. Each node uses the newest one in its log, committed or not. The cluster
-version never decreases along the log (S5): old releases write configurations without a version, and such a
-configuration inherits the previous version.
+version never decreases along the log (S5 in docs/reference/guarantees.md). Old releases write configurations without a
+version, so such a configuration inherits the previous version.
 """
 
 from bisect import bisect_right

@@ -5,6 +5,8 @@ membership changes and upgrades. A call waits until its deadline by the node's o
 at which the node checks deadlines. A call that is already in the log also counts as waiting until it is answered.
 
 The checker counts what a node received and answered, and compares that with the node's own count.
+
+See docs/reference/guarantees.md for B1, and docs/reference/rules.md for K13.
 """
 
 from collections.abc import Sequence
@@ -53,7 +55,7 @@ class WaitingCall:
     call: ReplicaCall
     known_index: LogIndex  # the highest index that any client knew when the call arrived
     arrived_ns: int
-    late_tick: int | None = None  # when its deadline was first seen to have passed
+    late_tick: int | None = None  # the tick at which the checker first saw that its deadline had passed
     index: LogIndex = LogIndex(0)  # of its entry; 0 if it is in no log yet
     term: Term = Term(0)
     place: int = 0  # its position among the commands of its entry

@@ -6,7 +6,7 @@ the first `safety_ns` of a run. `seed` is the random seed, whereas `seeds` are t
 Most clusters are small, because most faults need only three members. Some have 50 members, and a few up to 200. These
 run only briefly. The product promises to survive everything that is drawn.
 
-Each kind of fault has a random stream that is named after its function: a function with another name draws other runs.
+Each kind of fault has a random stream that is named after its function, so renaming the function changes the plans.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -57,7 +57,11 @@ RESTARTED_MAX: Final = 50  # members that restart at the same time
 
 @attrs.define(eq=False, kw_only=True)
 class Draw(replica_faults.Draw):
-    """What the faults of a gossip cluster are drawn from. `timeout_ns` is the period of the protocol."""
+    """The inputs from which the faults of one kind are drawn.
+
+    `times()` yields a random start and duration for each fault, and `node()` picks a random member. The inherited
+    `timeout_ns` is the protocol period here.
+    """
 
     seeds: Sequence[NodeId]
 
@@ -73,7 +77,7 @@ def splits(draw: Draw) -> Iterator[Fault]:
 
 
 def long_splits(draw: Draw) -> Iterator[Fault]:
-    """Draw splits that last long enough for both sides to mark each other dead."""
+    """Draw one split that lasts long enough for both sides to mark each other dead."""
     at_ns = draw.stream.below(draw.safety_ns // 4)
     side = draw.stream.shuffled(draw.nodes)[: draw.stream.between(1, len(draw.nodes) - 1)]
     yield Split(at_ns, draw.safety_ns // 2, tuple(sorted(side)))

@@ -84,6 +84,7 @@ TEXTS: Final = ("memo", "reference", "reverses", "currency")  # These are the op
 
 def word_of(fault: type[object]) -> str:
     """Return the word for a class of faults, such as `slow-disk` for `SlowDisk`."""
+    # The pattern matches the position before each capital letter, except at the start of the name.
     word = re.sub(r"(?<!^)(?=[A-Z])", "-", fault.__name__).lower()
     return RELEASED_WORDS.get(word, word)
 
@@ -113,7 +114,7 @@ class PlanFormat(Generic[P]):
     def dumps(self, plan: P) -> str:
         """Return the text of a plan. It ends with a newline."""
         settings = {word: self._line(word, getattr(plan, field)) for word, field in self.lines.items()}
-        stays_down = settings.pop("stays-down")
+        stays_down = settings.pop("stays-down")  # This setting comes last, after the faults.
         lines = [*settings.values(), *_traits(plan), *_timed_lines(plan), stays_down]
         return "\n".join(filter(None, lines)) + "\n"
 
@@ -147,6 +148,7 @@ class PlanFormat(Generic[P]):
 
 
 def _traits(plan: attrs.AttrsInstance) -> Iterator[str]:
+    """Yield the `traits` line of each node, or nothing if the plan has no traits."""
     traits = getattr(plan, "traits", ())
     nodes = plan.nodes if traits else ()  # type: ignore[attr-defined]
     for node, node_traits in zip(nodes, traits, strict=True):
@@ -154,6 +156,7 @@ def _traits(plan: attrs.AttrsInstance) -> Iterator[str]:
 
 
 def _timed_lines(plan: Any) -> Iterator[str]:
+    """Return the lines that begin with `at`: the faults and the calls of clients, interleaved by time."""
     faults = ((fault.at_ns, fault_text(fault)) for fault in plan.faults)
     operations = (
         (operation.at_ns, " ".join(["client", str(operation.client), *request_words(operation.request)]))
