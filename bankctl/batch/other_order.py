@@ -28,6 +28,8 @@ from bankd.client import Transfer
 def refuse_other_order(plan: Plan, source: Source, run: str | None, ledger: Records, id_prefix: str) -> None:
     """Raise BatchInvalid if the ledger has a row with day and month swapped. `run` is the batch name.
 
+    This also sets `swapped_date` in each payment of `plan` whose date differs between the two orders.
+
     Raises BankError if a lookup fails.
     """
     other_order = MONTH_FIRST if source.date_order == DAY_FIRST else DAY_FIRST
@@ -49,8 +51,9 @@ def refuse_other_order(plan: Plan, source: Source, run: str | None, ledger: Reco
     }
     records = [*_records(swapped, changed, run, ledger, id_prefix)] if changed else []
     for position, transfer in records:
-        # The record must have the swapped date, and differ from what this run sends under that id. The second test is
-        # for two equal payments on 03/04 and 04/03, which have the same records in both orders.
+        # The record must have the swapped date, and differ from what this run sends under that id. Suppose that a file
+        # has two equal payments, on 03/04 and on 04/03. Both orders give the same records. Without the second test,
+        # that file would be refused when it is sent again in the same order.
         recorded_day = day_of(transfer)
         if recorded_day == swapped[position].value_date and recorded_day != planned_day_by_id.get(transfer.tx_id):
             advice = f"to go on with it, use --date-order {other_order}; {NEW_OR_CORRECTED}"
@@ -73,6 +76,7 @@ def _records(
     ).items()
     if needs_ids(rows):
         records = EitherPrefix(ledger, id_prefix)
+        # The ids depend on how the rows were written, as CSV or as JSON. Use the spelling that was sent before.
         undated = spelling_on_record(rows, payments_in_0_2_0(rows), run, records)
         # Computed ids come in two variants. Those that ignore value dates are the same in both orders, so only the
         # changed rows matter. Those that hash the value dates differ in every row.

@@ -99,7 +99,8 @@ def choose_form(arguments: Sequence[str], given: Collection[str]) -> Command:
         if "since" not in given:
             raise usage("--caller alone selects all that this caller has ever paid", "add --since")
     _refuse(SINGLE_PAYMENT_FLAGS, given, "needs TX_ID")
-    # Without a default, an empty --reference is refused. Otherwise an unset shell variable would widen the selection.
+    # Remove the default of --reference, so that the parser refuses an empty value. With an unset shell variable,
+    # `--reference "$REF"` would otherwise count as no filter, and more payments would be refunded.
     flags = [attrs.evolve(flag, default=None) if flag.word == REFERENCE.word else flag for flag in COMMON_FLAGS]
     run = "bankctl.commands.payments.undo:reverse_selected"
     return attrs.evolve(REVERSE, run=run, arguments=(), flags=(*flags, *SELECTION_FLAGS), timeout_s=None)

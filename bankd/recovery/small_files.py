@@ -7,8 +7,8 @@
 - COPY marks a directory as a copy of a node that was found running elsewhere (storage/files/copy_marker.py).
 - `wal/STATE` also shows whether the log has lost a term or a vote.
 
-Limits: STATE has two slots. Where the older slot is damaged, a half-written slot and a flipped bit look alike. Neither
-counts as damage, and no start reads that slot.
+Limits: STATE has two slots, and each write goes to the older one. A crash may leave that slot half written, which looks
+just like a flipped bit in it. So a fault in the older slot is not reported. No start uses that slot.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -100,7 +100,8 @@ def check_copy(data_dir: Path, identity: Identity | None) -> FileCheck[str]:
 def check_state(data_dir: Path, log: LogCheck, owner: Owner | None) -> FileCheck[StateFound]:
     """Compare the term and vote in `wal/STATE` with the log. Raises the same errors as `check_meta`.
 
-    Directories of old releases lack this file.
+    If the log has lost a term or a vote, this also sets `log.is_readable` to False. Directories of old releases lack
+    the file.
     """
 
     def problems_of(state: StateFound) -> Iterator[str]:

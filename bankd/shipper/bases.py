@@ -52,7 +52,8 @@ class BaseSaver:
     _catalog: Catalog
     _clocks: Clocks
     _counters: Counters
-    _must_repair: bool = False  # The next base reads each history file, and replaces the damaged ones.
+    # A repair was requested: the next `_fetch` reads each history file in the archive, and replaces the damaged ones.
+    _must_repair: bool = False
     progress: tuple[int, int] = (0, 0)  # how many history files of a base are done, and how many there are to do
     _fetched: _Fetched | None = None
 
@@ -74,7 +75,11 @@ class BaseSaver:
         return at_end.index > shipment.base and (is_old or has_grown)
 
     def save(self, shipment: Shipment | None) -> Work[bool]:
-        """Do one round of the job, and return whether the next round should follow at once."""
+        """Do one round of the job, and return whether the next round should follow at once.
+
+        A base takes at least two rounds: `_fetch` downloads a snapshot, and `_store` uploads it. If the timeline has a
+        base already, `_audit` first checks the timeline, and `_measure` finds out whether another base is due.
+        """
         if self._fetched is not None and self._fetched.shipment is shipment:
             return (yield from self._store(*self._fetched))
         self._fetched = None
@@ -135,6 +140,7 @@ class BaseSaver:
             at_least = empty_page.applied_index
         state = yield from io_step(partial(self._source.state, at_least))
         fetched_at_s = self._clocks.monotonic_s()
+        # The keys are the history files that the archive has. Each value says whether that file is in cold storage.
         is_cold_by_name = (yield from self._catalog.listing(objects.FILES)) if state.files else {}
         to_store = [file for file in state.files if self._must_repair or file_name(file) not in is_cold_by_name]
         for done, file in enumerate(to_store, 1):

@@ -1,5 +1,8 @@
 """Make a payment between two clusters in three steps, each of which can be repeated at any time.
 
+Each cluster has a *settlement account* that stands for the other cluster (clusters.py). The *coordinator* is a Temporal
+workflow (payments.py, group_worker.py), which calls `settle` and `run_step`.
+
 | step | cluster | id | what it does |
 |---|---|---|---|
 | hold | source | `ID` | reserves the money for the settlement account, without expiry |
@@ -15,12 +18,11 @@ A step returns an outcome that is final, or raises and must then be repeated. An
 permission and a lost response all leave open whether the credit took effect, so none of them leads to a release.
 
 The capture is forced (`force=True`), because the source account may be frozen by then. A refused capture is tried again
-as `ID#capture-2`, and so on. If another caller releases the hold before the credit, a refusal is recorded under the
-credit's id, and the payment ends with HoldNotOpen. A released payment also ends with HoldNotOpen if an unrelated
-transfer has used the credit's id.
+as `ID#capture-2`, and so on.
 
-Each cluster has a *settlement account* that stands for the other cluster (clusters.py). The *coordinator* is a Temporal
-workflow (payments.py, group_worker.py), which calls `settle` and `run_step`.
+Another caller may release the hold before the credit. The credit step then records a refusal under the credit's id, so
+that no delayed credit can take effect, and the payment ends with HoldNotOpen. If an unrelated transfer has already used
+that id, it blocks the credit just as well, and the payment ends in the same way.
 """
 
 from collections.abc import Awaitable, Callable
@@ -151,11 +153,17 @@ async def _block_credit(bank: BankClient, settlement: str, tx_id: str) -> bool:
 
 
 async def _end_hold(bank: BankClient, step: Step, payment: Payment) -> Outcome:
-    """Capture or release the hold, and make sure that the captured amount matches the credit."""
+    """Capture or release the hold, and make sure that the captured amount matches the credit.
+
+    Usually the first attempt, for the payment's amount, ends the hold. If money is still held after it, another attempt
+    takes all that is left. If another caller has changed the hold, the captured amount may then differ from what the
+    target was paid. In that case the payment fails with HOLD_CHANGED, and the message says how to repair the books.
+    """
     with suppress(TransferRefused, IdConflict):
         # The first attempt names the amount, so it is refused if the hold has less.
         first = await _attempt(bank, step, payment, 1, payment.amount)
-        # This capture has closed the hold. After a release, money is still held if another caller extended the hold.
+        # A capture that succeeds ends the hold, and has taken the right amount. A release needs the checks below:
+        # if another caller has extended the hold, the added money is still held.
         if step == "capture":
             return _ended(first)
     hold = await _get_hold(bank, payment)

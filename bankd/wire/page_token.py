@@ -35,10 +35,12 @@ from bankd.types import LegKind, LogIndex
 BANK_LETTERS: Final = 6
 TIME_LETTERS: Final = 9
 
+# A token or a position (group 1), a hyphen, and the letters of the suffix (group 2).
 _SUFFIXED: Final = re.compile(rf"([^-]+)-([a-z]{{{BANK_LETTERS + TIME_LETTERS}}})", re.ASCII)
 _TOKEN: Final = re.compile(
     r"(?P<index>[0-9]{1,18})\.(?P<rows>[0-9]{1,18})\.(?P<row>[0-9]{1,18})\.(?P<checksum>[0-9a-f]{8})", re.ASCII
 )
+# A log index (group 1), and optionally an underscore and a place (group 2).
 _CHANGE: Final = re.compile(r"([0-9]{1,18})(?:_([0-9]{1,18}))?", re.ASCII)
 
 _BASE: Final = len(ascii_lowercase)
@@ -119,6 +121,11 @@ def _letters(number: int, count: int) -> str:
 
 
 def _checksum(query: ListTransfers) -> str:
+    """Return the CRC-32 of a query's filters.
+
+    Nodes of all versions must compute the same checksum. So a filter that was added in a later version is included
+    only if the query uses a filter of that version or a later one.
+    """
     conditions = (
         query.account or "",
         query.since_ns,
@@ -135,7 +142,6 @@ def _checksum(query: ListTransfers) -> str:
         newer_filters.append(query.caller)
     if query.is_search:
         newer_filters += [query.labels, str(query.amount_min), str(query.amount_max), query.prefix]
-    # Without the newer filters, a token is the one that older nodes make and expect.
     checksummed = (*conditions, *newer_filters) if any(newer_filters) else conditions
     text = "\0".join(map(str, checksummed))
     return f"{crc32(text.encode()):08x}"

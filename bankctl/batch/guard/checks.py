@@ -79,7 +79,11 @@ class Verdict:
 
 
 def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int) -> Verdict:
-    """Check a file against the bank as of this log index or later. Raises BankError and CommandFailed."""
+    """Check a file against the bank as of this log index or later. Raises BankError and CommandFailed.
+
+    The checks come in this order: --expect-rows and --expect-total, ids that have moved to other rows, a batch id that
+    is already in use, and look-alikes. A batch id in use raises at once. Other refusals are returned in the verdict.
+    """
     batch_id = options.batch_id
     free_batch_id = batch_id if batch_id and not is_recorded(context, plan, batch_id, index) else None
     if differences := [*unexpected(plan, options)]:
@@ -87,7 +91,8 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
     if not plan.requests:
         return Verdict()
     # Ids have "moved" if a payment was recorded under an id that is now on another row, as after renumbering the rows.
-    # A file with a new batch id is checked for that later, by `require_every_row`, if a row fails in its dry run.
+    # A file with a batch id skips this check. If that id is new, `require_every_row` makes the check later, when a row
+    # fails in the file's dry run.
     if not batch_id and (moved := refuse_moved_ids(context, plan, index)):
         return Verdict(refusal=moved)
     is_strict = options.refuses_lookalikes and not options.allows_lookalikes

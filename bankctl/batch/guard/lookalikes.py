@@ -40,12 +40,15 @@ ASKED_MAX: Final = 200
 GAP_MAX: Final = 10
 SPELLINGS_MAX: Final = 4  # the most spellings that `id_spellings` returns for an id: one exact and three rounded
 
+# A computed id, in the form that the module docstring shows. The group `file` is everything before -NUMBER.
 _COMPUTED: Final = re.compile(
     rf"(?P<file>(?P<prefix>.*?)batch-(?:(?P<run>.+)-)?(?P<digest>[0-9a-f]{{{HASH_DIGITS}}}))-[0-9]+(?:#[0-9]+)?"
 )
-# An id that is a number as a spreadsheet may format it ('101, 1,001, 101.0, 1.01E+2), with an optional #LEG.
+# An id that is a number as a spreadsheet may format it: '101, 1,001, 101.0 or 1.01E+2. An apostrophe and a plus sign
+# may come first. Group 1 is the number: digits with or without commas, optional decimals, and an optional exponent.
+# Group 2 is an optional #LEG.
 _NUMBER: Final = re.compile(r"'?\+?((?:[0-9]{1,3}(?:,[0-9]{3})+|[0-9]+)(?:\.[0-9]+)?(?:[eE]\+?[0-9]{1,2})?)(#[0-9]+)?")
-_LEADING_ZEROS: Final = re.compile(r"(?<![0-9])0+(?=[0-9])")
+_LEADING_ZEROS: Final = re.compile(r"(?<![0-9])0+(?=[0-9])")  # the zeros that begin a number, as in INV-007
 
 Key = tuple[str, str, int]  # a source, a target and an amount
 LookUp = Callable[[str], Transfer | None]  # returns what is recorded under an id
@@ -118,8 +121,10 @@ class Lookalikes:
         return None
 
     def find_repeated_file(self, run: str | None) -> tuple[Lookalike, Transfer] | None:
-        """Detect that this file repeats an earlier file. Return a row and its twin with the same value date.
+        """Return a row and its twin if this file repeats an earlier file, and otherwise None.
 
+        An earlier file is a candidate if one of its payments is the twin of a row without an id, and has that row's
+        value date. It is repeated if this file has all its payments. A file whose sending has begun may always go on.
         With `run`, only a file that was sent under that run name counts. Raises BankError.
         """
         # `swapped_date` has day and month exchanged, in case the earlier file was sent with the other --date-order.
@@ -200,7 +205,11 @@ class Lookalikes:
         return True
 
     def _unlisted_payments(self, file: str, known: Collection[Transfer]) -> Iterator[Transfer]:
-        """Yield the payments of an earlier file that are not in `known`, by looking up FILE-1, FILE-2 and so on."""
+        """Yield the payments of an earlier file that are not in `known`, by looking up FILE-1, FILE-2 and so on.
+
+        The length of that file is not recorded. So the search ends GAP_MAX numbers after the last one that exists, or
+        when ASKED_MAX numbers were looked up.
+        """
         known_ids = {one.tx_id for one in known}
         numbers = {int(tx_id.rpartition("-")[2].partition("#")[0]) for tx_id in known_ids}  # the 17 of FILE-17#2
         last_number = max(numbers)

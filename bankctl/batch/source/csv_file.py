@@ -59,13 +59,17 @@ UNNAMED_ADVICE: Final = (
 BY_NUMBER: Final = "if columns have no headings, name each by its number, as in --column 2=reference --column 3=amount"
 # Pandas writes row numbers in a first column without a name, and reads it under this name.
 _ROW_NUMBERS: Final = "unnamed:_0"
-_LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")
-_BARE_NUMBER: Final = re.compile(r"[0-9]+(?:[., ][0-9]{3})*(?:[.,][0-9]+)?")  # as in 1,250.00
-_NUMBER_WITH_SYMBOLS: Final = re.compile(r"\W{0,3}[0-9][0-9.,']*\W{0,3}")  # as in -$5.00
-_NUMBER_WITH_TEXT: Final = re.compile(r"[^\d,;|]*\d[\d.,'\s]*+[^\d,;|]*")  # as in EUR 5,00 CR, but not ann;5,00
+_LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")  # a line with its ending, or a last line without one
+# Digits, any groups of three digits, and optional decimals, as in 1,250.00.
+_BARE_NUMBER: Final = re.compile(r"[0-9]+(?:[., ][0-9]{3})*(?:[.,][0-9]+)?")
+# A number with up to three symbols on each side, as in -$5.00.
+_NUMBER_WITH_SYMBOLS: Final = re.compile(r"\W{0,3}[0-9][0-9.,']*\W{0,3}")
+# One number between texts that have no digit, comma, semicolon or bar. It matches EUR 5,00 CR, but not ann;5,00.
+_NUMBER_WITH_TEXT: Final = re.compile(r"[^\d,;|]*\d[\d.,'\s]*+[^\d,;|]*")
 _COLUMN_NUMBER: Final = re.compile(r"[1-9][0-9]{0,3}")
 _REST_OF_AMOUNT: Final = re.compile(r"\d\d|\d{3}\.\d\d")  # what follows the comma in 12,50 or 1,250.00
-_COMMA_IN_NUMBER: Final = re.compile(r",(?<=[0-9],)(?:[0-9]{3}\.|000)")  # the comma in 1,250.00 or 1,000
+# A comma that follows a digit. After it come three digits and a point, as in 1,250.00, or three zeros, as in 1,000.
+_COMMA_IN_NUMBER: Final = re.compile(r",(?<=[0-9],)(?:[0-9]{3}\.|000)")
 # A cell with spaces before an opening quote, and no closing quote. The parser takes such a quote for text, and so has
 # split the value at a separator.
 _QUOTE_AFTER_SPACE: Final = re.compile(r'\s+"(?:[^"]|"")*')
@@ -90,7 +94,9 @@ def csv_records(
 ) -> Iterator[tuple[int, Cells | ValueError]]:
     """Yield the line number of each row with its cells, or with a ValueError that says what is wrong.
 
-    `has_total` means that the caller checks the sum against --expect-total.
+    The cells are in the order of `layout.columns`, with "" for a column that the file lacks. If the header or a whole
+    column is wrong, that error is the only item. `has_total` means that the caller checks the sum against
+    --expect-total.
     """
     try:
         header = find_header(text, layout, naming)
@@ -99,6 +105,7 @@ def csv_records(
         yield line, ValueError(message)
         return
     ignored = naming.ignored
+    # An export of bankctl may have been saved again by pandas. Ignore the row numbers that pandas has added.
     if layout.is_ledger_export and header.keys[0] in ("", _ROW_NUMBERS):
         header = attrs.evolve(header, keys=[_ROW_NUMBERS, *header.keys[1:]])
         ignored = {*ignored, _ROW_NUMBERS}
@@ -244,9 +251,13 @@ def find_header(text: str, layout: Layout, naming: Naming) -> Header:
 
 
 def find_numbered_columns(text: str, layout: Layout, naming: Naming) -> Header | None:
-    """Return the columns of a file for which the user gives numbers instead of headings, or None if they do not fit.
+    """Make up a header for a file whose columns the user names by number, as in `--column 3=amount`.
 
-    The separator is the one with which the most rows have a figure in a column of money.
+    Without a header row, the separator and the number of columns must be guessed. The separator is the one with which
+    the most rows have a number in a column of money. Those rows then give the number of columns.
+
+    Return None if the numbers do not cover the required columns, if no row has an amount, or if the file has numbers
+    as its headings.
     """
     names = {int(key): name for key, name in naming.renamed.items() if _COLUMN_NUMBER.fullmatch(key)}
     if naming.missing(names.values(), layout):
@@ -300,7 +311,9 @@ def csv_rows(
 ) -> Iterator[tuple[int, list[str] | ValueError]]:
     """Yield the line number and the cells of each non-empty row. On invalid CSV, yield a ValueError and stop.
 
-    `is_typed` says that a person may have typed the file, with ditto marks. `has_total` is as in `csv_records`.
+    If stray quotes seem to have joined several rows into one, yield `JoinedRows` in place of the cells, and go on.
+    `is_typed` says that a person may have typed the file, so quotes that look like ditto marks count as stray, too.
+    `has_total` turns this check off, because --expect-total would reveal a lost row.
     """
     line = 1  # the first line of the row that is being read
     lines_of_row: list[str] = []
@@ -351,10 +364,11 @@ def are_whole_rows(lines: Sequence[str], separator: str, width: int) -> bool:
 
 def without_padding(line: str, separator: str, *, begins_in_quotes: bool) -> str:
     """Remove the tabs and spaces between a closing quote and the end of its cell. Valid CSV stays the same."""
-    if begins_in_quotes:
+    if begins_in_quotes:  # The line continues a quoted cell. Add the opening quote, and drop it from the result.
         return without_padding(f'"{line}', separator, begins_in_quotes=False)[1:]
     blanks = " \t".replace(separator, "")
-    # The lookbehind matches only at the start of a cell. The closing quote may be on a later line.
+    # `quoted_cell` matches only at the start of a cell: an opening quote, text in which quotes are doubled, and the
+    # closing quote, unless that is on a later line. `padding` is the blanks before a separator or the end of the line.
     quoted_cell = rf'(?<![^{separator}])("(?:[^"]|"")*+"?)'
     padding = rf"[{blanks}]++(?=[{separator}\r\n]|\Z)"
     return re.sub(f"{quoted_cell}(?:{padding})?", r"\1", line)
@@ -368,9 +382,10 @@ def find_shape_error(line: int, cells: Sequence[str], header: Header, layout: La
     """Return what is wrong with a row's position or its number of cells, or with a value in an unnamed column."""
     keys = header.keys
     if line < header.line:
-        # A row above the header is a title only if it fills fewer cells than a data row. A data row fills at least the
-        # required columns: three for a payment, and one for an account. With a minimum of one, no row could be a title.
-        # So the minimum is two if the header has a second known column, such as the balance.
+        # A row above the header is a title only if it fills fewer cells than a data row, which fills `cells_min`.
+        # That is the number of required columns: three in a file of payments. A file of accounts requires only one
+        # column, so even a title of one cell would count as data. There `cells_min` is raised to two if the header has
+        # a second known column, such as the balance.
         cells_min = max(len(layout.required), min(len(known_columns(keys, layout)), 2))
         is_title = sum(not is_blank(cell) for cell in cells) < cells_min and not fills_required(cells, keys, layout)
         message = f"{layout.item} cannot stand above the column names, which are in line {header.line}"

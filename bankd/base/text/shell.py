@@ -3,8 +3,9 @@
 Users choose the names of accounts and the ids of transfers, and an operator may paste the command that an error
 suggests. So every name, id and path in such a command goes through this module.
 
-`shlex.quote` is not enough. Messages replace the characters that a terminal would hide, so the command would name
-another account. And fish, unlike POSIX shells, reads a backslash within single quotes as an escape.
+`shlex.quote` is not enough, for two reasons. It leaves unprintable characters as they are. Those are replaced when the
+message is printed, so the pasted command would name another account. And fish, unlike POSIX shells, reads a backslash
+within single quotes as an escape.
 
 On Windows a program cannot know whether cmd.exe or PowerShell will read its advice. Single quotes are ordinary
 characters in cmd.exe, so only double quotes work in both. A few characters have no spelling that both read alike. A
@@ -17,7 +18,7 @@ import sys
 import unicodedata
 from typing import Final
 
-# Words that need no quotes.
+# Words that need no quotes. Each pattern has the allowed first characters, and then those allowed in the rest.
 _PLAIN: Final = r"[A-Za-z0-9_@+:,./-][A-Za-z0-9_@%+=:,./-]*"  # zsh expands a word that begins with =
 # PowerShell gives a meaning to @ and to commas, and may split a word that begins with a dash.
 _PLAIN_ON_WINDOWS: Final = r"[A-Za-z0-9_+:./\\][A-Za-z0-9_+=:./\\-]*"
@@ -37,7 +38,10 @@ def shell_command(start: str, *arguments: object) -> str:
 
 
 def shell_word(value: object) -> str:
-    """Return a word that a shell reads as exactly this text. For the value of a flag; see `shell_command` otherwise."""
+    """Return a word that a shell reads as exactly this text.
+
+    Use it for the value of a flag. A positional argument may look like a flag, and so needs `shell_command`.
+    """
     return _windows_word(str(value)) if sys.platform == "win32" else _posix_word(str(value))
 
 

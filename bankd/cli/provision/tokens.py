@@ -209,7 +209,11 @@ def finish_rotation(file: Path, name: str) -> int:
 
 
 def _token_line_pattern(key: str, token_hash: str) -> re.Pattern[str]:
-    """Return a pattern for the line with this hash. No other caller can have the same one."""
+    """Return a pattern for the line `KEY = "HASH"`, with either kind of quotes.
+
+    The group `indent` has the blanks before the key, and `comment` the rest of the line. The pattern need not name the
+    caller's table, because no two callers can have the same hash.
+    """
     return re.compile(rf"""^(?P<indent>[ \t]*){key}\s*=\s*["']{token_hash}["'](?P<comment>.*)\n?""", re.MULTILINE)
 
 
@@ -239,7 +243,8 @@ def revoke(file: Path, name: str) -> int:
     """Remove a caller. Raises UsageError, ConfigInvalid, FileUnusable."""
     text, callers = _read(file)
     _require_caller(file, callers, name)
-    # Delete from the caller's header to the next table or the end. Comments above the next table belong to that table.
+    # Delete the caller's header line, and as little as possible after it until `until_next` matches. That is at the end
+    # of the text, or where only blank lines and comments precede the next "[". Those comments belong to the next table.
     until_next = r"(?=^\s*(?:#[^\n]*\n\s*)*\[|\Z)"
     rest = re.sub(rf"^{re.escape(_header(name))}[^\n]*\n.*?{until_next}", "", text, flags=re.DOTALL | re.MULTILINE)
     if parse_callers(rest, str(file)).by_name.keys() != callers.by_name.keys() - {name}:

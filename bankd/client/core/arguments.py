@@ -68,7 +68,8 @@ def packed_labels(labels: object, *, may_remove: bool = False) -> str:
 class NamedLifetime(dict[str, Any]):
     """Marks the values of a hold whose caller passed `expires_in` explicitly.
 
-    The default of 7 days is not stored, so only this type tells an explicit 7 days from an omitted argument.
+    The default lifetime of 7 days is not stored. So the values are the same whether the caller passed 7 days or left
+    the argument out, and only this type tells the two cases apart.
     """
 
 

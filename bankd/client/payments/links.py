@@ -58,7 +58,7 @@ class LinkedTransaction:
         """Return a leg's reference, or else that of the hold which it captures.
 
         A leg that is not a capture inherits from the transaction's first captured hold, if all captures are of one
-        purchase.
+        purchase (see `_captures_of_purchase`).
         """
         holds = self._captured_holds([leg] if leg.kind is LegKind.CAPTURE else self._captures_of_purchase)
         return leg.reference or (holds[0].reference if holds else "")
@@ -81,14 +81,19 @@ class LinkedTransaction:
         return all(leg.leg in numbers for leg in self.transaction.legs if leg.kind in LISTED_KINDS and figure(leg))
 
     def _texts_by_rank(self, field: TextField, legs: Sequence[Transfer], party: Party) -> Iterator[Any]:
-        """Yield the texts that these legs could show, the best first. Many are empty."""
+        """Yield the texts that these legs could show, the best first. Many are empty.
+
+        First come the texts of the captures and their holds, then those of all the legs, then those of refunded
+        payments, and last those of the purchase that the legs are a part of.
+        """
         # The memo of a fee must not hide the merchant's name, which is on the capture or on its hold.
         if captures := [leg for leg in legs if leg.kind is LegKind.CAPTURE]:
             for row in (*captures, *self._captured_holds(captures)):
                 yield getattr(row, field)
         for leg in legs:
-            # Skip a text that was copied from the refunded leg. If a payment's legs have the references A and B, it
-            # shows A. `undo` refunds them in reverse order, so the refund would otherwise show B.
+            # Skip a text that a refund has only copied from the refunded leg. Suppose that a payment's legs have the
+            # references A and B, so the payment shows A. `undo` refunds the legs in reverse order, so the refund would
+            # show B. With both copies skipped, it inherits A below.
             original = self.earlier_rows[leg.reverses] if leg.reverses in self.originals else None
             if original is None or _text_of(leg, field) != getattr(original, field):
                 yield _text_of(leg, field)
@@ -105,7 +110,7 @@ class LinkedTransaction:
 
     @cached_property
     def rows_with_holds(self) -> list[Transfer]:
-        """Its own rows, the holds that it captured, and their headers."""
+        """The transaction's own rows, the holds that it captured, and the headers of those holds' transactions."""
         return self._with_holds(self.rows)
 
     @cached_property
@@ -117,8 +122,9 @@ class LinkedTransaction:
     def _rows_inherited_by_refund(self, legs: Sequence[Transfer]) -> list[Transfer]:
         """Return the rows whose texts a refund of these legs inherits in a search.
 
-        If the transaction is a batch of separate orders, the other orders are left out. Otherwise a search for one of
-        them would find this refund, and that order would seem to have been refunded.
+        Here `self` is the original payment, and `legs` are its refunded legs. Usually the refund inherits from all its
+        rows. But if it is a batch of separate orders, the orders that were not refunded are left out. Otherwise a
+        search for such an order would find the refund, and the order would seem to have been refunded.
         """
         if not self._are_separate_orders(legs):
             return self.rows_with_holds

@@ -57,9 +57,9 @@ class RowCache:
     async def read_refunds(self, legs: Sequence[Transfer]) -> None:
         """Read all that `refunds_of` needs for these legs, whose `reversed` is set.
 
-        Finding the refunds of a leg takes one call. But one refund often reverses all legs of a transaction. So each
-        round asks about one leg per transaction, and fetches all legs of its refunds, which often accounts for the
-        other legs, too.
+        A leg is complete when its known refunds add up to its `reversed`. Asking for the refunds of a leg takes one
+        call. But one refund often reverses all legs of a transaction. So each round asks about only one incomplete leg
+        per transaction, and then fetches the whole transactions of its refunds. That often completes the other legs.
         """
         while incomplete := [leg for leg in legs if sum(row.amount for row in self.refunds_of(leg)) < leg.reversed]:
             asked = {leg.tx_id for leg in one_per_transaction(incomplete)}

@@ -9,7 +9,11 @@ with one amount and one state. Its *texts* are the memo, the reference and the l
 its hold, and a refund those of its *original*, the refunded payment.
 
 Nodes select rows, and know neither the total nor the present state of a payment. So a selection has three steps, from
-the cheapest to the most expensive: conditions for the node, `may_fit` for the rows that it lists, and `fits`.
+the cheapest to the most expensive:
+
+1. The node lists the rows that meet `Selection.conditions`.
+2. `Selection.may_fit` drops the rows that can be ruled out without further reads.
+3. The client reads the whole payment of each remaining row, and tests it with `Selection.fits` and `Texts.match`.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -44,7 +48,10 @@ from bankd.types import BALANCE_MAX, LegKind
 
 @attrs.frozen(slots=False)
 class Texts:
-    """The conditions on texts and the caller. A payment can meet each in its own rows, or inherited ones (links.py)."""
+    """The conditions on a payment's texts and on its caller.
+
+    A payment meets a condition if one of its own rows does, or a row that it inherits from (links.py).
+    """
 
     reference: str = ""
     labels: Mapping[str, str] = NO_FIELDS
@@ -84,7 +91,10 @@ class Texts:
         return self.are_in(linked.rows_with_holds, linked.rows_of_originals)
 
     def lead_of(self, linked: LinkedTransaction) -> Transfer | None:
-        """Return the first row through which a transaction meets the `rarest` condition."""
+        """Return the transaction's *lead*: the first of its own or inherited rows that meets the `rarest` condition.
+
+        A search may reach one capture or refund through several matching rows, and lists it only for its lead.
+        """
         of_originals = () if self.rarest.caller else linked.rows_of_originals
         return next((row for row in (*linked.rows_with_holds, *of_originals) if self.rarest.are_in([row])), None)
 
@@ -176,12 +186,16 @@ class Selection:
 
     @property
     def needs_transfers(self) -> bool:
-        """Whether to list transfers, too: `leg_amount` may match a transfer in the same transaction as a capture."""
+        """Whether the node must list transfers, although `kinds` asks only for other rows, such as captures.
+
+        A transaction may capture 42.00 and transfer a fee of 1.00. With a `leg_amount` of 1.00 it fits, but the node
+        can find it only through the transfer.
+        """
         return self.leg_amount is not None and LegKind.CAPTURE in self.kinds and LegKind.TRANSFER not in self.kinds
 
     @property
     def conditions(self) -> Conditions:
-        """The conditions for the node. Each fitting payment has a row that meets them, but see `needs_transfers`."""
+        """The conditions for the node. Unless `needs_transfers`, each fitting payment has a row that meets them."""
         return Conditions(
             kinds=self.kinds,
             statuses=REFUSALS if self.state == PaymentState.REFUSED else (),
@@ -217,7 +231,10 @@ class Selection:
         return has_amount and self.texts.are_in([row])
 
     def fits(self, payment: Payment, legs: Sequence[Transfer]) -> bool:
-        """Whether a payment meets all conditions other than `texts`. At least one of `legs` must pass `_selects`."""
+        """Whether a payment meets all conditions other than `texts`.
+
+        The conditions on the prefix, the kind and `leg_amount` must all be met by the same one of `legs`.
+        """
         if not self.is_in_period(payment.time_ns) or not self._has_state(payment):
             return False
         if not any(self._selects(leg, payment.state) for leg in legs):

@@ -84,11 +84,13 @@ class State:
         self.send(claim, Ping(self.next_sequence(), claim.node_id))
 
     def send(self, to: Claim, body: Body, about: Claim | None = None) -> None:
-        """Queue a message to a member. `to`: its latest claim. `about`: a claim that the receiver needs for this body.
+        """Queue a message to the member that the claim `to` describes.
 
-        If this node suspects the receiver, or knows it by a higher incarnation or another directory, the message says
-        so first. A suspect thus learns of the suspicion from each member that it talks to, and can refute immediately
-        (Lifeguard's buddy system).
+        The message carries this node's own claim. `about` is a further claim that the receiver needs for this body.
+
+        It also carries this node's record of the receiver, if that is not alive, or has a higher incarnation or another
+        directory than `to`. A suspect thus learns of the suspicion from each member that it talks to, and can refute
+        immediately (Lifeguard's buddy system).
         """
         claims = [self.local.claim]
         record = self.members.get(to.node_id)

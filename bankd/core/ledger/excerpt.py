@@ -131,7 +131,10 @@ class Excerpt:
     totals: Totals = Totals()
 
     def overwrite(self, newer: "Excerpt", names: Names) -> None:
-        """Copy what a newer excerpt has under these names. Currencies that only this excerpt has are kept."""
+        """Copy what a newer excerpt has under these names, and merge in its currencies and totals.
+
+        Currencies that only this excerpt has are kept, except the first: the newer default currency replaces that one.
+        """
         if newer.currencies:
             codes = {currency.code for currency in newer.currencies}
             self.currencies = (

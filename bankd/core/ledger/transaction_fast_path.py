@@ -87,7 +87,10 @@ class FastPath:
         self._undo_holds: list[tuple[int, Callable[[OpenHold], None], OpenHold]] = []
 
     def accept(self, transactions: range) -> Iterator[int]:
-        """Let these transactions take effect, in order. Yield each one that needs the rules, before going on."""
+        """Apply the transactions with these numbers, in order. Yield the number of each one that needs the rules.
+
+        A yielded transaction is rolled back. The caller must decide it before resuming, as later ones may depend on it.
+        """
         accounts, rows = self._accounts, self._rows
         balances, lowest, highest = accounts.balances, accounts.lowest, accounts.highest
         currency_of = accounts.settings.currencies
@@ -132,7 +135,7 @@ class FastPath:
         return currency
 
     def _place_hold(self, row: int, source: int, target: int, caller: str) -> bool:
-        """Place the hold of a row whose amount could be paid. Return whether that was possible."""
+        """Place the hold of a row, or return False if it needs the rules. `accept` has checked the accounts' bounds."""
         accounts, holds, rows, time_ns = self._accounts, self._holds, self._rows, self._recorder.time_ns
         amount, values = rows.amounts[row], rows.values[row]
         if not holds.has_room(caller) or max(accounts.held[source], accounts.incoming[target]) + amount > BALANCE_MAX:
@@ -152,7 +155,10 @@ class FastPath:
         return True
 
     def _end_hold(self, row: int, source: int, target: int) -> bool:
-        """End the hold that a row captures, and return whether that was possible. The row is then like a transfer."""
+        """End the hold that a row captures, or return False if it needs the rules.
+
+        This only frees the reserved money, and fills in the row's amount. `accept` then moves it as for a transfer.
+        """
         holds, rows = self._holds, self._rows
         values = rows.values[row]
         hold = holds.find(values["hold"])
@@ -169,7 +175,10 @@ class FastPath:
         return True
 
     def _take_back(self, accepted: range) -> None:
-        """Roll back the accepted rows of a transaction, and any change that the following row has made to a hold."""
+        """Roll back the rows of a transaction that were accepted before one of its legs needed the rules.
+
+        If that leg is a capture, it may have ended its hold before it failed the bounds. This is undone, too.
+        """
         balances, rows = self._accounts.balances, self._rows
         for row in reversed(accepted):
             balances[rows.sources[row]] += rows.amounts[row]

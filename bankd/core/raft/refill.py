@@ -32,9 +32,11 @@ Why no committed entry is lost. An *old* acknowledgement is one that the node se
 4. Old acknowledgements to leaders of later terms do not exist. A later leader needs a quorum, and each quorum has a
    member other than this node that answered the heartbeat round in this term, after the barrier was set. A deposed
    leader that does not know it yet can set barriers, but gets no quorum for its round, and so never sends them.
-5. The nonce says which start a barrier belongs to, so a barrier for an earlier loss cannot end this refill. For the
-   leader, "no nonce" is one more nonce: a late answer from before the loss makes it start over with the follower, and
-   so does the follower's next answer, which gets a later barrier. That costs messages, but no entries.
+5. The nonce says which start a barrier belongs to, so a barrier for an earlier loss cannot end this refill. The leader
+   forgets a follower's progress whenever the nonce in its answers changes, also to or from "no nonce". Suppose that a
+   delayed answer from before the loss arrives, without a nonce. The leader starts over with the follower. The next
+   answer has the nonce again, so the leader starts over once more, with a later barrier. That costs messages, but no
+   entries.
 
 Older copies. The node must be certain of its term and vote, or it could vote twice. It cannot be certain if its data
 directory is an older copy (`copied`): it may have voted in a later term for a node that does not lead yet. So the
@@ -42,9 +44,9 @@ copy waits for a barrier that is `unanimous`, which means two things:
 
 - *Every* other voter has answered the round in this term. So none of them was then a candidate in a later term, and
   one that campaigns afterwards does not have the forgotten vote.
-- Every other voter has the barrier entry. This stops a removed voter, which is not asked, and can still be a candidate
-  with the forgotten vote. If its log is shorter, the voters reject it. If it has the same log, they reject it because
-  that log excludes it from the cluster (see `election`).
+- Every other voter has the barrier entry. This covers a voter that was removed from the cluster. The heartbeat round
+  does not ask that node, so it may still be a candidate that holds the forgotten vote. The voters reject it in either
+  case: its log is shorter than theirs, or it is the same log, which excludes it from the cluster (see `election`).
 
 While a membership change is not committed, the voters that it adds or removes count as voters here, since a quorum may
 still elect them.

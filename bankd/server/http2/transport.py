@@ -103,7 +103,7 @@ class Transport:
         self._unsent = bytearray()  # what did not fit into the socket's send buffer
         self._lingers = False  # Our side is shut down, and we wait for the client to close.
         self._quiet_checks = 0  # since the client was heard last
-        self._leaving_checks = 0  # checks since `go_away`; 0 before it
+        self._leaving_checks = 0  # 0 until `go_away` sets it to 1; from then on, each check adds 1
         self._events = READ  # the events registered with the selector
         selector.register(connected.fileno(), READ)
 
@@ -163,7 +163,7 @@ class Transport:
 
     @property
     def idle_s(self) -> int:
-        """How long it has had no call; 0 if it was asked to leave."""
+        """How long the connection has had no call. It is 0 after `go_away`, so the server does not pick it again."""
         return 0 if self._leaving_checks else self.http2.idle_s
 
     def go_away(self) -> None:
@@ -302,7 +302,7 @@ class Transport:
         tls = self._tls
         if tls is None or not tls.carried_bytes:
             return BASE_BYTES
-        # The server has not sent its certificate yet, so a large ClientHello may still arrive.
+        # If the server has sent no more than a HelloRetryRequest, a large ClientHello may still arrive.
         if not tls.established and self._handshake_bytes_sent <= HELLO_RETRY_BYTES_MAX:
             return SESSION_BYTES_MAX
         return BASE_BYTES + min(2 * tls.carried_bytes, TLS_BUFFERS_BYTES_MAX)

@@ -65,9 +65,11 @@ class _Line:
 class RateLimitedLog:
     """A log that writes at most `lines_max` lines per second, and later reports how many it suppressed.
 
-    A warning with the same text as an earlier one is only counted, and is written with that count every ten minutes.
-    Repeated `info` lines are written each time. `about` is appended to the line that reports suppressed ones.
-    Lines below the level of the logger are not counted, because the report would warn of lines that are not wanted.
+    That report is the warning `lines_held_back`, and `about` is appended to it. Lines below the logger's level do not
+    count as suppressed, because the operator does not want them anyway.
+
+    A warning that repeats one from the last ten minutes is only counted. The first repeat after that time is written,
+    with the count as `again=N`. Repeated `info` lines are written each time.
     """
 
     def __init__(
@@ -210,6 +212,7 @@ def reload_logging(load: Callable[[], LogSection]) -> None:
 
 
 def _apply(section: LogSection) -> None:
+    """Set the format and the levels. First reset the levels that an earlier call has set, which may now be unlisted."""
     root = logging.getLogger()
     for handler in root.handlers:
         handler.setFormatter(formatter_of(section))

@@ -82,7 +82,11 @@ class SpareAppends:
         self._send([*held.values()])
 
     def _take_append(self, append: AppendRequest, due: list[PeerMessage], now_ns: int) -> None:
-        """Merge an append with the one that is held for its follower. Then hold the result, or add it to `due`."""
+        """Merge an append with the one that is held for its follower. Then hold the result, or add it to `due`.
+
+        Each append that is not held opens a window of GATHER_NS for its follower. Within that window, small appends
+        are held if the follower is spare. A pause of PAUSE_NS without any append closes all windows.
+        """
         if now_ns >= self._last_append_ns + PAUSE_NS:
             self._gathers_until_ns.clear()
         peer = append.to

@@ -177,7 +177,10 @@ class ReferenceBank:
     # Transactions (K23 to K25)
 
     def _transact(self, transaction: Transaction, caller: str, unforced: Collection[AccountId]) -> TransactionDone:
-        """Decide one transaction, and record its rows. `force` does not apply to the accounts in `unforced`."""
+        """Decide one transaction, and record its rows, whether it takes effect or is refused.
+
+        A transaction that reuses an id records nothing. A leg's `force` does not apply to the accounts in `unforced`.
+        """
         sent = rows_sent(transaction)
         if not self.rows.keys().isdisjoint(sent):
             return self._answer_reused_id(sent)
@@ -195,6 +198,7 @@ class ReferenceBank:
             )
             done = attrs.evolve(done, exceeded=refusal.exceeded)
         else:
+            # The header row gets an empty effect. A single leg has the transaction's id, and so replaces that entry.
             outcomes = {transaction.tx_id: Effect(), **dict(zip(leg_ids, effects, strict=True))}
             # The answer lists the amounts only if the bank, and not the client, chose one of them.
             has_open_amount = any(leg.values.keys() & {"up_to", "to_ceiling", "rest"} for leg in transaction.legs)
@@ -268,7 +272,11 @@ class ReferenceBank:
             self.reversals.setdefault(record.reverses, []).append(record)
 
     def _answer_reused_id(self, sent: dict[TxId, Leg]) -> TransactionDone:
-        """Answer a transaction that reuses an id: with the first outcome, or with a conflict at the first such row."""
+        """Answer a transaction of which at least one row id is already recorded.
+
+        An exact retry gets the first outcome again. Anything else is a conflict, which has the reason None, and names
+        the first row that differs from its record.
+        """
         own_id = next(iter(sent))
         for leg_number, row_id in enumerate(sent):
             if (row := self.rows.get(row_id)) is None:

@@ -33,9 +33,9 @@ class _Transaction:
     _known: dict[str, bool] = attrs.Factory(dict)  # cached results of `uses_table`, except "never had a row"
 
     def uses_table(self, table: str) -> bool:
-        """Return whether the database has this table, unless it provably never had a row.
+        """Return whether the outbox's database has this table, and may ever have stored a row in it.
 
-        A replica could have no row of such a table either, so a read of it can keep its usual route.
+        If the table provably never had a row, no replica has a row of it either. So a read can keep its usual route.
         """
         if table not in self._known:
             connection = connections[self.alias]
@@ -73,7 +73,11 @@ _ROUTER: Final = _Router()
 
 
 def _route(opened: dict[str, _Transaction], model: Any, hints: dict[str, Any]) -> str:
-    """Return the alias for a read: the application's usual choice, or an outbox's database in place of its replica."""
+    """Return the alias for a read: the application's usual choice, or an outbox's database in place of its replica.
+
+    If the application has named the outbox's replicas, only those are replaced. If not, the usual choice is taken for a
+    replica if it has the same SQL dialect, the model is written to the outbox's database, and that uses its table.
+    """
     usual: str = router.db_for_read(model, **hints)
     if usual in opened:
         return usual

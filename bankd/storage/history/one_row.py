@@ -115,6 +115,7 @@ def _row(data: bytes, layout: Layout, row: int, position: int) -> SpilledTransfe
             # Only rows with a set bit have a value, so the number of lower set bits is the position of this one.
             values[name] = _NUMBERED_READERS[name](data, at, (rows & (bit - 1)).bit_count())[0]
     # Log index and time are stored once for each run of rows. The column at offset 0 has the first row of each run.
+    # Count the runs that begin at or before `row`. The last of them contains it.
     run = _find(data, 0, row + 1)[0] - 1
     index, time_ns = _number(data, indexes, run)[0], _number(data, times, run)[0]
     tx_id = _id(data, ids, position)[0]
@@ -147,8 +148,8 @@ def _find(data: bytes, at: int, value: int) -> tuple[int, bool, int]:
 
 
 def _text(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
-    """Read from a column of texts, which has their sizes and then their bytes. `size` starts as the least size."""
-    count, width, size = NUMBERS.unpack_from(data, at)
+    """Read from a column of texts. It has a column of their sizes, the sum of those sizes, and then all their bytes."""
+    count, width, size = NUMBERS.unpack_from(data, at)  # `size` is the least size, until the text's step is added.
     sizes_end = at + _HEAD_BYTES + count * width
     end = sizes_end + _SIZE_BYTES + BYTES.unpack_from(data, sizes_end)[0]
     if position is None:
@@ -163,6 +164,7 @@ def _text(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
 
 def _id(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
     """Read from a column of ids, which has the positions of the non-UUIDs, their texts, and the packed UUIDs."""
+    # To only skip the column, search for the position -1, which never occurs.
     texts_before, is_text, at = _find(data, at, -1 if position is None else position)
     value, at = _text(data, at, texts_before if is_text else None)
     if position is not None and not is_text:
@@ -177,6 +179,7 @@ def _repeated(data: bytes, at: int, position: int | None) -> tuple[Any, int]:
     return None if position is None else _text(data, at, distinct_position)[0], end
 
 
+# A flag stores no values: it is true in each row that its column lists.
 _BY_KIND: Final[dict[Kind, Read]] = {Kind.FLAG: lambda data, at, position: (True, at), Kind.ID: _id}
 _FIXED_READERS: Final = {column.name: _BY_KIND.get(column.kind, _text) for column in FIXED}
 _NUMBERED_READERS: Final = {

@@ -77,9 +77,11 @@ class DryRuns:
     ) -> DryRunDone | RowsWanted | None:
         """Advance a dry run by one step. Return its result, the rows that it needs from history files, or else None.
 
-        `index` and `time_ns` are the ledger's current ones. `supplied` is the request whose rows the ledger has just
-        loaded, if any. `clock_ns` is the time that a new entry would get, or 0 if that is unknown. Only the `clock_ns`
-        of the first step is used.
+        After None, the ledger simply calls again. After a `RowsWanted`, it loads those rows first, and passes the same
+        `RowsWanted` back as `supplied`. Until then, further calls do not advance the run.
+
+        `index` and `time_ns` are the ledger's current ones. `clock_ns` is the time that a new entry would get, or 0 if
+        that is unknown. Only the `clock_ns` of the first step is used.
         """
         clock_ns = query.progress.setdefault("clock_ns", clock_ns)
         run: _Run | None = query.progress.get("run")
@@ -109,6 +111,7 @@ class DryRuns:
             # An entry without commands only expires the due holds.
             _, freed = yield from decide(self._make_ledger, copy.due, index, [], Names(set(excerpt.accounts)))
             excerpt.overwrite(freed, names)
+        # The order matters for a tenant. Records are hidden before the carried changes are added, and accounts after.
         retried = retried_rows(query.within, excerpt, query.commands) if query.within else []
         if query.within:
             hide_records(query.within, excerpt, query.commands)
@@ -140,7 +143,12 @@ class DryRuns:
         return copy
 
     def _copy_mutable(self, query: DryRun, names: Names, clock_ns: int) -> _Copy:
-        """Copy the mutable state: currencies, accounts, holds and totals. Rewind it to `query.at_index` if possible."""
+        """Copy the mutable state: currencies, accounts, holds and totals.
+
+        All requests of a long dry run should see one state, but the ledger moves on between them. So the balances in
+        the copy are *rewound* to `query.at_index` by undoing the later rows. If that is impossible, the copy shows the
+        present state, and its `index` says so.
+        """
         state = self._state
         gains = defaultdict[int, int](int)  # what the rewind adds to each balance, by account number
         at_index = query.at_index

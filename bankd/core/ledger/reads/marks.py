@@ -7,9 +7,10 @@ back. A mark says two things:
 - Which bank the position is from: a hash of the id, log index and time of the bank's first account. The cluster's id
   would not do, because a restore changes it, and a cluster that is set up again with the same members gets the same
   one.
-- A time that is at least that of the newest change before the position. Two clusters that were restored from backups of
-  one bank have the same first account, and may use the same log indexes. If this ledger has a newer change before the
-  position, the reader has never seen that change, and would skip it.
+- An upper bound for the times of all changes before the position. Two clusters that were restored from backups of one
+  bank have the same first account, and may use the same log indexes for different changes. Suppose that a client takes
+  a position from the first cluster to the second. If the second has a change before the position that is newer than the
+  mark, the client has never seen that change, and would skip it. So the position is refused.
 
 Both are derived from replicated state, so they are the same on every node. A position from before a restore stays valid
 even if the restore has discarded its change, because all surviving changes before it are older than its mark.

@@ -16,9 +16,11 @@ figures later rows can change.
 
 `only_refunded` keeps the rows that may have been reversed. It also keeps holds, whose captures may have been refunded.
 
-The exceptions for holds do not apply once the sieve has seen a hold's final capture, because a list of payments shows
-the captures instead of that hold. For a *tenant*, a caller that may read only the account prefixes in `query.within`,
-legs between other accounts count as 0, so that the result reveals nothing about their amounts (K49).
+So both hints keep a row just because it places a hold. They stop doing that for a hold whose final capture the sieve
+has seen, because a list of payments shows the captures instead of that hold.
+
+A *tenant* is a caller that may read only the account prefixes in `query.within`. For a tenant, legs between other
+accounts count as 0, so that the result reveals nothing about their amounts (K49).
 
 See docs/reference/rules.md for K49.
 """
@@ -73,7 +75,10 @@ class Sieve:
     _captured: set[str] = attrs.field(init=False, factory=set)
 
     def keep(self, source: Rows, in_page_order: range) -> list[int]:
-        """Return those of these rows whose payment may fit the hints of the query."""
+        """Return the numbers of the rows whose payment may fit the hints of the query, in the order of the page.
+
+        It first finds the rows that reserve money, and then narrows the mask `is_kept` with each hint in turn.
+        """
         direction = in_page_order.step  # -1 if the newest row comes first, and otherwise 1
         rows = in_page_order[::direction]  # ascending; each array below has one element per row
         query = self._query
@@ -84,7 +89,7 @@ class Sieve:
         moves_nothing = is_visible & (amounts == 0)
         is_final_capture = (held == 0) & (amounts > 0)
         self._captured.update([source.value(row, "hold") for row in _rows_where(is_final_capture, rows)])
-        reserves = moves_nothing & (held > 0)  # The exceptions for holds apply to these rows.
+        reserves = moves_nothing & (held > 0)  # Both hints keep these rows, except for captured holds.
         if self._captured:
             for row in _rows_where(reserves, rows):
                 reserves[row - rows.start] = source.id_at(row) not in self._captured
@@ -99,7 +104,8 @@ class Sieve:
             if query.within:
                 is_undecidable |= is_visible & is_refused
             is_kept = self._may_have_total(source, rows, amounts, is_undecidable) & ((amounts > 0) | is_undecidable)
-            # A leg without an amount can still be listed, and its payment then shows the total of the other legs.
+            # The client may find a payment through a leg that moves nothing, and show the total of the other legs. So
+            # keep the holds that reserve nothing. If the query asks for other kinds, too, keep all legs without money.
             lists_other_kinds = {*query.kinds} - {*PAYMENT_KINDS, LegKind.HOLD}
             is_empty_hold = moves_nothing & (held == 0)
             is_kept |= moves_nothing if lists_other_kinds else is_empty_hold
@@ -120,8 +126,8 @@ class Sieve:
     def _may_have_total(self, source: Rows, rows: range, amounts: _Column, is_undecidable: _Column) -> _Column:
         """Return for each row whether its transaction may add up to one of the query's totals."""
         totals = self._query.totals
-        # `leg` numbers the legs of a transaction from 1, and `legs` is their count. Legs are kept unless the loop rules
-        # their transaction out.
+        # In a transaction of several legs, `leg` numbers them from 1, and `legs` is their count. In a single transfer,
+        # both are -1, and its own amount decides. Legs are kept unless the loop rules their transaction out.
         leg, legs = _whole_column(source, "leg", rows), _whole_column(source, "legs", rows)
         is_kept: _Column = is_undecidable | (leg > 0) | _is_in(amounts, totals)
         for count in range(2, SIFTED_LEGS_MAX + 1):

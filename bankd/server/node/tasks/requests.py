@@ -12,9 +12,9 @@ the peer's calls arrive on the same connection.
 If only writes congest a client's connection, and none is answered within STALL_S, they are waiting for a quorum. Then
 the node reads on: it refuses further writes, and answers reads (docs/reference/rules.md, K13).
 
-On a slow link, the other side's pings wait behind its own data, and it would close the connection for lack of pongs. So
-the node sends pings of its own while that data arrives. Peers and clients of every release take any frame as a sign of
-life.
+Suppose that a client or a peer sends much data over a slow link. Its pings queue behind that data, so it gets no pongs,
+and would close the connection. So the node sends pings of its own while the data arrives. Peers and clients of every
+release take any frame as a sign of life.
 
 Limits: while the node does not read from a client, it does not answer the client's pings.
 """
@@ -116,7 +116,11 @@ class Connection:
             self._nursery.cancel_scope.cancel()
 
     def _take_frames(self, frames: list[Frame]) -> None:
-        """Handle the frames of one read."""
+        """Handle the frames of one read: pass Raft messages on, answer pings, and queue requests.
+
+        If too many bytes of requests are queued already, further ones are refused as overloaded. At the end, the queued
+        requests are handled, or get a turn in the fair queue.
+        """
         self.heard = True
         if frames and self.peer is None:  # A client's complete frames get responses, which are signs of life.
             self._unanswered_since_s = None
@@ -172,9 +176,10 @@ class Connection:
                 raise ProtocolError(f"an unexpected {frame.kind.name} frame")
 
     def _take_requests(self) -> None:
-        """Handle REQUESTS_AT_ONCE_MAX requests, or fewer if a client's connection is congested.
+        """Handle up to REQUESTS_AT_ONCE_MAX queued requests. Stop early if a client's connection has no room.
 
-        The node reads from a client again when all of its requests are handled.
+        If requests are left, this is called again in a later turn, or once the connection has room. The node does not
+        read from a client until all its requests are handled.
         """
         fair_queue = self._receiver.fair_queue
         for _ in range(min(len(self._requests), REQUESTS_AT_ONCE_MAX)):
@@ -213,7 +218,10 @@ class Connection:
         return self.peer is None and not self._requests and not self.sender.busy and self._node.replica.leads
 
     async def _wait_room(self) -> None:
-        """Sleep until the connection can take requests again."""
+        """Sleep until the connection has room again, and then queue a turn for its requests.
+
+        If writes alone keep it congested for STALL_S, they are waiting for a quorum. That also ends the sleep.
+        """
         sender = self.sender
         while self._has_no_room:
             with trio.move_on_after(STALL_S) as timeout:
@@ -223,7 +231,10 @@ class Connection:
 
     @property
     def _has_no_room(self) -> bool:
-        """Whether the connection is congested, unless that is because writes stall."""
+        """Whether a client's requests must wait because of congestion.
+
+        They do not wait if the only cause is writes that are waiting for a quorum, so that reads are still answered.
+        """
         sender = self.sender
         return sender.congested and not (sender.writes_stall and sender.congested_by_writes)
 

@@ -124,7 +124,10 @@ Fault = (
 
 @attrs.frozen
 class GossipPlan:
-    """One run. Until `safety_ns` there are faults. Then everything is repaired, and all members must agree (G1)."""
+    """One run. Until `safety_ns` there are faults. Then everything is repaired, and all members must agree.
+
+    A disagreement is reported as a violation of G1 (see cluster.py and checkers.py in this package).
+    """
 
     seed: int
     nodes: tuple[NodeId, ...]

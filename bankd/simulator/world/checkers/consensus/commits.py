@@ -70,15 +70,16 @@ class Commits:
     def _kept_by(self, voters: frozenset[NodeId]) -> int:
         """Return the index up to which a majority of these voters holds the chain."""
         cluster = self._cluster
-        # `counted` has a voter's disk contents, including destroyed ones, and `reach` says how much of the chain one
-        # has. Sort the voters by their best disk. A majority has at least the lower median.
+        # `counted` lists the disks of a voter, including those that the simulation has destroyed. `reach` is the index
+        # up to which one disk holds the chain. Each voter counts with its best disk. If three voters reach 5, 7 and 9,
+        # a majority holds the chain up to 7, the lower median.
         reached = sorted(max(map(cluster.reach, cluster.nodes[voter].counted), default=0) for voter in voters)
         return reached[(len(reached) - 1) // 2]
 
     def _grow(self, node: NodeRecord, commit_index: LogIndex) -> None:
         entries = node.log.between(LogIndex(len(self._chain)), commit_index)
         last = entries[-1]
-        if commit_index > 1:
+        if commit_index > 1:  # The first entry needs no quorum.
             self._check_quorum(node, last)
         for entry in entries:
             self._chain.append(entry)
