@@ -62,7 +62,11 @@ def transaction_of(row: NewAccount) -> TransactionRequest:
 
 
 def send(context: CommandContext, openings: Sequence[Opening]) -> None:
-    """Send the writes of a chunk, and note each outcome. Raises OutOfTime."""
+    """Send the writes of a chunk, and store each outcome in its `Opening`. Raises OutOfTime.
+
+    First find the rows that 0.2.0 has already imported, then send the `CreateAccount` calls, and last the transactions.
+    If a step gets no answer, the later steps are skipped.
+    """
     is_answered = _find_opened_by_0_2_0(context, openings)
     if not is_answered:
         return
@@ -151,7 +155,8 @@ class DrySender:
         ]
         # Each chunk is a separate dry run, which does not see the earlier chunks. No account appears twice, so earlier
         # chunks matter only through the system account @opening. It pays all opening balances, and its own balance must
-        # fit in 64 bits (K9). One dummy account stands in for the earlier opening balances.
+        # fit in 64 bits (K9 in docs/reference/rules.md). So the dry run first opens one dummy account with a fresh
+        # name, whose balance is the sum of the earlier opening balances.
         earlier = [AccountRequest(self._context.bank.make_tx_id(), min(self._paid, BALANCE_MAX))] if self._paid else []
         requests = [*earlier, *[_request_of(opening.row) for opening in to_create]]
         transactions = [transaction_of(opening.row) for opening in to_submit]

@@ -151,8 +151,8 @@ def make_plan(payments: Sequence[Payment], source: Source, run: str | None, bank
     try:
         set_currencies(payments, accounts, bank, source)
     except BatchInvalid as error:
-        # An older bankctl did not check currencies, so it may have paid the other rows of this file. Correcting the
-        # file would change their ids, so warn the user.
+        # An older bankctl did not check currencies, so it may have paid the valid rows of this file. Correcting the
+        # file would change their computed ids, and so pay them again. Warn the user if the file was sent before.
         with suppress(BankError):
             if needs_ids(payments) and own_ids(payments, run).was_started(EitherPrefix(bank, id_prefix)):
                 error.warning = SENT_BEFORE

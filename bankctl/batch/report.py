@@ -136,8 +136,9 @@ def refusal_of(transfer: Transfer, missing: tuple[str, ...], result: Result, cau
     if reason is Reason.OTHER_LEG_REFUSED:
         where = f"row {cause_row}: " if cause_row else ""
         return f"refused with its transaction ({where}{error_words(result.reason.name)})"
-    # Scripts parse the lines of plain transfers, so for the original reasons (up to INVALID_REVERSAL) these lines name
-    # no cause other than missing accounts. Legs and newer reasons get the full cause.
+    # Scripts parse the lines of plain transfers, so these lines must keep their released wording. For the reasons up to
+    # INVALID_REVERSAL, which are the oldest, that wording names no cause other than missing accounts. The legs of a
+    # transaction, and transfers with a newer reason, get the full cause.
     why = f"{','.join(missing)} did not exist" if missing else ""
     if transfer.leg or reason > Reason.INVALID_REVERSAL:
         why = cause(transfer, missing)

@@ -111,6 +111,7 @@ def url_settings(text: str) -> dict[str, str]:
 
 def parse_run(text: str) -> str:
     """Normalize a run name or batch id ("February 2026" to february-2026), so that a respelling does not pay again."""
+    # Each run of spaces, underscores and hyphens becomes one hyphen.
     name = re.sub(r"[\s_-]+", "-", normalize("NFC", text).casefold()).strip("-")
     if not re.fullmatch(r"[\w.-]+", name) or len(name.encode()) > RUN_BYTES_MAX:
         allowed = f"up to {RUN_BYTES_MAX} bytes of letters, digits, points and hyphens"
@@ -188,9 +189,10 @@ def check_bound(text: str) -> str:
 
 
 def _in_some_currency(text: str, parse: Callable[..., int]) -> str:
-    """Check that some currency could have this amount.
+    """Return `text` if `parse` accepts it for some number of decimals and some decimal mark. Raises ValueError.
 
-    The ambiguous "1,250" passes. It is refused once the currency is known, when the error can give better advice.
+    So the ambiguous "1,250" passes here. It is refused once the currency is known, when the error can give better
+    advice.
     """
     for exponent, mark in product(range(EXPONENT_MAX + 1), ".,"):
         with suppress(ValueError):
@@ -201,7 +203,7 @@ def _in_some_currency(text: str, parse: Callable[..., int]) -> str:
 
 
 def parse_code(text: str) -> str:
-    """The code of a currency."""
+    """Parse a currency code: a capital letter, followed by one or more capital letters and digits."""
     if not re.fullmatch(rf"[A-Z][A-Z0-9]{{1,{CURRENCY_BYTES_MAX - 1}}}", text):
         raise ValueError(
             f"{text!r} is not a code: write 2 to {CURRENCY_BYTES_MAX} capital letters and digits, as in JPY"

@@ -22,19 +22,23 @@ _BLANK: Final = r"[\s\u200b\ufeff]"  # with the zero-width space and the byte or
 
 # Patterns that are searched for in the whole name, each with the text for its error message.
 _MISTAKES_IN_NAME: Final = {
+    # a mistyped scheme, such as bank//host, bank;//host or BANK:\\host
     rf"(?i)^{SCHEME}\W?(//|\\\\)": f"is not the {SCHEME}:// of a URL",
+    # a host and a port of 4 or 5 digits, at the start or after //, and followed by a path, a query or nothing
     r"(^|//)[^/]+:[0-9]{4,5}(?=[/?]|$)": f"is an address without {SCHEME}:// before it",
-    r"^[A-Z_]+=": "is the start of an assignment",
+    r"^[A-Z_]+=": "is the start of an assignment",  # BANK_URL=...
+    # SQLite's spellings, such as file::memory:, :memory:name or file:name?mode=memory
     r"(?i)^\w*:?:memory:\w*|[?&]mode=memory\b": f"means memory to other databases, but here only {MEMORY!r} alone does",
 }
 # The same for each path component that would have to be created.
 _MISTAKES_IN_COMPONENT: Final = {
+    # a straight or curly quote, a backtick or a < at the start, or a double quote at the end
     r"""^["'`<\u2018\u201c]|"$""": "has quotes or brackets around it",
     rf"^{_BLANK}|{_BLANK}$": "has a space or an invisible character at one end",
     # $BANK, ${BANK}, $(cmd), %BANK%, %(bank)s, {{ bank }}, {bank}, or a leading ~
     r"\$[{(A-Za-z_]|%[A-Za-z_]\w+%|%\(\w+\)s|\{\{|^\{\w*\}$|^~": "was not expanded",
     r"^(None|null|undefined)$": "stands for a missing value",
-    r"^[^:].*:$": "is the scheme of a URL",
+    r"^[^:].*:$": "is the scheme of a URL",  # a colon at the end, as in the "https:" of https://host
 }
 
 

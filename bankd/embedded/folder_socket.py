@@ -86,7 +86,8 @@ def why_no_socket(folder: Path) -> str | None:
 class FolderListener(trio.abc.Listener[Transport]):
     """Accepts the clients of a shared folder, once `ready` is set.
 
-    `on_wake` is called before each connection is accepted, and every CHECK_S.
+    `on_wake` is called before each connection is accepted, and every CHECK_S. An embedded host uses it to notice that
+    `bankd serve --shared` waits to take over the folder.
     """
 
     def __init__(self, folder: Path, ready: trio.Event, on_wake: Callable[[], None] = lambda: None) -> None:
@@ -173,7 +174,7 @@ def also_listening(environment: Environment, listener: FolderListener, beside: s
 
     async def listen(address: str) -> Listeners:
         others = await environment.listen(address)
-        if address != beside:  # This is the address of the HTTP pages.
+        if address != beside:  # The node also listens elsewhere, such as for its HTTP pages.
             return others
         listener.listen()
         return [*others, listener]

@@ -160,10 +160,13 @@ def check_survivor(config: Config) -> Survivor:
 
 
 def _describe_log_set_aside(path: Path, last_term: Term, last_index: LogIndex) -> str:
-    """Name the log that was set aside if it goes further than this last entry. Otherwise return ""."""
+    """Return a warning if a log that was set aside goes further than the current log, and otherwise "".
+
+    `last_term` and `last_index` are those of the current log's last entry.
+    """
     term, index = find_end_of_log_set_aside(OsDisk(), path)
-    # A higher index counts even in a lower term, because nodes that run on copies of directories elect their own
-    # leaders. So a higher term does not prove that a log has the later writes.
+    # Raft would prefer the log with the higher term. But nodes that run on copies of directories elect their own
+    # leaders, so here a higher term does not prove that a log has the later writes. Warn if either number is higher.
     if index <= last_index and term <= last_term:
         return ""
     return (
@@ -243,8 +246,8 @@ def create_cluster(survivor: Survivor, config: Config, disk: Disk, new_u64: Call
     )
     state = survivor.ledger.freeze()
     blocks = map(encode_block, state.blocks(state.spilled))  # without the rows that are in history files
-    # If this node's directory is damaged later, only known peers may send it the data again. So far it knows only
-    # itself.
+    # If this node's directory is damaged later, only the peers in its PEERS file may send it the data again. The new
+    # file lists only this node, and none of the old cluster's members.
     known_peers = {old_identity.node_id: Start(identity.directory_id, boots=0, nonce=0)}
     options = wal_options(config, new_u64)
     source = survivor.history.source

@@ -60,6 +60,11 @@ def reverse(
     force: bool,
     dry_run: bool,
 ) -> Exit:
+    """Look up `original`, check the flags against it, and send the refund. With --dry-run, only show its plan.
+
+    `recorded` is what the lookup finds: a transaction, a single transfer, or None. An id that is not recorded takes the
+    same path as a transfer.
+    """
     payers = Prefix(payer_prefix) if payer_prefix else (payer or None)
     # The amount is added below, because parsing it needs the currency of the original.
     refund = Refund(amount=None, pro_rata=pro_rata, currency=currency, account=account, prefix=prefix, payer=payers)
@@ -76,7 +81,8 @@ def reverse(
         if amount is not None:
             unit = _currency_of_amount(context, original, recorded, refund)
             refund = attrs.evolve(refund, amount=read_amount("--amount", amount, parse_amount, unit, command="reverse"))
-        if currency == "":  # This means the default currency. If that has a code, the recorded legs show the code.
+        # "" means the default currency. If the bank has given it a code, the legs to be selected carry that code.
+        if currency == "":
             refund = attrs.evolve(refund, currency=Currencies(context).named("").code)
         if isinstance(recorded, Transaction):
             _refuse_hold(original, recorded)
@@ -111,8 +117,9 @@ def _show_plan(context: CommandContext, make_plan: Callable[[], RefundPlan]) -> 
         if isinstance(error, InsufficientFunds) and "available" in error.metadata:
             with suppress(BankError, CommandFailed):  # The refusal stands without this detail.
                 source = context.bank.get_account(error.metadata["from"], timeout_s=context.at_most_s(LOOK_S))
-                # The message says what the source has, and after its last comma what is needed. If the first amount is
-                # not the balance, insert " available" or " above its floor" after it.
+                # The message says what the source has, and after its last comma what is needed. A hold or a floor can
+                # make the first amount differ from the balance. `beside_balance` then returns " available" or " above
+                # its floor", which goes before that comma.
                 has, _, needed = failure.message.rpartition(", ")
                 failure = attrs.evolve(failure, message=f"{has}{beside_balance(source)}, {needed}")
         raise CommandFailed(attrs.evolve(failure, hint="this was a dry run")) from None

@@ -199,7 +199,8 @@ def refusal(context: CommandContext, result: Transfer, error: BankError, *, is_r
         failure = attrs.evolve(
             failure, message=cause(result) if result.available is None else lack_of_funds(result, background)
         )
-    # Reasons are numbered. Those after INVALID_REVERSAL are newer ones, such as a frozen account.
+    # Reasons are numbered in the order in which they were added. For those after INVALID_REVERSAL, such as a frozen
+    # account, the message is the detailed `cause`. The remaining older reasons keep the client's message.
     elif result.reason and result.reason > Reason.INVALID_REVERSAL:
         failure = attrs.evolve(failure, message=cause(result, known=background))
     if is_repeated:
@@ -224,8 +225,8 @@ def lack_of_funds(result: Transfer, background: Background) -> str:
 def status(context: CommandContext, *, tx_id: str, read: ReadMode) -> Exit:
     """Print the recorded outcome of an id. The exit code says whether it was committed, refused or not found."""
     found = find(context, tx_id, read)
-    # `status batch-id:NAME` asks for the marker of a batch. Try again with the name normalized and prefixed, as `batch
-    # --batch-id` records it.
+    # `bankctl batch --batch-id NAME` records a marker whose id is the id prefix, "batch-id:" and the normalized name.
+    # The user may have typed only `status batch-id:NAME`, so try again with the id in its recorded form.
     if found is None and BATCH_ID in tx_id:
         id_prefix, _, name = tx_id.rpartition(BATCH_ID)
         with suppress(ValueError):

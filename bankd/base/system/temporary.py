@@ -117,7 +117,11 @@ def _rename(draft: Path, target: Path) -> None:
 
 
 def _overwrite(file: BinaryIO, content: bytes) -> None:
-    """Edit a text file in place. Blank lines make up for the length, so each step leaves the old or the new text."""
+    """Edit a text file in place.
+
+    The shorter of the two texts is padded with blank lines. So after each step the file holds either the old or the
+    new text, followed at most by blank lines.
+    """
     with file:
         old_bytes = file.seek(0, os.SEEK_END)
         # Grow the file first. Otherwise a full disk would cut the new text short.
@@ -169,7 +173,9 @@ def _remove_leftovers(folder: Path) -> None:
         with suppress(OSError):  # It is in use, or it belongs to another user.
             if not stat.S_ISREG(lock.lstat().st_mode):
                 continue
-            # Check this before the lock: an owner that is about to take its lock has not made the temporary file yet.
+            # An owner creates its lock file, locks it, and only then makes the temporary file. So we may get the lock
+            # of a live owner that has not locked it yet. Looking for the temporary file first keeps us from deleting
+            # one that such an owner makes a moment later.
             is_made = os.path.lexists(lock.with_suffix(".tmp"))
             with open(lock, "r+b") as held:
                 lock_file(held.fileno())

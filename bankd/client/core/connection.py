@@ -38,9 +38,10 @@ if TYPE_CHECKING:
 
 CONNECT_S_MAX: Final = 1.0  # to connect and get the Hello; after that the next endpoint is tried
 GREETING_S_MAX: Final = 5.0  # for the Hello of a node that is busy, while other endpoints are tried
-# While a connection opens, the wait is counted in steps, one for each check, not by the clock. So if this process
-# stalls for seconds, only one step counts against the node.
-HEAD_START_CHECKS: Final = 4  # the number of steps in a connection's `head_start_s`
+# While a connection opens, its wait is not measured by the clock. Instead, each call of `silent` that is due adds one
+# fixed step to the wait. So if this process stalls for seconds, only one step counts against the node. The first steps
+# make up the *head start*, the time before the client also tries the next node.
+HEAD_START_CHECKS: Final = 4  # the number of steps in the head start
 OPENING_CHECK_S: Final = 0.25  # the length of each later step
 PING_AFTER_S: Final = 0.75
 SILENCE_S_MAX: Final = 2.0  # well under the default timeout: a second node can still answer

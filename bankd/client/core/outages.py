@@ -51,13 +51,16 @@ class Outages:
             _logger().warning("bank_unavailable why=%r", why)
 
     def refused(self, address: str, call: "ClientCall[Any]", refusal: Refusal) -> None:
-        """Record what a node's refusal says about the bank."""
+        """Record what a node's refusal says about the bank: it has no leader, or it is serving calls.
+
+        A final refusal is an answer like any other, and so can end an outage.
+        """
         is_final = not refusal.retryable and refusal.reason != "OUTCOME_UNKNOWN"
         if refusal.reason in LEADERLESS:
             self._lacks_leader = self._lacks_leader or _needs_leader(call)
         elif refusal.code is Code.NOT_FOUND or (is_final and not self._lacks_leader):
-            # NOT_FOUND comes from the ledger, so it counts as a served call. Other final refusals do not show that a
-            # leader is back: even a leaderless node refuses a bad token.
+            # NOT_FOUND comes from the ledger, so it always counts as a served call. Other final refusals do not count
+            # while the leader is missing, because even a leaderless node refuses a bad token.
             self.served(address, call)
 
     def served(self, address: str, call: "ClientCall[Any]") -> None:

@@ -19,9 +19,11 @@ class NameLookup:
     """The addresses of a host that have not been tried yet.
 
     An IP address is available immediately. A name is looked up in a thread, and `wakeup_socket` becomes readable when
-    the thread ends. The driver then closes it. If there is no address, `error` says why.
+    the thread ends. The driver, which does the client's I/O, then closes that socket. If there is no address, `error`
+    says why.
 
-    A look-up outlives the try that began it, so a slow DNS server delays a connection but does not prevent it.
+    If the connection attempt times out meanwhile, the look-up goes on, and the next attempt uses its result. So a slow
+    DNS server delays a connection but does not prevent it.
     """
 
     def __init__(self, address: str) -> None:

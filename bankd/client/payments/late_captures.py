@@ -3,10 +3,10 @@
 `beyond_hold` lets a capture take money that its hold does not cover, even after the hold has ended. A search for
 payments and an undo need these captures, because they belong to the same purchase as the hold.
 
-The ledger does not add such a *late capture* to the rows of its hold (rule K63), and has no index for it. But it has
-the same source and target as the hold. So any one of three listings finds them all: the later captures of the holds'
-sources, of their targets, or of the whole bank. We cannot know in advance which listing is short. So the one that looks
-cheapest always reads the next page, and the first to finish is used.
+The ledger does not add such a *late capture* to the rows of its hold (K63 in docs/reference/rules.md), and has no index
+for it. But a late capture has the same source and target as its hold. So any one of three listings finds them all: the
+later captures of the holds' sources, of their targets, or of the whole bank. We cannot know in advance which listing is
+short. So the one that looks cheapest always reads the next page, and the first to finish is used.
 
 A `settle` after the expiry may pay with plain transfers instead, and then names its hold in the memo of one leg. These
 *late charges* are found in the same way.
@@ -102,6 +102,7 @@ async def _list_later(
         return _Listing(since_by_account, kinds, hold_of)
 
     def first_readable(account: str, other: str) -> str:
+        """Return `account` if the caller may read its history, and otherwise `other`, the hold's other account."""
         return account if not readable or account.startswith(readable) else other
 
     alternatives = [listing([first_readable(hold.source, hold.target) for hold in holds])]

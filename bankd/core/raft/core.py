@@ -14,15 +14,13 @@ message (paper figure 2, "all servers"), and passes each message to the module t
     refill                a voter that lost entries it acknowledged     paper 5.4.3
 
 The *driver* is the code that runs this state machine. It passes in events, calls `ready()`, and does what the `Ready`
-says (see `ready`). Only one thread may call `Raft`. Nothing here blocks, reads a clock or does I/O, so the same calls
+says (see ready.py). Only one thread may call `Raft`. Nothing here blocks, reads a clock or does I/O, so the same calls
 and the same random numbers give the same run. No message from a peer can make a method raise.
 
 Appends and read heartbeats are created by `ready()`, so that all proposals and reads since its last call are batched.
 An empty `Ready` is one shared object, so calling `ready()` often is cheap.
 
 Limits: all entries that have not been compacted are kept in memory.
-
-See tests/FAULTS.md for R13.
 """
 
 from collections.abc import Sequence
@@ -208,14 +206,14 @@ class Raft(RaftStatus):
         return self._replication.propose(bodies)
 
     def change_members(self, wanted: Configuration, addresses: Addresses) -> LogIndex:
-        """Start to change the members to those of `wanted`, which is not joint.
+        """Start to change the members to those of `wanted`, and return the index of the change's first entry.
 
-        Return the index of the first entry of the change. The cluster version does not change.
+        `wanted` is not a joint configuration, and `addresses` has the addresses of its new members. The cluster version
+        does not change.
 
-        `addresses`: the addresses of new members. The change is complete when `configuration` is `wanted` and
-        committed. A change of voters takes a second entry, which this leader or a later one appends by itself. Until
-        the first entry is committed, the change can be reverted: by another leader, or by this one if a majority of
-        the new voters is silent.
+        The change is complete when `self.configuration` is `wanted` and committed. A change of voters takes a second
+        entry, which this leader or a later one appends by itself. Until the first entry is committed, the change can be
+        reverted: by another leader, or by this one if a majority of the new voters is silent.
 
         Raises:
             NotLeader: ask the leader that it names.
@@ -239,7 +237,9 @@ class Raft(RaftStatus):
         return self._membership.raise_version(version)
 
     def revert_change(self) -> LogIndex:
-        """Return to the configuration before a change that cannot commit: its new voters have no quorum (R13).
+        """Return to the configuration before a change that cannot commit, because its new voters have no quorum.
+
+        R13 in tests/FAULTS.md describes this situation.
 
         Raises:
             NotLeader: ask the leader that it names.
@@ -309,7 +309,7 @@ class Raft(RaftStatus):
         self._replication.report_receiving(peer)
 
     def report_ended(self, peer: NodeId) -> None:
-        """Note that the process of `peer` has ended, so it is not the leader, even if it has restarted."""
+        """Note that the process of `peer` has ended. If `peer` was the leader, it no longer is, even once restarted."""
         self._election.peer_ended(peer)
 
     def snapshot_taken(self, snapshot: SnapshotRef) -> None:
@@ -411,7 +411,8 @@ class Raft(RaftStatus):
 def _newest_known(hard_state: HardState, snapshot: SnapshotRef | None) -> HardState:
     """Return the newest term and vote known on this disk.
 
-    A snapshot can become durable before the term in which it came. This node cannot have voted in that term: a vote is
+    A node may crash after it has saved a snapshot from a leader, but before it has saved that leader's term. The
+    snapshot's term may then be newer than the hard state. This node cannot have voted in that term, because a vote is
     sent only once its term is durable.
     """
     if snapshot is None or snapshot.term <= hard_state.term:

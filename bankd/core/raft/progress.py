@@ -137,7 +137,9 @@ class Progress:
             case ProgressState.SNAPSHOT if match_index >= base_index:
                 self._become_replicate()
             case ProgressState.SNAPSHOT if self.snapshot is not None and match_index >= self.snapshot.index:
-                self.become_probe()  # the leader has dropped the entries after it: send a newer snapshot
+                # The follower has installed the snapshot, but the leader has meanwhile dropped the entries after it.
+                # Start over, so that a newer snapshot is sent.
+                self.become_probe()
             case _:
                 pass
         self.waiting_since_tick = now_tick
@@ -146,9 +148,11 @@ class Progress:
     def record_rejected(self, prev_index: LogIndex, agree_index: LogIndex) -> None:
         """Record the rejection of the append after `prev_index`. The logs cannot match after `agree_index`.
 
-        A late rejection, of another append than the last probe, is ignored. So is the rejection of entries that the
-        follower has acknowledged: it is late too, or the follower's disk has lost them. In that case every probe would
-        be rejected, so the next one waits for a heartbeat.
+        In REPLICATE, the leader falls back to PROBE. In PROBE, it moves `next_index` back, and may probe again.
+
+        Two kinds of rejection are ignored. One is a late answer to an append other than the last probe. The other
+        rejects an entry that the follower has already acknowledged. That answer is late too, or else the follower's
+        disk has lost the entry. After such a loss every probe would be rejected, so the next one waits for a heartbeat.
         """
         if prev_index <= self.match_index:
             return
@@ -163,10 +167,9 @@ class Progress:
     def measure_catch_up_round(self, last_index: LogIndex, now_tick: int, ticks_max: int) -> None:
         """Measure whether a learner receives the log fast enough to become a voter.
 
-        It must finish one round in fewer than `ticks_max` ticks.
-
-        A round ends when the learner has every entry that the log had when the round began. The next round starts at
-        once (thesis 4.2.1).
+        The learner catches up in *rounds* (thesis 4.2.1). A round ends when the learner has every entry that the log
+        had when the round began, and the next round starts at once. `is_caught_up` is set if a round takes fewer than
+        `ticks_max` ticks, and cleared as soon as one takes longer. `last_index` is the end of the leader's log.
         """
         is_first = not self.round_index
         round_ticks = now_tick - self.round_started_tick

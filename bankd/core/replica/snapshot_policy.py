@@ -75,7 +75,8 @@ class SnapshotPolicy:
         # More accounts and holds make a snapshot larger. So only one in `one_in` snapshots is taken.
         one_in = (counts.accounts + open_holds) // self.rows + 1
         one_in_by_accounts = counts.accounts // self.rows + 1
-        # Holds may delay only the snapshot in the middle of a history file, which is every second one.
+        # The marks of the transfers alternate between the middle and the end of a history file. Holds may suppress only
+        # the snapshot in the middle, so they raise this factor to 2 at most.
         one_in_for_transfers = max(one_in_by_accounts, min(one_in, 2))
         return (
             _has_passed_multiple(marks.entries, counts.entries, steps.entries * one_in)

@@ -97,8 +97,9 @@ class CallerConnections:
         self._refused: dict[str, float] = {}  # tokens that a node has refused, and until when that holds
         self._tries = trio.Semaphore(TRIES_AT_ONCE)
         self._waiting = 0  # calls whose token has no connection yet
-        # serve.py sets `options.max_in_flight` to about three times the limit for one kind of call (writes, reads or
-        # watches). A quarter of that is about 75% of one limit, so calls with made-up tokens leave room for others.
+        # The gateway has one limit for each kind of call (writes, reads and watches), and serve.py sets
+        # `options.max_in_flight` to about their sum. A quarter of that sum is about 75% of one limit. So waiting calls
+        # with made-up tokens cannot use up any of the three limits.
         self._waiting_max = max(options.max_in_flight // 4, 1)
         self._needs_token = False
         self._closed = False
@@ -125,9 +126,10 @@ class CallerConnections:
     ) -> Forget:
         """Start a call as `BankGateway.begin` does, on the connection of its token.
 
-        `answer` receives the response or the refusal. The returned function cancels the call. Tokens are never
-        forwarded in plain text to another machine. In that case the call uses the shared anonymous connection, as all
-        calls without a token do, and the nodes cannot tell its callers apart.
+        `answer` receives the response or the refusal. The returned function cancels the call. `host` is ignored.
+
+        Calls without a token use the shared anonymous connection. So do all other calls if their tokens would travel in
+        plain text to another machine. The tokens are then dropped, and the nodes cannot tell the callers apart.
         """
         if not token or not self.sends_tokens:
             self._unsent.add(self.without_token)

@@ -34,9 +34,9 @@ _log = logging.getLogger("bankd.gateway.certificate")
 class ServerCertificate:
     """A certificate and its key, from PEM files. New connections use `context`.
 
-    The certificates of intermediate CAs may follow it in its file. If it is alone there, the intermediate CAs in the
-    file `ca` are sent with it, as at a node's own port. `first_expiry` is the certificate of the chain that expires
-    first.
+    The file `certificate` may also hold the certificates of intermediate CAs, after the server's own. If it holds none,
+    the server sends those from the file `ca`, as it does at a node's own port. `first_expiry` is the certificate of the
+    chain that expires first.
     """
 
     context: SSLContext
@@ -47,8 +47,9 @@ class ServerCertificate:
     ) -> None:
         """Load the certificate and its key.
 
-        `protocols` are offered by ALPN. If there are any, the certificate must also pass `check_certificate`. `warns`
-        is false if another object logs when the same files expire. Raises CertificateUnusable.
+        `protocols` are offered by ALPN. Only gRPC ports pass any, and their certificate must also pass
+        `check_certificate`. `warns` enables the warnings before an expiry. Turn it off if another `ServerCertificate`
+        already warns about the same files. Raises CertificateUnusable.
         """
         self._certificate = certificate
         self._key = key
@@ -93,7 +94,8 @@ class ServerCertificate:
             first_expiry = find_first_expiry(context, self._ca)
             self.context, self.first_expiry, self._contents = context, first_expiry, contents
         elif self.first_expiry is not None and self.first_expiry.has_expired:
-            # The CA file may have a newer certificate for the same key, which OpenSSL uses from now on.
+            # The files are unchanged, but the chain may have changed. If a CA's certificate has expired and the CA file
+            # also has a renewed one for the same key, OpenSSL uses the renewed one from now on.
             self.first_expiry = find_first_expiry(self.context, self._ca)
 
     def _warn(self) -> None:

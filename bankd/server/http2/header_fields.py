@@ -37,10 +37,12 @@ HUFFMAN: Final = 0x80  # the flag in the first length byte of a string
 # The fast path: most blocks begin with indexed fields. Each is encoded as INDEXED plus its index, either in one byte or
 # as the sum of two (5.1).
 LONG_INDEX: Final = 0xFF  # the first byte of a two-byte index
+# One indexed field: a single byte for the indexes 1 to 126, or LONG_INDEX and one more byte for 127 to 254.
 FROM_TABLE: Final = re.compile(rb"[\x81-\xfe]|\xff[\x00-\x7f]")
-# The limit of 32 fields bounds the decoded size, because each has at most TABLE_BYTES_MAX.
+# A run of up to 32 indexed fields. That limit bounds the decoded size, because each has at most TABLE_BYTES_MAX.
 ALL_FROM_TABLE: Final = re.compile(rb"(?:%b){0,32}" % FROM_TABLE.pattern)
 
+# A valid name is an HTTP token in lower case. A pseudo-header such as `:path` has a colon before it.
 NAME: Final = re.compile(rb":?[!#$%&'*+.^_`|~0-9a-z-]+")
 NOT_IN_VALUE: Final = re.compile(rb"[\0\r\n]")
 # A value must not begin or end with these. `authorization` is exempt: gRPC lets a server strip them, and clients with
@@ -98,7 +100,7 @@ class FieldDecoder:
                 checked = self._check(field)
                 if first & NEW_ENTRY:
                     self._add(field, checked)
-            else:
+            else:  # not a field, but a new size limit for the dynamic table
                 self._table_bytes_max, at = _read_integer(block, at, TABLE_SIZE)
                 if fields or self._table_bytes_max > TABLE_BYTES_MAX:
                     raise _broken(f"the size of the table changes after a field, or to more than {TABLE_BYTES_MAX}")

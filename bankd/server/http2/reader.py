@@ -31,7 +31,8 @@ from bankd.server.http2.header_fields import BLOCK_BYTES_MAX
 
 Frame = tuple[int, int, int, bytes]  # kind, flags, stream and body
 
-_LAYOUT: Final = END_HEADERS | PADDED | HAS_PRIORITY  # flags of a HEADERS frame; nearly all have only the first
+# The flags that decide how a HEADERS frame is parsed. Nearly all such frames have only END_HEADERS among them.
+_LAYOUT: Final = END_HEADERS | PADDED | HAS_PRIORITY
 
 
 class FrameReader:

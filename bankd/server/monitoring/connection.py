@@ -53,7 +53,8 @@ class HttpConnection:
             # Consume the end of the request. A request with a body is answered too, but then the connection closes.
             http.next_event()
         except (h11.RemoteProtocolError, ValueError) as error:
-            # h11 quotes the line that it refuses, which may have a token.
+            # h11 quotes the line that it refuses, which may have a token. So cut the message where that quote begins:
+            # at an optional colon, a space, and then b'...' or bytearray(b'...'), with either kind of quotes.
             cause = re.split(r""":? (?:bytearray\()?b['"]""", str(error))[0]
             why = Refusal(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", f"this is no request that can be read: {cause}")
             status = error.error_status_hint if isinstance(error, h11.RemoteProtocolError) else 400

@@ -76,7 +76,10 @@ def run_file(simulator: Simulator[P], file: Path, options: RunOptions) -> int:
 def run(simulator: Simulator[P], plan: P, command: str, origin: str, options: RunOptions) -> int:
     """Run a plan, print the result, and return the exit code.
 
-    `command` repeats the run; `origin` is the command that the transcript names.
+    If an invariant broke and `options` ask for it, shrink the plan. The transcript then has the shrunk plan, while the
+    printed result and the history are those of the original run.
+
+    `command` is the shell command that repeats this run. `origin` is the command for the transcript's "from" line.
     """
     for file in (options.transcript, options.history):
         if file is not None:

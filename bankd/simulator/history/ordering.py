@@ -11,7 +11,7 @@ with a *cost* that says how unlikely it is. The search then works as follows:
 - The effects are *placed*, which means appended to the order, each as late as possible. A read waits for the writes
   that it picked, and a write waits for the concurrent reads that did not pick it.
 - If effects wait for each other in a cycle, one read in the cycle must pick another set. The search tries the cheapest
-  alternative first, and prefers plans that have placed many effects.
+  alternative first, and prefers a state of the search (a `Plan`) that has placed many effects.
 
 For example, read A picks only write X, and read B picks only write Y, all concurrent on one account. That requires the
 order X, A, Y, B, X, which is a cycle. So A or B must pick again.
@@ -149,7 +149,9 @@ class Ordering:
     def _waits_for(self, waiting: Sequence[Effect], plan: Plan, first: Effect) -> Effect | None:
         """Return an effect that must precede the last one in `waiting`, or None if that one can be placed now.
 
-        `first` is the earliest effect that is not placed. It precedes every call that begins after it is due.
+        `first` is the earliest effect that is not placed. An effect that was called after `first` was due waits for
+        `first`. Otherwise a read waits for the writes that it picked. Any other effect waits for the reads that must
+        not see it, and then for a write that gives the accounts the balances that its outcome needs.
         """
         effect = waiting[-1]
         if effect.called > first.due and effect is not first:
@@ -247,7 +249,11 @@ class Ordering:
                     break
 
     def _with_pick(self, plan: Plan, read: Effect, pick: int, cost: float) -> Plan:
-        """Copy the plan with another pick for this read. Undo effects until no write that it excludes is placed."""
+        """Copy the plan with another pick for this read.
+
+        A concurrent write that the new pick leaves out must come after the read. So undo the last effects of the order
+        until no such write is placed.
+        """
         new_plan = Plan({**plan.picks, read.number: pick}, plan.placed, dict(plan.balances), plan.order, cost)
         _, picked = self.write_sets[read.number][pick]
         excluded_writes = self.overlapping[read.number] & ~picked

@@ -3,7 +3,7 @@
 For example, an account has 100, and payments of +5, +7 and -2 are concurrent with a read that returns 105. The read saw
 either {+5} or {+7, -2}. If only +5 returned before the read did, the first set is likelier.
 
-The history checkers use this module in two ways. `explained` proves that no set of writes adds up to a balance.
+The history checkers use this module in two ways. `explained` checks whether any set of writes adds up to a balance.
 `Reading` ranks the sets that do, to guide the searches in `ordering.py` and `unknown.py`. Both work on `Effect`s: what
 one call wrote or read, between the times `called` and `returned`. A refusal for insufficient funds counts as a read if
 it reports the balance. A set of writes is a bit mask of their `Effect.number`s.
@@ -80,8 +80,12 @@ class Reading:
     def levels(self) -> dict[int, float]:
         """Return the net amounts that writes of unknown outcome may have added before this read, with their costs.
 
-        Such an amount is called a *level*. For each cut, start with the level at which the read saw exactly the writes
-        before the cut. Then flip writes to the other side of the cut, the cheapest first, as in a subset-sum table.
+        Such an amount is called a *level*. It is the part of `moved` that the writes seen by the read do not explain.
+        For example, if `moved` is 12 and the read saw only a write of +5, the level is 7.
+
+        For each cut, first assume that the read saw exactly the writes before the cut. Then flip writes to the other
+        side of the cut, the cheapest first. As in a subset-sum table, each flip adds a new level for every level found
+        so far.
         """
         levels: dict[int, float] = {}
         for writes_before, cut_ns, cut_cost in self._cuts:
@@ -169,7 +173,8 @@ def in_order(effects: Iterable[Effect]) -> list[Effect]:
     """
     effects = list(effects)
     due = [_returned(effect) for effect in effects]
-    # Walk the log backwards, and keep the earliest due time of all later log positions.
+    # A `position` is an index into `effects`. Walk the log backwards, and keep the earliest due time of all effects
+    # that come later in the log.
     due_of_later_entries = _NEVER_NS
     indexed = sorted([position for position, effect in enumerate(effects) if effect.index is not None],
                      key=lambda position: log_position(effects[position]), reverse=True)  # fmt: skip
@@ -223,17 +228,20 @@ def overlaps(account: AccountId, effects: Iterable[Effect]) -> Iterator[tuple[Ef
 
 
 def reading_of(effect: Effect, account: AccountId, in_progress: Iterable[Effect], moved: int) -> Reading:
-    """Sort the writes in progress by whether they came before a read. `moved` is the sum of those that had returned."""
+    """Build the `Reading` of the read `effect`, by deciding which of its concurrent writes certainly came before it.
+
+    `in_progress` are those writes. `moved` is the net amount of the writes that had returned when the read was called.
+    """
     assert effect.seen is not None
     in_progress = sorted(in_progress, key=_returned)
     before = 0
     free = list[Effect]()
     for write in in_progress:
-        first = _comes_first(write, effect, account)
-        if first:
+        came_before = _comes_first(write, effect, account)
+        if came_before:
             before |= 1 << write.number
             moved += write.changes[account]
-        elif first is None:
+        elif came_before is None:
             free.append(write)
     overlapping = sum(1 << write.number for write in in_progress)
     _, balance = effect.seen
@@ -254,7 +262,9 @@ def explained(effects: Iterable[Effect]) -> Iterator[tuple[Effect, bool | None]]
     """Yield each read of a balance, and whether some set of writes adds up to it (None if there are too many).
 
     False is reported as a violation, so this function uses no heuristics. It considers every write that may have come
-    before the read, and ignores log indexes.
+    before the read, and ignores log indexes. An effect is *certain* if its outcome is known, and so is an interval in
+    which it happened. The rows of other effects are *doubtful*: any read that returned after their call may have seen
+    them.
     """
     certain: list[Effect] = []
     # By account: the call time and the amount of each row that may have taken effect.

@@ -71,7 +71,11 @@ async def pass_on(database: Database[S], session: S, handled: str, added: Collec
 
 
 async def take_back(database: Database[S], session: S, tx_ids: Collection[str]) -> None:
-    """Remove the mark DECIDED from these ids. A repair marks all pending entries before it asks the bank about them."""
+    """Remove the mark DECIDED from these ids.
+
+    A repair first marks all pending entries as DECIDED, so that no handler runs out of order while it asks the bank
+    about them. Afterwards it calls this function for the ids that the bank has not decided.
+    """
     delete = "DELETE FROM bankd_checkpoints WHERE name = :name AND value = :mark"
     for tx_id in sorted(tx_ids):
         await database.execute(session, delete, name=_PREFIX + tx_id, mark=Mark.DECIDED.value)

@@ -111,7 +111,8 @@ def temporary_workspace(catalog: Catalog, report: Report) -> Iterator[Workspace]
 class Replay:
     """Loads a base, and applies the log to it. `proven` is the last state whose digest matched the archive's.
 
-    Call `run`, then `write` if a snapshot is wanted, and then `prove`. A base is named by its log index.
+    Call `run`, then `write` if a snapshot is wanted, and then `prove`. A base is named by its log index. A `Point`
+    describes one state by its index, digest and time. The `Target` is the index or time at which the replay stops.
 
     The constructor and all methods may raise ArchiveDamaged. After that error, only `proven` may be used.
     """
@@ -158,7 +159,9 @@ class Replay:
     def _state_in_log(self, index: int) -> Point:
         """Return the state that the log records for `index`. Its digest is unknown unless a log object ends there.
 
-        `_load` compares the base with that digest, because a base from another history would pass its own checksums.
+        Each log object has a *summary* with the states before and after its entries. So the object that begins at
+        `index + 1` has the wanted state. `_load` compares the base with that state's digest, because a base from
+        another history would pass its own checksums.
         """
         if index == self._timeline.end.index:
             return self._timeline.end
@@ -186,7 +189,11 @@ class Replay:
             raise self._missing_next()
 
     def _apply_object(self, name: str, summary: LogSummary, entries: Sequence[Entry], target: Target) -> bool:
-        """Apply the new entries of one object, and return whether the target is reached."""
+        """Apply the new entries of one object, and return whether the target is reached.
+
+        Usually this applies all of them, and verifies the digest at the object's end. If the target lies before that
+        end, it stops at the target, and leaves the remaining entries and the verification to `prove`.
+        """
         if summary.before.index > self.reached.index:
             raise self._missing_next()
         if summary.before.index == self.reached.index:
@@ -206,9 +213,11 @@ class Replay:
     def _apply_part(self, before: Point, entries: Sequence[Entry]) -> None:
         """Apply the first entries of a log object, and record the digest after the last client write up to there.
 
-        A summary has `write_digest` only for the two ends of its object, so it must be computed for a point in between.
-        Otherwise `Point.last_write` would fall back to the plain digest, and take a repeated request or an expiry for a
-        write.
+        `before` is the state before the object. Those of `entries` that the ledger has applied already are skipped.
+
+        The recorded digest, `write_digest`, tells whether two copies of a bank have the same writes. A summary has it
+        only for the two ends of its object, so it is computed here. Without it, `Point.last_write` would fall back to
+        the plain digest. A repeated request or an expiry also changes the plain digest, and would be taken for a write.
         """
         self._apply(entries[self.reached.index - before.index :])
         if (write_index := self._applier.ledger.write_index) > before.index:
@@ -287,6 +296,7 @@ class Replay:
         OsDisk().mkdir(path.parent)
         draft = create(path)
         try:
+            # `seal` calls the lambda, which gives the finished draft its name.
             writer = SnapshotWriter(draft, header, lambda *_: draft.publish(path.name))
             blocks = map(encode_block, state.blocks(state.spilled))
             writer.add(with_index(next(blocks), index))  # The first block is the head, which has the index, too.

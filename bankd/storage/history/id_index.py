@@ -68,12 +68,12 @@ def merges(segments: Sequence[Segment]) -> Iterator[Sequence[Segment]]:
         end = segments[-1].contents.files[-1].number + 1
         # Take the largest power of two that fits into the remaining files, and that divides `first`. `first & -first`
         # is the lowest set bit: a group that starts at file 12 has at most 4 files.
-        files = 1 << ((end - first).bit_length() - 1)
+        group_files = 1 << ((end - first).bit_length() - 1)
         if first:
-            files = min(files, first & -first)
-        count = sum(segment.contents.files[0].number < first + files for segment in segments)
-        yield segments[:count]
-        segments = segments[count:]
+            group_files = min(group_files, first & -first)
+        group_segments = sum(segment.contents.files[0].number < first + group_files for segment in segments)
+        yield segments[:group_segments]
+        segments = segments[group_segments:]
 
 
 @attrs.define
@@ -117,7 +117,8 @@ class IdIndex:
         segments = self.segments
         if not (ids and segments):
             return ()
-        # A UUIDv7 above the greatest indexed one is certainly new, and needs no hashing.
+        # A UUIDv7 above the greatest indexed UUIDv7 is certainly new, and needs no hashing. An id of another form may
+        # sort above it and still be recorded. So the shortcut is taken only if all ids above it are UUIDv7s.
         greatest = max([segment.contents.greatest for segment in segments])
         newer = ids if min(ids) > greatest else [id_ for id_ in ids if id_ > greatest]
         if newer and all_uuid7(newer):

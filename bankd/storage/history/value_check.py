@@ -75,8 +75,9 @@ def _require_count(count: int, rows: range) -> None:
 def _require_within(allowed: range, *columns: Numbers) -> None:
     for column in filter(len, columns):
         least, steps = column.least, column.steps
-        # A column stores its least value, and each value's difference from it (`steps`, or None if all are 0). Usually
-        # even the largest difference that fits into `itemsize` bytes is in range, so no value has to be read.
+        # A column stores its least value, and each value's difference from it (`steps`, or None if all are 0). First
+        # try the largest difference that `itemsize` bytes can hold. Usually even that stays in range, and the costly
+        # `max(steps)` is skipped.
         fits = steps is None or (least + 256**steps.itemsize - 1) in allowed or (least + max(steps)) in allowed
         if least not in allowed or not fits:
             raise ValueError(f"a column with numbers outside the range from {allowed.start} to {allowed.stop - 1}")

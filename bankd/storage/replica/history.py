@@ -1,7 +1,8 @@
 """Move the oldest transfers and requests from memory into history files before a snapshot is taken.
 
-A *row* is one recorded transfer, or one request to open an account. Rows in history files are called *spilled*. Most
-functions here are background jobs (jobs.py): `io_step` runs a blocking call, and `yield None` lets other tasks run.
+A *row* is one recorded transfer, or one request to open an account. Each of these two *kinds* has its own files. Rows
+in history files are called *spilled*. Most functions here are background jobs (jobs.py): `io_step` runs a blocking
+call, and `yield None` lets other tasks run.
 
 `restore_newest` is the counterpart at startup: it restores a snapshot together with the index of its history files.
 
@@ -72,8 +73,8 @@ def extend_history(
         for kind in spilled_kinds(version)
     }
     total = sum(len(file_starts) * file_starts.step for file_starts in due.values())
-    # Several files are due, as after an upgrade. Check that all fit, because writing only some would use up the disk
-    # space that client writes need.
+    # If several files are due, as after an upgrade, first check that all of them fit on the disk. Writing only some
+    # would use up the space that client writes need.
     if total > file_rows:
         yield from io_step(lambda: store.require_room(total, old_files))
     done = 0
@@ -81,7 +82,7 @@ def extend_history(
         write: Callable[[range], Work[Written]] = partial(_write_requests, store, state)
         if kind is RowKind.TRANSFERS and file_starts:
             write = partial(_write_transfers, store, state, np.array(state.first_balances(), np.int64))
-            yield None
+            yield None  # Let other tasks run after the balances were copied.
         for first in file_starts:
             file, ids = yield from write(range(first, first + file_starts.step))
             files[kind] += (file,)
@@ -109,7 +110,8 @@ def _due_file_starts(state: FrozenState, kind: RowKind, files_written: int, file
 def _write_transfers(store: HistoryStore, state: FrozenState, balances: Balances, rows: range) -> Work[Written]:
     """Write one history file. `balances` are those before the first row, and are updated to those after the last.
 
-    This goes through the rows twice, because a file begins with its format, which depends on all of them.
+    The first pass over the rows collects their ids, and builds the table that lists the rows of each account. The
+    second pass encodes them. One pass is not enough, because a file begins with its format, which depends on all rows.
     """
     columns = AccountColumns()
     ids = TableBuilder(rows.start)
@@ -178,8 +180,8 @@ def restore_newest(store: SnapshotStore, indexer: Indexer, report: Report = no_r
     damaged, this node gets it from a peer.
 
     Raises:
-      DataDirForeign: a newer program, or another cluster, wrote it.
-      DiskFailed: it cannot be opened.
+      DataDirForeign: a newer program, or another cluster, wrote the snapshot.
+      DiskFailed: the snapshot cannot be opened.
     """
     for snapshot in store.snapshots:
         try:

@@ -4,8 +4,8 @@
 arrive during a commit join the next group, each write and sync takes time, and a new segment starts the preallocation
 of the next. A power loss between a write and its sync can lose any part of the write (`SimDisk`).
 
-The steps behave like those of a thread. A stopped process takes no steps. A process with a blocked event loop still
-takes them, and gets the results later.
+A commit runs in steps, which simulate the work of the writer thread. While the process is stopped, no step runs. While
+only its event loop is blocked, the steps go on, and the node gets their results once the loop runs again.
 
 `hang` makes syncs block. With `inline`, small writes run in the loop's own task, as they do on a real fast disk. A
 hanging disk then blocks the event loop.
@@ -129,9 +129,10 @@ class LoopCommitter:
     def _sync(self) -> None:
         """Finish a sync. Until then, a power loss can lose the write.
 
-        The disk reports the duration of a sync only afterwards, so each sync takes as long as the previous one
-        reported. But if a fault has slowed the disk (`sync_added_ns`), this very write must be late, and not only the
-        next one. Then `_report` waits for the duration of this sync.
+        The time of a sync should pass before the data becomes durable, but the disk reports that time only afterwards.
+        So `_write` delays this step by the duration of the previous sync (`_sync_s`), and the node is then told at
+        once. The exception is a disk that a fault has slowed (`sync_added_ns`). The fault must delay the current write
+        and not only the next one, so `_report` is delayed by the duration of this sync.
         """
         if self._hangs:
             self._stuck = True

@@ -21,7 +21,8 @@ from bankd.errors import BankError
 
 # The reasons of the errors whose message may suggest another refund.
 _REFUND_REASONS: Final = frozenset({"SEVERAL_TARGETS", "PRICE_UNCLEAR", "PART_NOT_SEPARABLE", "PERMISSION_DENIED"})
-# The fixed phrases of the client and the node that name an argument which HTTP spells differently.
+# The fixed phrases of the client and the node that name an argument which HTTP spells differently. Each key is a
+# pattern for `re.sub`, and its value is the replacement. A group captures text that stays, such as a quoted currency.
 _PHRASES: Final = {
     r'pass currency=("\w+")': r'send "currency": \1',
     r"(accounts as|leave out) currency=": r'\1 "currency"',
@@ -79,7 +80,8 @@ async def refund_advice(bank: BankClient, arguments: Mapping[str, Any]) -> Async
         yield
     except BankError as error:
         if error.reason in _REFUND_REASONS and (adviser := await _adviser(bank, arguments)):
-            # Select the legs again. If the selection caused the error, this raises it again with HTTP advice.
+            # Repeat the client's selection of the legs to refund. If that step raised the error, it now raises the same
+            # error with HTTP advice. SEVERAL_TARGETS arises after a successful selection, so it is rebuilt separately.
             part = select_or_advise(adviser)
             if error.reason == "SEVERAL_TARGETS":
                 raise several_targets(part, adviser) from None

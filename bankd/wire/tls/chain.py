@@ -83,7 +83,10 @@ def find_first_expiry(accepting: SSLContext, ca: str) -> Certificate | None:
 
 
 def load_known_cas(context: SSLContext, ca: str) -> None:
-    """Load the CAs that may complete a chain. Errors are ignored here, and reported where the file verifies peers."""
+    """Load the CAs that may complete a chain, from the file `ca`.
+
+    A missing or invalid file is ignored here. The code that loads the same file to verify peers reports that error.
+    """
     with suppress(OSError, ValueError):
         context.load_verify_locations(ca)
 

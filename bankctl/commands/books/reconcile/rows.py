@@ -4,7 +4,9 @@ This is the first step of `bankctl reconcile`. `CsvRows` and `JsonRows` both yie
 cannot be parsed. Both have `headings`, the file's normalized column names, and `names`, the same after --column is
 applied.
 
-Unlike in a batch, a row may have extra or missing empty cells at its end, and unknown columns are ignored.
+A `Layout` lists the columns that the command reads. A `Naming` holds the --column and --ignore flags.
+
+Unlike in `bankctl batch`, a row may have extra or missing empty cells at its end, and unknown columns are ignored.
 
 Several --column flags may map different headings to one column, such as "Gross debit" and "Net debit" to `debit`. In
 each row, the first of them that has a value counts, in the order of the flags. Debit and credit are chosen as a pair,
@@ -44,8 +46,10 @@ MONEY: Final = ("amount", "debit", "credit")
 TITLE_CHARS_MAX: Final = 100_000
 REMEMBERED_KEYS: Final = 64  # The objects of a JSON file have few different sets of keys.
 
-# What exports write into a cell that has no amount. Examples are "--", "-,-" and "n/a". This does not match a single
-# dash, which means 0, or a spreadsheet's error #N/A, which is reported as a fault.
+# What exports write into a cell that has no amount. The first alternative is an optional currency sign (Japanese and
+# Korean code pages have a backslash for theirs), and then several dashes ("--") or dashes around a decimal mark
+# ("-,-"). The others are words such as "n/a", "n.a." and "null". This does not match a single dash, which means 0, or a
+# spreadsheet's error #N/A, which is reported as a fault.
 _PLACEHOLDER: Final = re.compile(
     r"[$€£¥￥₩\\]? ?(?:[-–—]{2,}|-+[.,]-+)|n/?a|n\. ?a\.?|none|null|nil|nan", re.IGNORECASE
 )
@@ -145,6 +149,7 @@ class CsvRows:
         self.headings = set(self._columns.keys)
         self.money_headings = set(self._columns.money_headings)
         self.names = set(header.keys)
+        # The number of columns up to the last one that has a heading.
         self._named_width = max(position for position, key in enumerate(header.keys, 1) if key)
         self._ignores_directions = "direction" in naming.ignored
 
@@ -169,6 +174,12 @@ class CsvRows:
                 yield self._row(line, cells)
 
     def _row(self, line: int, cells: list[str]) -> Row:
+        """Pick the values of a row, and set its `misfit` if the cells may not line up with the headings.
+
+        Usually every column has a heading and a cell. Otherwise two things are suspicious: a value in a column without
+        a heading, and an amount that a comma may have split. The latter counts only if the row's number of cells
+        matches neither the header nor any row whose amounts are certainly not split.
+        """
         keys = self._header.keys
         if len(cells) == len(keys) and "" not in keys:
             return Row(line, self._columns.pick(cells), cells)
@@ -244,6 +255,7 @@ class JsonRows:
         self.names = set(table.keys(layout))
 
     def __iter__(self) -> Iterator[Row | Fault]:
+        """Yield the rows. Each top-level value is either one row, or an envelope with exactly one list of rows."""
         root_object = only_object(self._text)  # None for an array, or for JSON lines with several objects
         for line, value in json_values(self._text) if root_object is None else [(1, root_object)]:
             lists = self._lists_of_rows(value) if isinstance(value, dict) else []

@@ -65,6 +65,10 @@ def export_lines(
     wide: bool,
     read: ReadMode,
 ) -> Exit:
+    """Check the file's first and last line against the bank, and then append the changes after the last line.
+
+    A new file, or one that --force replaces, begins at --since.
+    """
     since_ns, until_ns = period(since, until, timezone)
     if file == "-":
         raise usage("an export needs a file, which later runs continue", "name a .csv or .jsonl file")
@@ -97,11 +101,11 @@ def export_lines(
                 context.printer.warn(f"--excel is ignored: {file} exists without a byte order mark ({NEW_FILE})")
             run = Run(context, feed, export_file, position, until_ns, resume_hint)
             try:
-                if not file_format.is_wide:
+                if not file_format.is_wide:  # an existing narrow file
                     run.continue_narrow(file)
-                elif existing_format or wide:
+                elif existing_format or wide:  # an existing wide file, or a new one with --wide
                     run.write_wide(lacking=CHANGES[len(file_format.columns) :], name=file)
-                else:
+                else:  # a new file, whose changes decide its form
                     run.write_new(wide_format)
             finally:
                 sync_file(stream.fileno())
@@ -148,7 +152,11 @@ class Run:
         self.write_wide()
 
     def write_wide(self, lacking: Sequence[Column] = (), name: str = "") -> None:
-        """Write the changes with all columns. `lacking` are the columns that are newer than the file `name`."""
+        """Append the changes to a wide file.
+
+        If an earlier release began the file, it lacks the columns that were added since. These are `lacking`. For each
+        of them, warn once if a row has a value that is lost. `name` is the file's name for that warning.
+        """
         for rows in map(self._source.rows, self._source.pages(self.position, self._until_ns)):
             self._write([{**NO_CODE, **row} for row in rows])
             if lost := [one.key for one in lacking if has_rare_values([one], rows)]:
@@ -156,9 +164,10 @@ class Run:
                 lacking = [one for one in lacking if one.key not in lost]
 
     def continue_narrow(self, name: str) -> None:
-        """Append to an export that lacks the rare columns.
+        """Append the openings, transfers and captures to a narrow file. Warn once about a loss (WORTH_A_WARNING).
 
-        Raises CommandFailed (usage) at a change in another currency, before the transaction that it is part of.
+        A narrow file cannot show a change in another currency than the default. At the first such change, write what
+        precedes its transaction, and raise CommandFailed (usage).
         """
         has_warned = False
         for changes in self._source.pages(self.position, self._until_ns):
@@ -180,7 +189,8 @@ class Run:
                 self._context.printer.warn(f"{name} keeps its columns, {lacks} (for all of it, {NEW_FILE})")
 
     def _write(self, rows: Sequence[Row]) -> None:
-        # An error or Ctrl-C reports `reached`. It is set before the write, too, because even the first one may fail.
+        # After an error or Ctrl-C, `context.reached` tells the user how far the export got. It is set before the write,
+        # too, because even the first write may fail.
         self._context.reached = self._cut_short()
         self._file.write(rows)
         self.added += len(rows)
@@ -213,7 +223,7 @@ def start_of_transaction(changes: Sequence[Change], offset: int) -> int:
 
 
 class ChangeFeed:
-    """The changes of one account, or of all, as of the beginning of the command."""
+    """Reads the changes of one account, or of all, from the bank, and checks the lines of a file against them."""
 
     def __init__(self, context: CommandContext, account: str | None, read: ReadMode) -> None:
         self.checked_ns = 0  # the time of the line that was checked last
@@ -246,6 +256,8 @@ class ChangeFeed:
         if not line:
             return ""
         index, number = lines.index_and_number_of(line)
+        # The bank lists only the changes after a position, so ask with the position just before the line's. A position
+        # may have a suffix after its two numbers, which this comparison ignores.
         found = [
             change
             for change in self._first_after(f"{index}_{number - 1}")
@@ -295,9 +307,9 @@ class ChangeFeed:
         return str(low)
 
     def pages(self, position: str, until_ns: int | None) -> Generator[Sequence[Change], None, None]:
-        """Yield the changes after a position that were made before this time, and before the command began.
+        """Yield the changes after `position` in pages. No page ends within a transaction.
 
-        No page ends within a transaction.
+        Stop before `until_ns`, or at the log index that is the last one when the iteration begins.
         """
         begin = int(position.partition("_")[0])
         end = self._context.last_index(read=self._read)

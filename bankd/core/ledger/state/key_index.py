@@ -25,15 +25,17 @@ STEP_CHUNKS: Final = 8  # chunks that one `catch_up` indexes, in 2 to 5 ms
 class KeyIndex:
     def __init__(self) -> None:
         self._hashes: dict[int, array[int]] = {}  # by the first number of a chunk
-        # Hashes of replaced labels accumulate. A chunk that outgrows this size is dropped, and indexed again later.
+        # The most hashes that each chunk may have. `add` never removes the hashes of an account's former labels, so
+        # they accumulate. A chunk that outgrows its limit is dropped, and indexed again later.
         self._sizes_max: dict[int, int] = {}
         # How many chunks were not indexed at the previous step; inf before the first step.
         self._missing_before: float = inf
 
     def catch_up(self, numbers: range, texts_of: Callable[[int, int], Iterable[str]]) -> bool:
-        """Index some chunks of these numbers. `texts_of(begin, end)` returns references, or packed labels.
+        """Index up to STEP_CHUNKS further chunks of `numbers`. `texts_of(begin, end)` returns the texts of one chunk.
 
-        Return whether a search should begin: no chunk is left, or writes add them as fast as they are indexed.
+        Return False if the caller should call this again before it searches. Return True once all whole chunks are
+        indexed, or if writes add chunks at least as fast as this method indexes them.
         """
         # Only complete chunks are indexed, so round the start up to a multiple of CHUNK.
         first_start = (numbers.start + CHUNK - 1) // CHUNK * CHUNK

@@ -2,8 +2,9 @@
 
 A bank is *replaced* when another copy, such as one restored from its backup, has taken over. Further writes here would
 be missing from that copy. The data directory of a replaced bank has a marker file, the "note"
-(storage/files/replaced_note.py). The node reads it at startup, and when the backup's shipper, which may be in another
-process, asks it to. That request is answered only after the note has taken effect.
+(storage/files/replaced_note.py). The node reads the note at startup. It reads the note again on request of the
+*shipper*, which uploads the log to the backup and may run in another process. The node answers that request only after
+the note has taken effect.
 """
 
 import logging

@@ -46,8 +46,8 @@ Answer = bytes | Refusal | None  # an encoded response, a refusal, or GO_ALONE
 def offer(session: Session, call: IncomingCall, now_s: float, *, may_run_late: bool = False) -> None:
     """Take a call now, or together with others when the receiver's pass ends. It gets exactly one answer.
 
-    `may_run_late` says that the protocol itself ends the call at its deadline. Then it can share a bundle with calls
-    that have other deadlines, and the bundle gets the latest.
+    `may_run_late` says that the protocol layer (gRPC) itself ends the call at its deadline. Such a call can share a
+    bundle with calls that have other deadlines, and the bundle gets the latest of them.
     """
     replies, receiver = session.replies, session.node.receiver
     shape_and_part = None if call.trace is not None or replies.congested else read_part(call.method, call.body)
@@ -56,7 +56,8 @@ def offer(session: Session, call: IncomingCall, now_s: float, *, may_run_late: b
         return
     shape, part = shape_and_part
     rights = session.rights_now
-    # `Rights` compares equal regardless of the caller's name. The key needs it, because writes are recorded under it.
+    # Two `Rights` compare equal even if they name different callers. A write is recorded under its caller's name, so
+    # the key must also have that name, `rights.caller`.
     caller = replies.caller, rights, rights and rights.caller
     key = call.method, shape, caller, None if may_run_late else call.deadline_ms
     bundle = cast("_Bundle | None", receiver.bundles.get(key))
@@ -99,7 +100,9 @@ class _Bundle:
         if method == Method.GET_BALANCE and not self._may_share_read(node):
             return False
         replies = _SharedReplies(node, self)
-        # A write is checked with the rights that all its calls arrived with. A read is checked again for its answer.
+        # `Session` takes a function that returns the caller's rights, or None if calls are not checked. For a write,
+        # the function returns the rights that all calls of the bundle arrived with. A read uses the first session's own
+        # lookup, because the node checks the rights again before it answers, in case they were revoked meanwhile.
         get_rights = first.rights if first.rights is None or method not in WRITES else lambda: self.rights
         joined_method, body = join_parts(method, self.parts)
         call_id = 0  # unused, because each call is answered under its own id
@@ -135,7 +138,9 @@ class _SharedReplies(Replies):
     def __init__(self, node: Node, bundle: _Bundle) -> None:
         super().__init__(bundle.sessions[0].replies.caller)
         self.calls = len(bundle.calls)
-        self.is_forwarded = False  # Only the node that answers a call counts it in its metrics.
+        # Whether the request was forwarded to the leader. If so, the leader counts the calls in its metrics, and this
+        # node does not.
+        self.is_forwarded = False
         self._node = node
         self._bundle = bundle
         self._method = bundle.calls[0].method

@@ -79,9 +79,10 @@ class NodeRecord:
     applied_index: LogIndex = LogIndex(0)
     leads: Term = Term(0)  # the term that this process leads, or 0
     led: Term = Term(0)  # the last term that this process led
-    configuration_index: LogIndex = LogIndex(0)  # on a leader: the index of its newest configuration before the turn
+    # On a leader: the index of the newest configuration in its log that the checkers have already seen.
+    configuration_index: LogIndex = LogIndex(0)
     snapshots: tuple[SnapshotRef, ...] = ()  # durable, the newest first: the two that a node must keep
-    sendable: set[SnapshotRef] = attrs.field(factory=set)  # all that were durable while this process ran
+    sendable: set[SnapshotRef] = attrs.field(factory=set)  # all snapshots that were durable while this process ran
     covered_index: LogIndex = LogIndex(0)  # two snapshots covered the log up to here, so it may be deleted
     refilling: bool = False  # its current or last process does not count towards a quorum
     copied: bool = False  # it is refilling because its directory may be an older copy
@@ -167,7 +168,7 @@ class ClusterRecord:
         """Return the index up to which a disk holds the chain without a gap. Every node has the first entry."""
         log = content.log
         covered = max(content.covered_index, 1)
-        if log.base_index > covered:
+        if log.base_index > covered:  # There is a gap between the snapshot and the log.
             return covered
         indexes = range(covered, min(log.last_index, len(self.chain)) + 1)
         # Once a log differs from the chain, all its later entries differ, too (logs.py checks that). So a binary search
@@ -175,7 +176,7 @@ class ClusterRecord:
         matching_count = bisect_left(
             indexes, True, key=lambda index: not log.has(LogIndex(index), self.chain[index - 1].term)
         )
-        return covered + max(matching_count - 1, 0)
+        return covered + max(matching_count - 1, 0)  # The count includes the entry at `covered` itself.
 
     def is_tampered(self, name: NodeId, *kinds: type[Rot | OlderCopy | Wipe], since_ns: int = 0) -> bool:
         """Whether the plan has changed this disk in one of these ways.

@@ -26,8 +26,10 @@ CLIENTS_MAX: Final = 1_000
 NAME_CHARACTERS_MAX: Final = 64
 YEAR_NS: Final = 365 * DAY_NS
 COUNT_MAX: Final = 2**62
-# The cluster versions at which the simulated old release may end.
+# A run may simulate nodes of an old release. `plan.old_version`, the newest cluster version that this release supports,
+# must be one of these.
 OLD_VERSIONS: Final = (CLUSTER_VERSION_FIRST, *range(TRANSACTIONS_SINCE - 1, CLUSTER_VERSION_NEWEST))
+# The lowest and highest value of a field of this name, where the default range of `_numbers` does not fit.
 LIMITS: Final[Mapping[str, tuple[int, int]]] = {
     "heartbeat_ns": (1_000_000, DAY_NS),
     "segment_bytes": (4 << 10, 1 << 30),
@@ -93,7 +95,8 @@ def _nodes(plan: Plan) -> Iterator[str]:
             yield f"nodes: a printable name of {NAME_CHARACTERS_MAX} characters at most, not {node[:NAME_CHARACTERS_MAX]!a}"  # noqa: E501
     if not plan.founders:
         yield "joining: not all nodes, because there must be a cluster to join"
-    elif 2 * len(plan.stays_down - plan.joining) >= len(plan.founders):  # A majority must run at the end (V1).
+    # A majority of the first members must run at the end, or commits cannot resume (V1, docs/reference/guarantees.md).
+    elif 2 * len(plan.stays_down - plan.joining) >= len(plan.founders):
         down, members = len(plan.stays_down - plan.joining), len(plan.founders)
         yield f"stays-down: less than half of the {members} first members, not {down}"
 
