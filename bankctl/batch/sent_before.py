@@ -126,7 +126,8 @@ def spelling_on_record(
         return own
 
     # 100 yen in JSON hash like 1 yen in CSV, so recorded ids may belong to another file. Taking them would leave this
-    # file unpaid. So one row in such a currency is compared with its record, whose amount tells the two files apart.
+    # file unpaid. This can happen in any currency that does not have two decimals. So `sample` is the position of one
+    # row in such a currency, if there is one. The recorded amount of that row tells the two files apart.
     sample = next(
         (position for position, row in enumerate(payments) if not row.tx_id and not has_two_decimals(row)), None
     )
@@ -205,15 +206,17 @@ def dated_if_needed(undated: Spelling, run: str | None, ledger: Records) -> Spel
     if recorded_days and recorded_days.isdisjoint(own_days):
         return dated
 
-    # The earlier file may have been resumed since, so the samples can give another answer than last time. A file that
-    # was started under the dated ids must keep them, or it would be paid again.
+    # The samples can give another answer than when this file was last sent, because the other file, which has the
+    # undated ids, may have been resumed since. If this file was started under the dated ids, it must keep them, or it
+    # would be paid again.
     return dated if dated.ids.was_started(ledger) else undated
 
 
 def refuse_added_columns(payments: Sequence[Payment], run: str | None, ledger: Records) -> None:
-    """Refuse a file that was sent before with `--ignore memo`, or before it had memos; the same for all of HASHED.
+    """Refuse a file that was sent before without some of its HASHED columns.
 
-    Its rows have other ids now, so all of them would be paid again.
+    For example, it was sent with `--ignore memo`, or before it had memos. Its rows have other ids now, so all of them
+    would be paid again.
     """
     for without in subsets_of(hashed_columns(payments)):
         earlier = Spelling(payments, Ids(payments, run, without=without))

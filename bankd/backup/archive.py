@@ -60,8 +60,8 @@ class Archive:
         """Find out whether the newest moment can be restored. Damage, a fork and too great an age are faults.
 
         Args:
-          max_age: if the check passes, a restore has every write that was acknowledged longer ago. The shipper of an
-            idle bank reports only every 30 seconds.
+          max_age: how far the archive may lag. If the check passes, a restore has every write that was acknowledged
+            more than `max_age` ago. Allow for an idle bank, whose shipper reports only every 30 seconds.
           replay: whether to read every object and to replay the whole log, which also finds bytes that have changed.
             That needs as much memory as the bank, and room for it among the temporary files.
         """
@@ -84,7 +84,8 @@ class Archive:
     ) -> Restored:
         """Make a folder for `open_bank` with the bank of one moment, by default the last. The archive is not changed.
 
-        Opened with this archive as its `backup=`, the folder replaces the old bank. So open a rehearsal without that.
+        If you open the folder with this archive as its `backup=`, it replaces the old bank. So leave that argument out
+        if you only rehearse a restore.
 
         Args:
           folder: a missing or empty folder.
@@ -144,8 +145,8 @@ class Archive:
     def keep(self, timeline: int) -> None:
         """Say which timeline is the bank, and mark all others as replaced. This deletes nothing, and can be repeated.
 
-        It ends a fork, and undoes a `BankReplaced`. Another folder that is open takes no more writes once its
-        shipper has seen the choice. A cluster only warns, so stop it yourself.
+        It ends a fork, and undoes a `BankReplaced`. If the bank of another timeline is an open folder, it takes no more
+        writes once its shipper has seen the choice. If that bank is a cluster, it only warns, so stop it yourself.
 
         Raises:
           ValueError: there is no such timeline, or it has no base.

@@ -76,6 +76,11 @@ class Nodes:
     # The log
 
     def read_log(self, after: int) -> LogPage:
+        """Return the entries after this index, from the first node that has them.
+
+        If every node that answers has compacted them, return a page that says so. If none answers, raise the first
+        error, and allow the next call more time.
+        """
         errors: list[BankError] = []
         compacted: list[LogPage] = []
         for read in self._log_readers():
@@ -157,12 +162,13 @@ class Nodes:
         raise next((error for error in errors if error.reason != "WRONG_CLUSTER"), errors[0])
 
     def _state_from(self, at_least: int, endpoint: str) -> State:
+        """Download and verify a node's newest snapshot, without the history files at the end of its stream."""
         parts = [self._open_newest_snapshot(endpoint, at_least)]
         taken, header = self._snapshots[endpoint]
         state_end = taken.size_bytes - header.history_bytes
         self._fetch(endpoint, taken, begin=len(parts[0]), end=state_end, take=parts.append)
         data = b"".join(parts)
-        parts.clear()
+        parts.clear()  # Free the second copy of the state.
         header = check_bytes(f"snapshot {taken.index}", data)
         return State(header.index, header.files, data)
 

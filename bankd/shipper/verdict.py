@@ -38,15 +38,18 @@ class Verdict(Enum):
 class Row(Enum):
     """The rules that decide whether a bank has all writes of a head. Messages about refusals and forks name them.
 
-    Each is a row of the table in docs/internals/backup.md. A *stamp* is a hash that identifies one write.
+    Each is a row of the table in docs/internals/backup.md, and its comment begins with its answer. Writes that a
+    restore has given up on purpose do not count as missing. A *stamp* is a hash that identifies one write.
     """
 
     SAME_WRITES = auto()  # Yes: the head ends with the bank's last write.
     OWN_HISTORY = auto()  # Yes: the bank has shipped the head itself, or the head ends with its last shipped write.
     HAS_STAMP = auto()  # Yes: the bank has the head's last write, or the last one before a damaged object.
-    RESTORED = auto()  # Yes: the bank's restore from this archive had the head's writes, or gave them up.
-    BACK_TO_FILE = auto()  # Yes: a restore from a file gives up the writes that the archive had before it.
-    NO_STAMP = auto()  # Unknown. A wrong refusal would stop the real bank, so the folder opens and makes a fork.
+    # Yes: the bank was restored from this archive, and that restore included the head's writes or gave them up.
+    RESTORED = auto()
+    # Yes: the bank was restored from a file. Such a restore gives up the writes that the archive had until then.
+    BACK_TO_FILE = auto()
+    NO_STAMP = auto()  # Unknown. A wrong refusal would stop the real bank, so this bank opens and makes a fork.
     LACKS_STAMP = auto()  # No: the bank lacks the write that has the head's stamp.
     OTHER_HISTORY = auto()  # No: the bank's digests, or its notes of where it has shipped, show another history.
     # No: the archive got a write or a `keep` after this bank was restored. Or this bank was restored from a file, and

@@ -40,8 +40,8 @@ HOST: Final = "c1"  # the client's host name in the simulated network; `FaultSeq
 class SteppingDriver:
     """The `Driver` (transport layer) of a test's client. It advances the world in steps until each call is done.
 
-    With `blocks`, its coroutines never suspend, which a blocking client requires. With `is_direct`, the first try of a
-    call bypasses the simulated network, and usually needs no step of the world.
+    With `blocks`, its coroutines never suspend, which a blocking client requires. With `is_direct`, which is for a
+    cluster of one node, the first try of a call bypasses the simulated network, and usually needs no step of the world.
     """
 
     _cluster: Cluster

@@ -32,7 +32,7 @@ POLL_S: Final = 0.02
 
 # uvicorn warns twice of each `Upgrade` header, which Java's client sends and a server may ignore (RFC 9110, 7.8).
 _UPGRADE_WARNINGS: Final = ("Unsupported upgrade request", "No supported WebSocket library")
-# Every stop during a long poll would log this as an error, although the caller is told to send its request again.
+# uvicorn logs this error whenever it stops during a long poll. That is harmless, as the caller is told to retry.
 _CANCELLED_AT_STOP: Final = "Cancel %s running task(s)"
 # After a malformed body uvicorn warns, answers 400 and closes. h11 raises this if the application answers, too.
 _SECOND_ANSWER: Final = "can't handle event type"
@@ -130,13 +130,14 @@ def _treat_as_sigterm(name: str) -> None:
 def _keep_terminal_signals_from_workers() -> None:
     """Block SIGINT and SIGHUP in the worker processes.
 
-    A terminal sends Ctrl-C and SIGHUP to all processes, but only this one should act on them.
+    A terminal sends Ctrl-C and SIGHUP to all processes, but only the parent should act on them, by stopping the workers
+    with SIGTERM. A worker that got them would drop its requests, or print a traceback while it starts.
 
-    A worker would drop its requests, or print a traceback while it starts. Workers inherit the signals that this thread
-    blocks, and this process stops them with SIGTERM.
+    Workers inherit the signal mask of the thread that starts them. So this thread blocks both signals, and an idle
+    thread that does not block them receives them for the parent.
     """
     if hasattr(signal, "pthread_sigmask"):
-        Thread(target=Event().wait, daemon=True).start()  # This thread receives the signals for the process.
+        Thread(target=Event().wait, daemon=True).start()
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
         # Starting the resource tracker unblocks SIGINT. So start it now, and not with the first worker.
         resource_tracker.ensure_running()

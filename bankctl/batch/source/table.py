@@ -29,7 +29,7 @@ T = TypeVar("T")
 FILE_BYTES_MAX: Final = 512 * 1024 * 1024  # ten million payments
 DATE_COLUMNS: Final = ("value_date", "spend_until")
 _END_OF_POINTED_DATE: Final = re.compile(r"\.\s?[0-9]{1,2}\.\s?[0-9]{4}")  # the .11.2026 of 03.11.2026
-_JSON_KEY: Final = re.compile(r'[{,]\s*"([^"]*)"\s*:')
+_JSON_KEY: Final = re.compile(r'[{,]\s*"([^"]*)"\s*:')  # a `{` or a comma, a quoted key (group 1), and a colon
 
 
 class Unreadable(Exception):
@@ -76,7 +76,8 @@ class Source:
     def read(self, read_rows: Callable[["Table"], list[T]], is_ascii: Callable[[T], bool]) -> list[T]:
         """Decode the file, and return what `read_rows` finds in it. Raises BatchInvalid.
 
-        A file in an unknown encoding is accepted if `is_ascii` is true for all its rows.
+        If the file cannot be decoded, it is read again as Windows-1252. That result is accepted only if `is_ascii` is
+        true for all its rows, because then the guess has changed none of their values.
         """
         try:
             return read_rows(Table(decode(self.content, self.code_page), self))
@@ -201,10 +202,11 @@ class Table:
         return [*row.values()]
 
     def require_units(self, layout: Layout) -> None:
-        """Raise BatchInvalid if a file that bankctl wrote may have been converted from its other format.
+        """Raise BatchInvalid if another tool has rewritten an export of bankctl, and its amounts have no clear unit.
 
-        bankctl writes 12.50 as "1250" in JSON, and 1250.00 as 1250.00 in CSV. Another tool may save either as the
-        number 1250, which loses the unit. The file is accepted if at least one amount is still in its original form.
+        bankctl writes the amount 12.50 as the string "1250" in JSON, and the amount 1250.00 as 1250.00 in CSV. Another
+        tool may save either as the number 1250. The file is accepted if --units is given, or if at least one amount is
+        still in its original form.
         """
         if self.source.units:
             return

@@ -144,7 +144,11 @@ def confirm_batch(
 def require_every_row(
     context: CommandContext, file: str, plan: Plan, dry_result: DryRunResult, verdict: Verdict, refunds: Refunds
 ) -> None:
-    """Refuse a new batch unless each row would be paid, or is paid already. Raises CommandFailed and BankError."""
+    """Refuse a new batch unless each row would be paid, or is paid already. Raises CommandFailed and BankError.
+
+    A file is never refused here if one of its *computed* ids is recorded. A row without a `tx_id` gets such an id,
+    which is derived from all payments of the file.
+    """
     results = cast("Sequence[Result]", dry_result.results)
     faults = []
     for step, result in zip(plan.steps(), results, strict=True):
@@ -245,7 +249,8 @@ def decide_here(
     """Ask for all that the outcomes depend on, as of this log index, and decide in this process. Raises BankError.
 
     This is the fallback for nodes without dry runs. `has_own_ids` says that the file has values in `tx_id`. Then all
-    ids are looked up, and otherwise a sample comes first.
+    ids are looked up. A file with only computed ids is probably new, so its ids are all looked up only if one of a
+    `sample` of them is recorded.
     """
     from bankd.client.toolkit.local_dry_run import decide_locally  # it loads the whole ledger
 
@@ -267,9 +272,9 @@ def decide_here(
 def sample(ids: Sequence[str]) -> Sequence[str]:
     """Return a sample of a file's computed ids. If no sampled id is recorded, the file counts as never sent.
 
-    These ids belong to this file alone. If it was sent before, its first CHUNK_ROWS rows were recorded together, so the
-    first id shows it. If its rows had another order then, and the run ended after that first chunk, the other ids of
-    the sample all miss it with a probability of e**-SAMPLE_HITS_EXPECTED.
+    These ids belong to this file alone. If it was sent before, at least its first CHUNK_ROWS rows were recorded, so the
+    first id is usually enough. The random ids are for a file whose rows were reordered after an interrupted run. Even
+    if that run recorded only one chunk, they all miss that chunk with a probability of only e**-SAMPLE_HITS_EXPECTED.
     """
     count = 0 if len(ids) <= CHUNK_ROWS else math.ceil(SAMPLE_HITS_EXPECTED * len(ids) / CHUNK_ROWS)
     return [ids[0], *Random(ids[0]).sample(ids[1:], min(count, len(ids) - 1))]

@@ -16,23 +16,29 @@ _SIGNS: Final = r"[=+\-\t\r\uFF1D\uFF0B\uFF0D]"
 _FORMULA_START: Final = rf"(?:{_SIGNS}|(?!@opening\Z)[@\uFF20])"
 # In the old rule, an @ began a formula only if a parenthesis followed.
 _FORMULA_START_FORMERLY: Final = rf"(?:{_SIGNS}|[@\uFF20][^(\uFF08]*[(\uFF08])"
-_FORMULA: Final = re.compile(rf"'*{_FORMULA_START}")
+_FORMULA: Final = re.compile(rf"'*{_FORMULA_START}")  # the start of a formula, after any number of apostrophes
 _FORMULA_FORMERLY: Final = re.compile(rf"'*{_FORMULA_START_FORMERLY}")
 # A spreadsheet that splits cells at `;` starts a new cell there, even within our quotes.
 # So a;=A1 is written as a;'=A1. _NEXT_CELL finds the `;` of the first form, and _ESCAPED_CELL the `;'` of the second.
+# Both look ahead for the start of a formula, after any number of apostrophes and quotes.
 _NEXT_CELL: Final = re.compile(rf";(?=['\"]*{_FORMULA_START})")
 _ESCAPED_CELL: Final = re.compile(rf";'(?=['\"]*{_FORMULA_START})")
 _ESCAPED_CELL_FORMERLY: Final = re.compile(rf";'(?=['\"]*{_FORMULA_START_FORMERLY})")
 
+# A number in scientific notation, such as 1.23457E+11: one digit, optional decimals, and an exponent of 2 or 3 digits.
 _SHORTENED: Final = re.compile(r"[0-9](?:[.,][0-9]+)?E\+[0-9]{2,3}", re.ASCII)
-_MONTH: Final = "(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6}"
+_MONTH: Final = "(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6}"  # abbreviated or in full
 _FIRST_OF_CONVERTED: Final = "0123456789.,adfjmnostADFJMNOST"  # each first character that the next pattern allows
-# What spreadsheets take for a number, a date or a time, and then write in another way: 007, 1E5, 2026-11, 3/4,
-# 12:30, MAR1, true. Whole numbers of up to 11 digits stay as they are.
+# What spreadsheets take for a number, a date or a time, and then write in another way. Whole numbers of up to 11 digits
+# without a leading zero stay as they are.
 _CONVERTED: Final = re.compile(
+    # A leading zero (007), 12 or more digits, decimals (1.50), or an exponent (1E5).
     r"0[0-9]+|[0-9]{12,}|[0-9]*[.,][0-9]+(?:e[+-]?[0-9]+)?|[0-9]+e[+-]?[0-9]+"
+    # Two to four groups of digits with separators, and an optional am or pm: 2026-11, 3/4, 12:30 pm.
     r"|[0-9]{1,4}(?:[-/.:, ]{1,2}[0-9]{1,4}){1,3}(?: ?[ap]m)?"
+    # A month, followed by one or two numbers: MAR1, March 1, 2026.
     rf"|{_MONTH}[-/., ]{{0,2}}[0-9]{{1,4}}(?:[-/., ]{{1,2}}[0-9]{{1,4}})?"
+    # A number, a month and an optional second number (1-Mar-26), or a boolean.
     rf"|[0-9]{{1,4}}[-/., ]{{0,2}}{_MONTH}(?:[-/., ]{{0,2}}[0-9]{{1,4}})?|true|false",
     re.ASCII | re.IGNORECASE,
 )

@@ -75,7 +75,7 @@ def check_seal(seal: Seal, source: BankSource, report_progress: ReportProgress) 
 
 
 def _compare(chain: Chain, sealed_ns: int, records: Iterator[Record], present: int) -> Comparison:
-    differing = differing_stretches(chain, records)
+    differing = differing_stretches(chain, records)  # This consumes only as many records as the seal covers.
     # A record that was inserted right after the sealed ones changes none of their hashes. Only its time reveals it.
     following = next(records, None)
     is_added_to = following is not None and following.time_ns <= sealed_ns

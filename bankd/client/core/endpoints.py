@@ -11,9 +11,9 @@ Rules
 - A name with several addresses has failed only when its last address has.
 - Nodes report the members. The list of the newest configuration replaces earlier ones, so removed members are dropped.
 - The seeds, which are the addresses given at the start, are never dropped. A seed of a former member is tried last.
-- A reported address that has never completed a handshake is probably out of reach if it has failed, or if the client
-  has reached the cluster only through an address of a non-member, such as a load balancer. Hints to such an address are
-  not followed.
+- Nodes may report addresses that this client cannot reach. A reported address that has never completed a handshake
+  counts as *out of reach* in two cases: it has failed before, or the client has reached the cluster only through an
+  address of a non-member, such as a load balancer. Hints to such an address are not followed.
 
 This module is pure: the time is an argument.
 """

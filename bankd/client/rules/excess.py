@@ -16,6 +16,8 @@ it is 10. A source pays its `part` from its hold, and its `share` of the excess.
 
 An expired hold needs no guard. It can no longer be captured or released, so the client's read cannot become stale. If
 all holds have expired and transfers pay the charge, a last leg, the *link*, names one of the holds in its memo.
+
+Codes such as K61 are rules in docs/reference/rules.md.
 """
 
 from collections import Counter
@@ -66,7 +68,7 @@ def needs_plain_legs(error: BankError | None, new_legs: Sequence[Leg]) -> bool:
     both cases the ledger has recorded nothing.
     """
     if isinstance(error, NotAllowed):
-        # Only the link has this flag (see `Charge._link`).
+        # Of all legs of a charge, only the link has `to_ceiling` (see `Charge._link`).
         return "to_ceiling" in new_legs[-1].values
     return error is not None and error.reason in ("CLUSTER_VERSION_TOO_LOW", "PROGRAM_TOO_OLD")
 
@@ -107,7 +109,13 @@ class Charge:
         return self.amount - sum([source.part for source in sources])
 
     def plan(self, sources: Sequence[Source], accounts: Mapping[str, Account]) -> list[Leg]:
-        """Return the legs of the charge. A forced excess needs the `accounts` of all sources but the last."""
+        """Return the legs of the charge.
+
+        Without an excess, they only end the holds. If the client can compute the shares of the excess, captures pay
+        it, unless `must_transfer` is set. Otherwise the holds are ended, and transfers follow.
+
+        For an excess with `force`, `accounts` must have the accounts of all sources but the last.
+        """
         endings = [ending_leg(source.row, source.part, self.force) for source in sources if source.hold]
         excess = self.excess(sources)
         if not excess:
@@ -126,7 +134,8 @@ class Charge:
     def _shares(self, sources: Sequence[Source], accounts: Mapping[str, Account]) -> list[int] | None:
         """Divide the excess: the earlier sources give what they have, and the last one gives the rest.
 
-        Return None if the rest is above its cap, which `force` does not lift. A chain then records what is missing.
+        Return None if the rest is above the last source's cap, which `force` does not lift. `plan` then sends a chain,
+        so that the ledger's refusal records how much is missing.
         """
         *earlier, last = sources
         shares = []
@@ -144,7 +153,12 @@ class Charge:
     # The excess in captures
 
     def _captures(self, sources: Sequence[Source], shares: Sequence[int], accounts: Mapping[str, Account]) -> list[Leg]:
-        """Return a capture for each source that pays. Keep their order, because a refund begins with the last."""
+        """Return the legs that pay the holds' parts and the excess with captures.
+
+        A source without a share only ends its hold. A source with a share gets up to three legs: a guard if it has a
+        hold, a check of its funds unless it is the last source, and the `beyond_hold` capture. The sources keep their
+        order, because a refund begins with the last.
+        """
         new_legs = []
         for source, share in zip(sources, shares, strict=True):
             row, hold, amount = source.row, source.hold, source.part + share
@@ -275,7 +289,10 @@ class Charge:
         return new_legs + self._chain(excess, [row.at_most for row in chain]) + link
 
     def _rebuild_leg(self, row: Transfer, captures_excess: bool) -> Leg | None:
-        """Return the leg of a recorded row that is in no chain, or None if this charge cannot have such a leg."""
+        """Return the leg of a recorded row that is in no chain, or None if this charge cannot have such a leg.
+
+        `captures_excess` says that the recorded transaction paid the excess with captures, as `_captures` builds them.
+        """
         if hold_id := row.hold or row.named_hold:
             placed = next((one for one in self.rows if one.tx_id == hold_id), None)
             if placed is None:

@@ -150,7 +150,11 @@ async def _correct_needed_amount(
 
 
 async def _correct_limit_use(reader: PastAccounts, done: Transfer | Transaction, waterfall: Sequence[Transfer]) -> None:
-    """Say what was used of a limit before the waterfall. The row also counts the waterfall's own earlier legs."""
+    """Restate a velocity refusal as if the waterfall had been one payment.
+
+    The usage in the refused row includes the waterfall's own earlier legs, which were rolled back. So subtract them,
+    and report all that the waterfall would have counted against the limit as the amount.
+    """
     leg, use = reader.leg, reader.leg.exceeded
     if use is None or (parts := await _waterfall_amounts(reader, waterfall)) is None:
         return
@@ -179,7 +183,11 @@ async def _add_overdraft(reader: PastAccounts, done: Transfer | Transaction) -> 
 
 
 async def _add_overdraft_of_last(reader: PastAccounts, done: Transfer | Transaction, chain: Sequence[Transfer]) -> None:
-    """Like `_add_overdraft`, for a chain: use the last source that could pay the shortfall if it were topped up."""
+    """Do what `_add_overdraft` does, for a chain of several sources.
+
+    The overdraft is that of the last source that could pay the shortfall if it were topped up. So a source is skipped
+    if it is closed, if its `spend_until` has passed, or if its cap or a velocity limit would not allow the payment.
+    """
     if not (missing := _shortfall(done)):
         return
     time_ns = reader.leg.time_ns

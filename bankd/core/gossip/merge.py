@@ -17,9 +17,10 @@ A node that is not in the table is pinged first, and added when it answers (`unc
     another node has its name, with a    suspect, and pinged; the other        the other node is pinged, and gets
         higher incarnation                   node is pinged when it is dead        the name when it answers
 
-No member believes an incarnation above INCARNATION_FROM_OTHERS_MAX second-hand; it pings the member instead.
-Otherwise one false message could call a member dead with an incarnation that the member cannot exceed. Even from the
-member itself, an incarnation must be close to the known one.
+A second-hand claim that would raise a member's incarnation above INCARNATION_FROM_OTHERS_MAX is not believed. If it
+calls the member live, this node pings the member instead. Without that limit, one false message could call a member
+dead with an incarnation that the member cannot exceed. Above the limit, even the member's own claim must be close to
+the known incarnation.
 
 When the halves of a network partition meet again, these rules bring back the live members of both within a few
 messages, and no member dies because the other half believed so.
@@ -116,8 +117,8 @@ class ClaimMerger:
         Without the option `lifeguard`, this is plain SWIM, which believes at once that a member is dead.
         """
         known = record.claim
-        # A member raises its incarnation with each refutation, and this node may have missed some. So a member's claim
-        # about itself may exceed `believed_max` by REFUTATIONS_MISSED_MAX.
+        # `believed_max` is the highest incarnation that is believed second-hand. A member raises its incarnation with
+        # each refutation, and this node may have missed some. So its own claim may be REFUTATIONS_MISSED_MAX higher.
         believed_max = max(known.incarnation, INCARNATION_FROM_OTHERS_MAX)
         if claim.incarnation > believed_max + (REFUTATIONS_MISSED_MAX if from_itself else 0):
             if from_itself or claim.state not in LIVE_STATES:
@@ -139,7 +140,10 @@ class ClaimMerger:
                 self._state.ping(after)
 
     def _merge_death(self, record: Record, claim: Claim) -> None:
-        """Another member calls a live member dead: suspect it, and ping it."""
+        """Handle a claim that a live member is dead: suspect the member, and ping it.
+
+        If the member is already suspect at that incarnation, only shorten the suspicion to its minimum timeout.
+        """
         if _is_same_suspicion(claim, record.claim):
             self._suspicions.confirm_fully(claim.node_id)
             return
@@ -149,10 +153,10 @@ class ClaimMerger:
             self._state.ping(after)
 
     def _merge_successor(self, record: Record, claim: Claim) -> None:
-        """Another node has the name of a live member.
+        """Handle a claim about another node that has the name of a live member.
 
-        A node takes over a name only with a higher incarnation than that of the dead member.
-        So this claim implies that the member is dead.
+        A node takes over the name of a dead member with a higher incarnation. So such a claim implies that the member
+        is dead, and is treated like a claim of its death. It is kept in `successor`, and merged if the member does die.
         """
         if claim.state in LIVE_STATES and claim.incarnation > record.claim.incarnation:
             record.successor = claim

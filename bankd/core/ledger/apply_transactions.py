@@ -178,6 +178,11 @@ class _Applier:
         return Rules(self._recorder, self._reversals)
 
     def apply(self) -> list[TransactionDone]:
+        """Decide and record the new transactions, and return an answer for each transaction that was sent.
+
+        Every new transaction first gets the answer of a success. The answers to refused transactions and to retries
+        are then built from the recorded rows, and replace what is at their positions.
+        """
         moments = self._decide_all()
         optional = self._record()
         outcomes = self._answers_of_new(optional)
@@ -279,12 +284,15 @@ class _Applier:
     def _settle_values(self, row: _NewRow) -> None:
         """Change the values that depend on how the whole transaction ended."""
         values = row.values
-        # If the row's amount may differ from the request, store the requested amount, to compare a retry with it.
+        # If the row's amount may differ from the request, store the requested amount, to compare a retry with it. A
+        # transfer that has moved nothing is recorded with the kind EMPTY.
         if row.leg.amount and ("up_to" in values or row.is_in_chain or row.leg.kind not in PAYMENT_KINDS):
             values["asked"] = row.leg.amount
             if row.amount == 0 and row.leg.kind is _TRANSFER:
                 values["kind"] = LegKind.EMPTY
-        if "beyond_hold" in values and "held" not in values:  # It has changed no hold, so it is linked to none (K63).
+        # A row gets "held" if it changed a hold. A `beyond_hold` capture that changed none only names its hold, and is
+        # not linked to it (K63).
+        if "beyond_hold" in values and "held" not in values:
             values["named_hold"] = values.pop("hold")
         # Only now is it certain which code the default currency has: a leg that gave it one may have been undone.
         # Rows do not store the default currency's code, so `stored` returns "" for it.
@@ -386,7 +394,12 @@ class _Applier:
         return _Moment(len(self._transfers) + self._rows.starts[decided], default_code)
 
     def _recorded_answer(self, transaction: Transaction, is_new: bool, moment: _Moment) -> TransactionDone:
-        """Answer a retry from the recorded rows. A first refusal is answered from them, too, so both are equal (M3)."""
+        """Build the answer to a retry, or to a new transaction that was refused, from the recorded rows.
+
+        Both take this path, so that a refusal and its retry get equal answers (M3). If a recorded row differs from the
+        request, the answer is an id conflict, whose reason is None. Otherwise it is the refusal of the leg that broke a
+        rule, or a success.
+        """
         transfers = self._transfers
         records = list[TransferRecord]()
         for leg_number, (tx_id, sent) in enumerate(zip(transaction.row_ids, _rows_of(transaction), strict=True)):
@@ -432,7 +445,7 @@ def _optional_columns(rows: NewRows) -> dict[str, dict[int, Any]]:
     values = rows.values
     offset = 0
     for count, caller in zip(rows.sent.row_counts, rows.callers, strict=True):
-        for leg in range(count):
+        for leg in range(count):  # Row 0 is the header, or the only leg. Neither has a leg number.
             if values[offset]:
                 for name, value in values[offset].items():
                     optional[name][offset] = value
@@ -441,7 +454,7 @@ def _optional_columns(rows: NewRows) -> dict[str, dict[int, Any]]:
             if leg:
                 optional["leg"][offset] = leg
             if count > 1:
-                optional["legs"][offset] = count - 1
+                optional["legs"][offset] = count - 1  # all rows but the header
             if caller:
                 optional["caller"][offset] = caller
             offset += 1

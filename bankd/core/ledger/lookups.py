@@ -93,9 +93,9 @@ class Lookups:
         """
         if (spilled := self._transfers.spilled) is None:
             return None
-        # Linked rows are newer than their original, so an original that is in memory needs nothing from the files.
-        # This shortcut does not work for sums. A reversal can be both in a file and still in memory, and its amount is
-        # then taken from the file.
+        # Linked rows are newer than their original. So if the original is in memory, they are, too, and the files are
+        # not needed. WITHOUT_LINKED_ROWS cannot take this shortcut. A reversal can be both in a file and still in
+        # memory, and the sum of the reversals then takes its amount from the file.
         if entries == WITH_LINKED_ROWS:
             ids = [tx_id for tx_id in ids if self._transfers.index.find(tx_id) is None]
         supplied = self._supplied_ids(spilled, entries, listed)
@@ -151,7 +151,9 @@ class Lookups:
             if (wanted := self.wanted_by_read(query.hold_ids, WITH_LINKED_ROWS)) is not None:
                 return wanted
             query.progress["holds"] = find_holds(self._transfers, query, time_ns)
-        # What a restricted reader (`query.within`) sees of a row depends on the other legs, so all its rows are read.
+        # The client already has the rows in `query.listed`, so the files may skip them unless they were reversed. That
+        # does not hold for a reader that is restricted to some accounts (`query.within`): what it sees of a row depends
+        # on the other legs, so all its rows are read.
         listed = self._transfers.without_reversals_in_memory(() if query.within else query.listed)
         if (wanted := self.wanted_by_read(query.ids, WITHOUT_LINKED_ROWS, listed)) is not None:
             return wanted

@@ -13,15 +13,15 @@ them.
 `state.refill` is set while this node recovers entries that its disk has lost. It counts in no quorum until its log
 reaches the *barrier*, an index that the leader sends in a heartbeat (refill.py).
 
-A follower lacks *room* if it is short of disk space or memory (`State.takes_commands`). It then ignores snapshots, and
-appends that carry commands, as it does while its disk is stalled. It still answers heartbeats. So it counts in the
-quorum for reads, but not for writes. There are two exceptions. Without them, a cluster in which most nodes lack room
-could neither serve reads nor add a node:
+A follower lacks *room* if it is short of disk space or memory (`State.takes_commands` is false). It then ignores
+snapshots and appends, as it does while its disk is stalled. It still answers heartbeats. So it counts in the quorum for
+reads, but not for writes. There are two exceptions. Without them, a cluster in which most nodes lack room could neither
+serve reads nor add a node:
 
 - A new leader serves no read before its first entry is committed, and may need this node for that. So the follower
-  takes everything until it has an entry of the leader's term, while it has room for that much (`State.catches_up`).
-- It takes entries without commands, such as membership changes, if it has all entries before them. If it has ignored
-  one of those, it catches up under the next leader, by the first exception.
+  takes everything until it has an entry of the leader's term, as long as `State.catches_up` says that this still fits.
+- The follower takes entries without commands, such as membership changes, if it has all entries before them. If it has
+  ignored an earlier entry, it stays behind until the next leader, under which the first exception lets it catch up.
 
 Source: paper 5.3 and figure 2, AppendEntries RPC, receiver rules 2 to 5.
 

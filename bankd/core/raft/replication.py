@@ -190,10 +190,13 @@ class Replication:
             state.send(self._with_barrier(heartbeat, progress) if progress.refilling else heartbeat)
 
     def _with_barrier(self, heartbeat: HeartbeatRequest, progress: Progress) -> HeartbeatRequest:
-        """Add the barrier to a refilling member's heartbeat.
+        """Add the barrier to a refilling member's heartbeat, or return the heartbeat unchanged if it is too early.
 
-        This happens only after a quorum has confirmed that no later term had a leader. A member whose disk is an old
-        copy also waits until the barrier is `unanimous`: every other voter has confirmed and reached it (refill.py).
+        The barrier is sent once a quorum has answered a round of heartbeats that began after the barrier was set. That
+        proves that no later term had a leader then.
+
+        The flag `unanimous` says that every other voter has answered that round, and has the log up to the barrier. A
+        member whose disk is an old copy needs this flag, too, to end its refill (refill.py).
         """
         state = self._state
         barrier_round = progress.barrier_round  # 0 until the round that must confirm the barrier has started
@@ -240,8 +243,9 @@ class Replication:
         state = self._state
         if not message.accepted:
             agree_index = state.log.find_conflict_by_term(message.hint_index, message.hint_term)
-            # In a rejection, `match_index` is the index that did not match. If the follower has not rejected the base
-            # index yet, up to which the log is compacted, probe there before sending a snapshot.
+            # In a rejection, `match_index` is the index that did not match. The hint may point below `base_index`, up
+            # to which this log is compacted, and that would take a snapshot. But the follower may still match at
+            # `base_index`. So probe there first, unless the rejected index was that low already.
             if message.match_index > state.log.base_index:
                 agree_index = max(agree_index, state.log.base_index)
             progress.record_rejected(message.match_index, agree_index)
@@ -305,7 +309,10 @@ class Replication:
             self.appends_due = True
 
     def report_receiving(self, peer: NodeId) -> None:
-        """Keep the log for a follower whose heartbeats wait behind data. This does not count towards a quorum."""
+        """Note that a follower still receives data, although its heartbeats are queued behind that data.
+
+        The leader then keeps the log for it, as for an active member. This does not count towards a quorum.
+        """
         if (progress := self.progress.get(peer)) is not None:
             ticks = snapshot_sender.RECEIVING_ELECTION_TIMEOUTS * self._state.options.election_ticks
             progress.receiving_until_tick = self._state.now_tick + ticks
@@ -347,7 +354,10 @@ class Replication:
         return progress
 
     def _reset_progress(self, peer: NodeId, refilling: int) -> Progress:
-        """Probe a member from the end of the log. No entry that it acknowledged to this leader is beyond that."""
+        """Forget a member's progress, and probe it from the end of the log. `refilling` is its new nonce, or 0.
+
+        The end of the log is a safe barrier, because the member has acknowledged no later entry to this leader.
+        """
         last_index = self._state.log.last_index
         progress = self.progress[peer] = self._new_progress(last_index)
         if refilling:

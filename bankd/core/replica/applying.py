@@ -119,8 +119,9 @@ class Applier:
 
     def schedule_next_snapshot(self) -> None:
         """Apply entries again, until the next snapshot is due."""
-        # Two things trigger a snapshot. `distance_left` counts down with each entry and byte, and a snapshot is due at
-        # 0 or less. `_thresholds` are the counts of entries, transfers, requests and accounts at which one may be due.
+        # A snapshot is due when `distance_left` is 0 or less. It counts down with each entry and byte that is applied.
+        # `_thresholds` are counts of entries, transfers, requests and accounts. When one of them is reached,
+        # `_check_thresholds` asks the policy, and may set `distance_left` to 0 early.
         self.distance_left = self._policy.distance_to_next(self.applied_index, self.commands_bytes)
         self._thresholds = self._policy.next_marks(self._counts)
 
@@ -240,7 +241,10 @@ class Applier:
             self._thresholds = self._policy.next_marks(self._counts)
 
     def _apply_commands(self, entry: Entry, replies: list[Reply]) -> int:
-        """Apply one entry, or set `wanted`. Return the number of its commands."""
+        """Apply one entry, and return the number of its commands. If it needs history rows, set `wanted` and return 0.
+
+        Only an entry that this node proposed has calls to answer. Any other entry is decoded, and yields no replies.
+        """
         ours = self._writes.take_proposed(entry.index, entry.term)
         if ours is None:
             batch = self._decode(entry)

@@ -91,6 +91,7 @@ class HealthService:
             await trio.lowlevel.checkpoint()
 
     def _notify(self, call: Call) -> None:
+        # Send nothing to a watcher of an unknown service, or to one that has left since the list of watchers was made.
         last_sent = self._watchers.get(call, _UNKNOWN)
         if last_sent not in (_UNKNOWN, self._status):
             self._watchers[call] = self._status

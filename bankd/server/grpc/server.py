@@ -41,8 +41,8 @@ MESSAGE_BYTES_MAX: Final = 64 * 2**20
 
 CONNECTIONS_MAX: Final = 10_000  # the connections of callers at each of the two addresses, plain and TLS
 UNTRUSTED_SHARES: Final = 2  # connections without rights get this many shares of the memory (server/process/memory.py)
-# One connection with TLS is allowed for every so many bytes of a share. At 64 KiB each, they then take 8 shares in all.
-# One connection was measured to take 31 KiB, and 86 KiB after large messages.
+# The size of a share, divided by this, is the limit of TLS connections. It lets them take 8 shares in all, at 64 KiB
+# each. One connection was measured to take 31 KiB, and 86 KiB after large messages.
 TLS_CONNECTION_SHARE_BYTES: Final = 64 * 2**10 // 8
 FILES_RESERVED: Final = 512  # file descriptors for the connections to the nodes, the pages and the process itself
 
@@ -86,6 +86,7 @@ def make_server(
     """Return a server with all services, which listens on no port yet.
 
     - `on_received` passes on the calls that have arrived together.
+    - `age_s_max` is about how long a connection lasts before it is closed gracefully.
     - `find_standing` says whether the token of a call, which may be "", is valid, invalid or not checked yet.
     - `find_name` returns the name of a token's caller for `log_denial`, or "" if this process knows none.
     - `share_bytes` is one share of the process's memory (server/process/memory.py).
@@ -132,7 +133,8 @@ def make_server(
 def _note_denial(find_name: Callable[[str], str], log_denial: LogDenial, call: Call, status: Status) -> None:
     token = bearer_token(call.authorization)
     who = name_for_log(find_name(token), has_token=bool(token))
-    # Convert the method's name to snake case, which is how the log names the calls of bankd's own protocol.
+    # Convert the method's name to snake case, which is how the log names the calls of bankd's own protocol. The pattern
+    # matches before each capital letter inside a word, so GetBalance becomes get_balance.
     method = re.sub(r"\B(?=[A-Z])", "_", call.path.decode().rpartition("/")[2]).lower()
     log_denial(who, call.host.address, method, status.message, status.code.name)
 

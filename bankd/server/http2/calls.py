@@ -294,7 +294,12 @@ class Call(Stream):
             on_drained()
 
     def check(self, age_s: int) -> None:
-        """Enforce the deadline and the timeouts. `age_s` may be up to a second too high, hence the `- 1`."""
+        """Enforce the deadline and the timeouts. `age_s` may be up to a second too high, hence the `- 1`.
+
+        A call fails at its deadline, unless it is a unary call that its handler already has. It also fails if its
+        request takes too long to arrive, for which untrusted calls have a shorter limit. If response data is still
+        unsent, a late call, or an untrusted one past that limit, is reset instead.
+        """
         is_late = self.timeout_s is not None and age_s - 1 >= self.timeout_s
         # For its first UNTRUSTED_S_MAX seconds, a call is not timed out for lack of rights.
         standing = self._standing() if age_s > UNTRUSTED_S_MAX else Standing.HAS_RIGHTS
@@ -353,7 +358,7 @@ class Call(Stream):
                 break
             framed = self._take_message()
             if not self.client_ended:
-                self.connection.make_room(self, len(framed))
+                self.connection.make_room(self, len(framed))  # Flow control lets the client send as much again.
             message = self._decompressed(framed)
             if message is None:
                 return
@@ -370,7 +375,8 @@ class Call(Stream):
             self.fields = joined(self._repeating)
         fields = self.fields  # for the log: a handler that ends the call clears `self.fields`
         takes_many = self._method.takes_many
-        # A handler may keep the request while the token is checked. So an untrusted request counts until its call ends.
+        # A handler may keep the request in memory while the token is checked. So an untrusted unary call stays charged
+        # for its request until the call ends.
         is_kept = (
             self._untrusted_authorization is not None and not takes_many and self._standing() is not Standing.HAS_RIGHTS
         )
@@ -412,9 +418,9 @@ class Call(Stream):
             UNTRUSTED_REQUEST_BYTES_MAX if self._standing() is Standing.REFUSED else self._service.request_bytes_max
         )
         try:
-            message = inflater.decompress(data, bytes_max + 1)
+            message = inflater.decompress(data, bytes_max + 1)  # One byte more shows that the message is too large.
         except zlib.error:
-            message = b""
+            message = b""  # `inflater.eof` stays false, which fails the call below.
         if len(message) > self._service.request_bytes_max:
             self.fail(self._service.refuse_size(len(message)))
         elif len(message) > bytes_max:

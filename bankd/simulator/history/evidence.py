@@ -2,21 +2,21 @@
 
 A history has one *record* for each call of a client, with its answer. If one answer says that transfer t1 was paid at
 log index 7, and a lookup as of index 9 does not find t1, an acknowledged write was lost. That is a `Finding` against
-the guarantee S1. The other guarantees here are M3 (an id has one outcome) and R1 (linearizability).
+the guarantee S1 of docs/reference/guarantees.md. The others here are M3 (an id has one outcome) and R1
+(linearizability).
 
 This is the first step of `witness.py`. `gather` passes over the records once, and prepares these for the replay:
 
 - `groups`: what was decided at an index, each id once, however many answers mention it. Answers that contradict each
   other (one id at two indexes, or with two outcomes) are findings already.
 - `reads`: what was read at an index.
-- `real_time`: the times of the calls and returns at each position in the log.
+- `real_time`: the times of the calls and returns at each *position* in the log. A decision at log index i has the
+  position 2i. A read of that index has 2i+1, because it sees the whole entry.
 - `unknown`: writes that may have taken effect, at an index that no answer names.
 
-The rows of a batch are decided in their order. But if another call also sent the id of a row, no answer shows which
-call decided it, so the row may be out of order. Its decision then gets a new record number, which `record_of` maps back
-to the real one.
-
-A decision at log index i has the position 2i. A read of that index has 2i+1, because it sees the whole entry.
+The rows of a batch are decided in their order, so the replay keeps the decisions of one record number in order. But if
+a different batch also sent the id of a row, no answer shows which of the two decided it, and the row may be out of
+order. Its decision then gets a made-up record number of its own, which `record_of` maps back to the real one.
 
 The answer to a retry names the index at which the id was first decided. That happened between the first call that sent
 the id, answered or not, and the first return of an answer that mentions the id.
@@ -168,7 +168,7 @@ class Evidence:
         rows = len(operation.tx_ids)
         self.operations += rows
         if type(result) is not Moved:
-            if result is None:
+            if result is None:  # The call got no answer, so each row may have taken effect.
                 for row in range(rows):
                     self._add_attempt(operation.tx_ids[row], _asked(operation, row), record.call_ns)
                     self._add_sender(operation.tx_ids[row], number)
@@ -230,7 +230,7 @@ class Evidence:
                 self._mention(key, record, number, may_have_decided=True)
             case Conflict(differs=differs):
                 self._conflicts.append(IdConflict(key, asked, differs, number))
-            case None | Opened():
+            case None | Opened():  # The call got no answer, or one that names no index.
                 if record.result is not None:
                     self.unjudged += 1
                     self.unindexed = True

@@ -99,7 +99,10 @@ class Hypotheses:
         return bool(given_up) and fits_somehow(decision, balance_of, given_up)
 
     def fit_reads(self, reads: Sequence[Decision], index: int) -> bool | None:
-        """Keep the hypotheses in which all these reads fit, extended where necessary. Return as `extend_all` does."""
+        """Keep the hypotheses in which all these reads fit, extended where necessary.
+
+        Return whether any is left, or None if there are too many to track.
+        """
         return self.extend_all(lambda hypothesis: self.extensions(hypothesis, reads, index, self.view(hypothesis)))
 
     def extend_all(self, extend: Callable[[Hypothesis], list[Hypothesis] | None]) -> bool | None:
@@ -113,7 +116,7 @@ class Hypotheses:
         return self.keep(fitting)
 
     def keep(self, hypotheses: Iterable[Hypothesis]) -> bool | None:
-        """Continue with those of the hypotheses that contain no other one, and return True.
+        """Continue with the minimal ones of these hypotheses, which are no superset of another, and return True.
 
         Change nothing and return False if there are none, or None if there are too many.
         """
@@ -170,7 +173,11 @@ class Hypotheses:
     def _misfitting(
         self, tried: Hypothesis, hypothesis: Hypothesis, decisions: Sequence[Decision], view: BalanceOf
     ) -> set[AccountId]:
-        """Accounts whose balance does not fit; none if the decisions fit and no account is overdrawn."""
+        """Return the accounts on which `tried`, an extension of `hypothesis`, needs a further write.
+
+        These are the accounts of the first decision that does not fit. If all decisions fit, they are the accounts
+        that the added writes overdraw, or use although they do not exist. An empty set means that `tried` fits.
+        """
 
         def balance_of(account: AccountId) -> int | None:
             known = view(account)

@@ -10,7 +10,8 @@ verdict. These terms are used here:
 - A `Reading` is a read of a balance, with the known writes that were concurrent with it.
 - The *level* of an account is the net amount that unknown writes have added to it so far. If the known writes leave 100
   and a read returns 130, the level is 30. A read allows several levels if known writes were concurrent with it.
-- A *cost* is a heuristic penalty without a unit. The less likely an assumption is, the more it costs.
+- A *cost* is a heuristic penalty without a unit. The less likely an assumption is, the more it costs. MISREAD is the
+  cost of assuming that a read saw a level that is not among its likely ones.
 
 The search is best-first, like A*, and goes from read to read. Where the level must change, it tries sets of unknown
 writes that add up to the difference. A transfer changes two accounts, so the reads of the other account soon show
@@ -101,7 +102,10 @@ class AccountReads:
         return costs.get(level, cost_of_other_levels)
 
     def targets(self, position: int, level: int, changed: bool) -> list[int]:
-        """Return the levels that the next read probably saw, the likeliest first, or only `level` if it is likely."""
+        """Return the levels that the next read probably saw, the likeliest first.
+
+        The result is `[level]` if keeping the current level costs no more than changing it, and [] if no read is left.
+        """
         next_read = bisect_left(self.positions, position)
         if next_read == len(self.positions):
             return []
@@ -236,7 +240,11 @@ class Unknown:
         return attrs.evolve(guess, read=read, changed=changed)
 
     def _successors(self, guess: Guess) -> Iterator[Guess]:
-        """Yield the successors of a guess: one may accept the next read as it is, and the others add writes first."""
+        """Yield the guesses that continue this one at its next read.
+
+        If the read is possible at the current level, the first successor accepts it and moves on to the read after it.
+        Each other successor adds a set of unknown writes that changes the level, and stays at the same read.
+        """
         reading, _ = self._reads[guess.read]
         account, position = reading.account, reading.effect.number
         level = guess.levels.get(account, 0)
@@ -283,7 +291,10 @@ class Unknown:
         return False
 
     def _explanations(self, guess: Guess, reading: Reading) -> list[tuple[float, tuple[Effect, ...]]]:
-        """Return the cheapest sets of writes that bring the read's account to a likely level, each with its cost."""
+        """Return the cheapest sets of writes that bring the read's account to a likely level.
+
+        The sets are ranked by their own cost plus that of the remaining reads, but returned with their own cost only.
+        """
         account, position = reading.account, reading.effect.number
         account_reads = self.by_account[account]
         level = guess.levels.get(account, 0)

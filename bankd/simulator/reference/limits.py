@@ -1,7 +1,8 @@
-"""What the velocity limits of an account have counted (K43, K44), and when periods and days end.
+"""What the velocity limits of an account have counted, and when periods and days end.
 
 A velocity limit caps the amount or the number of an account's payments in a day, week or month. This module belongs to
-the reference bank, the simple model that the ledger is compared with.
+the reference bank, the simple model that the ledger is compared with. The rules are K43 to K45 in
+docs/reference/rules.md.
 
 The calendar is that of Python's `datetime`, so it shares nothing with the ledger's. It also accepts invalid limits and
 days, because a call that got no answer may contain them, and the model still has to evaluate that call.
@@ -35,7 +36,7 @@ def period_end_ns(limit: Limit, time_ns: int) -> int:
 
 
 def day_over_ns(day: str) -> int:
-    """Return when a day such as 2026-11-30 has ended everywhere, which is last at UTC-12 (K45)."""
+    """Return when a day such as 2026-11-30 has ended in the last time zone, UTC-12 (K45). An invalid day never ends."""
     try:
         return ((date.fromisoformat(day) - FIRST_DAY).days + 1) * DAY_NS + 12 * 60 * MINUTE_NS
     except ValueError:

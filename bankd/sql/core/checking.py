@@ -46,8 +46,9 @@ async def lost_ranges(sender: Sender[S]) -> list[tuple[int, int]]:
     """Return the first and last log index of each range whose recorded payments the bank lacks, the newest first.
 
     Each restore begins a new *generation* of the log, at a multiple of INDEX_STEP. A restore drops only the tail of a
-    generation, so one read for each shows whether anything is lost. The older generations matter, too: a slow process
-    may record a payment of the old bank after the restored bank has made newer ones.
+    generation. So if the bank has the newest recorded payment of a generation, it has all of them. The older
+    generations matter, too: a slow process may record a payment of the old bank after the restored bank has made newer
+    ones.
     """
     ranges = []
     high = 2**63 - 1
@@ -93,6 +94,7 @@ async def scan_bank(sender: Sender[S], prefix: str, should_yield: Callable[[], b
             async with sender.entries.transaction() as session:
                 if not await database.advance_checkpoint(session, checkpoint_name, checkpoint, reached):
                     return False
+                # This inserts the UNKNOWN entries. An entry that is recorded as refused gets PAID_AFTER_ALL instead.
                 await sender.entries.note_paid(session, tx_ids, conflict=PAID_AFTER_ALL)
                 # A payment's THEN_LABEL names its handler, the application's callback that delivers what was paid for.
                 # Flag the entries that do not have that handler, because it may never have run (unhandled.py).
@@ -118,7 +120,11 @@ async def scan_all(sender: Sender[S], prefixes: Sequence[str], *, from_start: bo
 
 
 async def only_in_bank(sender: Sender[S], prefixes: Sequence[str], *, from_start: bool, is_dry: bool) -> list[str]:
-    """Return the ids of the payments that the database has lost. With `is_dry`, store nothing."""
+    """Return the ids of the payments that the database has lost.
+
+    These are the UNKNOWN entries, and the payments after each checkpoint that no entry records as paid. A real run
+    first scans the bank, which stores UNKNOWN entries and moves the checkpoints. With `is_dry`, nothing is stored.
+    """
     entries = sender.entries
     if not is_dry:
         await scan_all(sender, prefixes, from_start=from_start)

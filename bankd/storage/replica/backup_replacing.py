@@ -2,14 +2,14 @@
 
 A nightly job always saves to the same name, and must keep working after a restore. But the old file may be the only
 copy of its writes, because it comes from another cluster, or because the new backup comes from a node that lacks them.
-So the new backup always gets the name. Unless it has the same or a later state of the same bank, the old file is kept
-as `NAME.replaced-1`.
+So the new backup always gets the name. If it has the same or a later state of the same bank, the old backup is
+overwritten. Otherwise the old backup is kept as `NAME.replaced-1`.
 
 The cluster id is not enough to tell two banks apart. It is derived from the names of the cluster and its nodes, so all
 banks with the default names share it. The creation times of the accounts are therefore compared, too.
 
-Limits: payments are not compared. After two restores of one backup, the second bank seems to continue the first if it
-is ahead in every number of the header, and the first has opened no account since.
+Limits: payments are not compared. Suppose that one backup is restored twice, as the banks A and B, and A opens no
+account afterwards. A backup of B then overwrites one of A if it is ahead in every number of the header.
 """
 
 import os

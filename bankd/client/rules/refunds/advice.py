@@ -9,6 +9,9 @@ for a payer, and checks only the total that is left.
 
 A payer may also receive money in the same transaction, such as a *top-up* of its wallet. The error PRICE_UNCLEAR means
 that such money cannot be separated from the *price* that the payer has paid (price.py).
+
+A `Refund` holds the arguments of `reverse_transaction`. Its `party` is the account or prefix whose legs it selects, or
+WHOLE_BANK for all legs. A *charge* is a leg that moved money and is not itself a refund.
 """
 
 from collections.abc import Mapping, Sequence
@@ -67,7 +70,11 @@ class Adviser:
     # The advice. A method `on_x` returns the advice about x, and `_note_of_x` a clause to append to it, or "".
 
     def on_call(self, wanted: Refund, purpose: str = "") -> tuple[str, dict[str, str]]:
-        """Return how to make this refund, and the arguments of that call as metadata."""
+        """Return advice on how to make this refund, and the suggested arguments, except `payer`, as error metadata.
+
+        The advice begins with `purpose`, such as "to refund this part". If the refund would be refused, the advice
+        gives the reason, an alternative or a pointer to the guide instead, and the metadata is empty.
+        """
         if wanted.amount is not None and wanted.amount < 1:
             return "the amount of a refund must be 1 or more minor units", {}
         try:
@@ -159,6 +166,7 @@ class Adviser:
         return ""
 
     def _on_unclear_price(self, wanted: Refund) -> str:
+        """Suggest the first variant that avoids PRICE_UNCLEAR, and name the alternatives. Return "" if none works."""
         if not (variants := self._with_clear_price(wanted)):
             return ""
         advice, _ = self.on_call(variants[0], f"to refund only the legs of {variants[0].party.name}")
@@ -168,7 +176,8 @@ class Adviser:
     def _with_clear_price(self, wanted: Refund) -> list[Refund]:
         """Return the variants of `wanted` that avoid PRICE_UNCLEAR by selecting the legs of one account or prefix.
 
-        A variant that covers the whole price comes first.
+        Each variant selects one account that the payer has paid. Unless a single such account got the whole price and
+        its variant works, a variant that selects the payer's own legs is tried, too, and comes first.
         """
         # If the caller has already selected an account or a prefix, another one would refund another seller's part.
         if wanted.party != WHOLE_BANK:
@@ -248,7 +257,7 @@ class Adviser:
         )
 
     def _note_of_payers(self, refund: Refund) -> str:
-        """Say who else would get money, for the first accounts that the caller may name as the payer."""
+        """For a refund without a `payer`, try the sources as the payer, and say who else would then get money."""
         sources = [*dict.fromkeys(leg.source for leg in self.original.legs if is_charge(leg))]
         notes: list[str] = []
         for source in sources[:ACCOUNTS_TRIED_MAX]:
@@ -284,7 +293,8 @@ class Adviser:
     def _workable(self, wanted: Refund) -> Refund:
         """Add `pro_rata` if the amount needs it, and raise the error that the refund would then get, if any.
 
-        An amount without a `payer` is only compared with the total that is left.
+        A refund is normally checked by planning it. But for an amount without a `payer`, the advice asks the caller to
+        name one. So that amount is only compared with the total that is left, if the legs have a single currency.
         """
         wanted = self._with_pro_rata(wanted)
         part = select(self.original, wanted)  # Select again, because `pro_rata` may be denied to a tenant.

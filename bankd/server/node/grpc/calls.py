@@ -75,7 +75,8 @@ class NodeCalls:
         self._wake_s = inf  # when `run` wakes next; earlier than `_due_s` if `flush` has put off a submit
         self._lost_leader = False  # the leader was lost, and no write was answered since
         self._groups = WriteGroups()
-        self._unbundled: defaultdict[Caller, list[RetriedCall]] = defaultdict(list)  # first tries since the last flush
+        # The first attempts that wait for `_send_bundles` to merge them, by caller.
+        self._unbundled: defaultdict[Caller, list[RetriedCall]] = defaultdict(list)
         self._woken = AutoResetEvent()
         self._is_answering = False  # true while the node is delivering responses
         self._closed = False
@@ -107,16 +108,17 @@ class NodeCalls:
         return partial(self._unregister, call)
 
     def flush(self) -> None:
-        """Let the node handle the calls that have arrived together.
+        """Submit the calls that have arrived together to the node.
 
-        The node must not be re-entered while it delivers responses. In that case, the `run` task submits the calls.
+        The submit is put off in two cases. The node must not be re-entered while it delivers responses, so the `run`
+        task submits the calls then. And if there is no write among the calls, and a ReadIndex round is in progress,
+        the reads could only wait for the next round. They are then submitted with the message that ends the present
+        round, or by `run` after TIMER_S.
         """
         node = self._node
         if self._is_answering:
             self._woken.set()
         elif node is not None and node.replica.reads_wait_for_round and not self._groups.next.count:
-            # These reads would only wait for the next ReadIndex round. The message that ends the present round arrives
-            # soon, and they are submitted together with it.
             self._send_bundles()
             self._wake_by(self._clock() + TIMER_S)
         else:
@@ -137,7 +139,10 @@ class NodeCalls:
         self._together(partial(self._fail_all, closed_error))
 
     def awaits_leader(self) -> bool:
-        """Whether writes wait for a leader, or for its first answer. Reading more calls would delay both."""
+        """Return whether writes wait for a leader, or for the first answer of a new leader.
+
+        The gRPC server reads fewer new calls meanwhile, because that work would delay the election and that answer.
+        """
         if self._why_no_write() is not None:
             self._lost_leader = True
         elif not self._groups.held:
@@ -282,6 +287,7 @@ class NodeCalls:
                 self._run_guarded(self._take_answer, call, answer)
 
     def _take_answer(self, call: RetriedCall, answer: bytes | Refusal | None) -> None:
+        """Pass a response on to the caller, or handle a refusal. None means that the call must be resent alone."""
         if isinstance(answer, bytes):
             if self._lost_leader and call.method in WRITES:
                 self._lost_leader = False

@@ -5,7 +5,7 @@ Each kind has a limit of its own (bankd/server/process/descriptors.py), so that 
   the most. A Hello takes one round trip, so the oldest is the least likely to send one. Connections whose TLS handshake
   is queued on this node are never evicted (`timeout_paused`). If all older ones are queued, the new one is closed.
 - Clients: a new one replaces an idle one of the caller that has the most (bankd/server/auth/limits.py). If none is
-  idle, it replaces one of a caller that has more connections than its own caller, or else it is refused.
+  idle, it replaces a busy one of a caller that has at least two more connections than its own, or else it is refused.
 - Unauthenticated ("untrusted") clients, which have no rights: each gives way to any new client, and is asked to leave
   after UNTRUSTED_CHECKS_MAX seconds.
 - Peers: each has one connection, and a new one replaces the old one. Peers that are in no configuration known here have
@@ -75,7 +75,11 @@ class Connections:
         peer_idle_checks_max: int,
         is_member: Callable[[NodeId], bool] = lambda _: False,
     ) -> None:
-        """The Raft connections of members are outside the shared buffer limit, so no flood closes them."""
+        """Start without connections.
+
+        A Raft peer is closed if it sends nothing for more than `peer_idle_checks_max` checks. If `is_member` is true
+        for a peer, its Raft connection is exempt from the shared buffer limit, so that no flood closes it.
+        """
         self._limits = limits
         self._is_member = is_member
         self._buffers = Buffers(0)
@@ -136,6 +140,7 @@ class Connections:
         if not is_full:
             return True
         counts = Counter(client.sender.caller for client in self._clients)
+        # Prefer a client without a call in progress, then one of the caller with the most, then the longest idle.
         replaced = max(
             self._clients,
             key=lambda client: (not client.is_busy, counts[client.sender.caller], client.idle_checks),

@@ -199,6 +199,7 @@ def _cluster_checks_first(view: ClusterView) -> list[Check]:
 
 
 def _warnings(view: ClusterView) -> Iterator[Check]:
+    """Yield a passing check with a warning for each follower that lags, and for an unfinished membership change."""
     if view.leader is not None:
         for member in view.leader.members:
             lag = view.leader.last_index - member.match_index

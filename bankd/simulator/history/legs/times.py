@@ -3,6 +3,8 @@
 Log time decides hold expiries, velocity periods, period closings and `spend_until`. It is not the clock of `call_ns`.
 The answer to a write has the timestamp of its entry. The answer to a read has no timestamp, and no client sees the
 empty entries of an idle leader. Their times are only known to lie between two known timestamps.
+
+Codes such as K40 are rules in docs/reference/rules.md.
 """
 
 from bisect import bisect_left, bisect_right
@@ -43,9 +45,11 @@ class Times:
 
     has_timed_legs: bool = False
     decided: dict[str, int] = attrs.field(factory=dict)  # by id: the log time of its decision, if an answer gives it
-    earliest: dict[str, int] = attrs.field(factory=dict)  # by id: the latest time that was answered before it was sent
-    # From this time on, the ledger may follow a rule that depends on all holds of the bank: more may be due than one
-    # entry ends (K40), or too many may be open (K42). The checkers' bank has neither rule.
+    # By id: a lower bound for the time of its decision. That is the highest timestamp in the answers that had returned
+    # before the id was first sent.
+    earliest: dict[str, int] = attrs.field(factory=dict)
+    # The ledger has two limits that the checkers' model of the bank lacks: one entry ends at most EXPIRIES_MAX due
+    # holds (K40), and only so many holds may be open (K42). From this time on, either may have affected the answers.
     overload_ns: int = NEVER
     findings: list[Finding] = attrs.field(factory=list)
     _first_calls: dict[str, int] = attrs.field(factory=dict)  # by id: the `call_ns` of the first call that sent it
@@ -114,9 +118,11 @@ class Times:
             self.earliest[tx_id] = latest[answers_before]
 
     def _overload_from(self, records: Sequence[Record]) -> int:
-        """Return `overload_ns`, by counting the holds that can become due between two known entries.
+        """Return `overload_ns`.
 
-        A hold whose time is unknown counts in every interval. An extended one counts at each of its expiries.
+        It is 0 if the bank may have reached its limit of open holds. Otherwise the known timestamps divide the time
+        into intervals. The result is the start of the first interval in which more than EXPIRIES_MAX holds can become
+        due, or NEVER. A hold whose expiry is unknown counts in every interval, and an extended one at each expiry.
         """
         holds = set[tuple[str, int | None]]()  # the id and the expiry of each, or None for an unknown expiry
         ended = set[str]()

@@ -1,13 +1,14 @@
 """Warn about follow-up payments that stay paid although their order was refunded.
 
 This is the last step of a repair after a restore of the database. A *handler* is the application's callback for the
-outcome of a payment. An *order* is the payment whose handler has added a follow-up.
+outcome of a payment. A *follow-up* is a payment that a handler adds, and its *order* is the payment that the handler
+ran for. The id of a follow-up usually begins with the id of its order.
 
-A *follow-up* is a payment that a handler adds. Its id usually begins with the id of the order. Suppose that an order's
-handler pays a royalty, and the handler of its refund takes the royalty back. When a repair runs them again, the first
-handler sees the later refund and skips the order. The second finds nothing delivered, and skips, too. So the royalty
-from before the restore stays paid. Hiding the refund from the handler would ship a refunded order, and the royalty may
-be meant to stay. So a person must decide.
+Suppose that an order's handler pays a royalty, and the handler of a refund takes the royalty back. A restore of the
+database loses an order and its royalty, and the order is refunded before its handler runs again. That handler now sees
+the refund, and skips the order. The refund's handler finds nothing delivered, and skips, too. So the royalty from
+before the restore stays paid. The repair cannot hide the refund from the order's handler, which would then ship a
+refunded order. And the royalty may be meant to stay. So a person must decide.
 
 The candidates are the payments with the mark LOST (marks.py): the database had lost them, and no handler has added them
 again. Marks last until a run of the repair ends ok, so that run also reports what earlier runs or calls of `adopt` have
@@ -57,7 +58,10 @@ async def _warnings(run: Run, sender: Sender[Any]) -> dict[str, str]:
 
 
 async def _affected_follow_ups(run: Run, sender: Sender[Any]) -> dict[str, tuple[Transaction, str]]:
-    """Return the follow-ups whose order's handler may have skipped, by id, each with the start of its warning."""
+    """Return the follow-ups whose order's handler may have skipped, by id, each with the start of its warning.
+
+    The first pass finds them among the candidates. The second adds the follow-ups of those follow-ups.
+    """
     marked = await marks.read_all(sender.entries.database)
     lost_ids = {tx_id for tx_id, mark in marked.items() if mark == Mark.LOST}
     if run.from_start:
