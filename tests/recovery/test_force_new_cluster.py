@@ -94,6 +94,7 @@ def test_new_cluster_has_everything_that_the_survivor_had_and_one_voter(config):
     assert opened.recovered.last_index == BASE_INDEX
 
 
+@pytest.mark.slow
 def test_new_cluster_keeps_the_cluster_version(tmp_path):
     make(tmp_path / "data" / "n1", [*small_history(), [(None, [raised(7, 3)])]])
     config = survivor_config(tmp_path)
@@ -103,6 +104,7 @@ def test_new_cluster_keeps_the_cluster_version(tmp_path):
     assert decode_configuration(opened.configuration)[0].version == 2
 
 
+@pytest.mark.slow
 def test_the_old_directory_is_kept_whole(config):
     path = Path(config.node.data_dir)
     before = files_in(path)

@@ -381,6 +381,7 @@ def test_account_create_with_a_key_can_be_run_again(ask):
         assert (conflict.exit, "a new id for another account" in conflict.err) == (Exit.ID_CONFLICT, True)
 
 
+@pytest.mark.slow
 def test_without_a_server_the_hint_names_both_ways_to_a_bank(ask, server):
     server.stop()
     assert "bankd serve, or name an embedded bank with --data" in ask("balance acct1 --timeout 1s").err

@@ -38,6 +38,7 @@ def folder(tmp_path, monkeypatch, capsys):
 
 
 @pytest.mark.parametrize(("command", "ignored", "code"), IGNORED)
+@pytest.mark.slow
 def test_flag_without_an_effect_gets_a_warning(capsys, command, ignored, code):
     assert main(command.split()) == code
     [warning] = [line for line in capsys.readouterr().err.splitlines() if line.startswith("warning: ")]

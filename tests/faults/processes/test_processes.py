@@ -80,6 +80,7 @@ def test_systemd_hears_that_a_node_has_started_works_and_stops(cluster, tmp_path
         assert node.wait() == Exit.OK
 
 
+@pytest.mark.slow
 def test_single_node_gives_peers_that_it_has_forgotten_an_election_timeout_to_object(tmp_path):
     settings = {"raft": 'election_timeout = "60s"', "storage": 'min_free = "0B"'}
     with LocalCluster(tmp_path, nodes=1, settings=settings) as cluster:
