@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from bankd.base.config import Config, Role
+from bankd.base.terminal.parser import UsageError
 from bankd.base.text.shell import shell_command, shell_word
 
 STATE_ROOT: Final = Path("/var/lib")  # systemd creates a StateDirectory here, owned by the service's user
@@ -48,7 +49,10 @@ def systemd_quote(text: str) -> str:
 
 
 def writable(data_dir: Path, user: str) -> str:
-    """Return the lines of the unit that let the node write to its data directory."""
+    """Return the lines of the unit that let the node write to its data directory. Raises UsageError."""
+    if data_dir == STATE_ROOT:
+        # The `install` command below would give /var/lib to the node's user, and lock all other services out of it.
+        raise UsageError(f"node.data_dir must not be {STATE_ROOT} itself (use a folder such as {STATE_ROOT}/bank/data)")
     # For /var/lib/bank/n1, systemd creates /var/lib/bank. In all other cases the operator must create the directory.
     if data_dir.is_relative_to(STATE_ROOT) and data_dir.parent != STATE_ROOT:
         name = data_dir.relative_to(STATE_ROOT).parts[0]

@@ -9,6 +9,7 @@ from bankd.base.config import Config, Role
 from bankd.base.config.settings import ClusterSection, GatewaySection, LimitsSection, NodeSection
 from bankd.cli.main import main
 from bankd.cli.provision.unit import unit
+from bankd.errors import Exit
 from tests.requirements import needs
 
 # systemd's figure times 10; up to 19 it says "OK", which is its best word for a service with a network.
@@ -89,3 +90,13 @@ def test_unit_of_a_wrong_configuration_or_user_is_refused(tmp_path, monkeypatch,
     assert capsys.readouterr().err.startswith("error: CONFIG_INVALID: bankd.toml")
     assert main(["unit", "--user", "a b"]) == 2
     assert capsys.readouterr().err == "error: USAGE: --user: 'a b' cannot be the name of a user\n"
+
+
+def test_data_directory_must_not_be_var_lib_itself(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("n1.toml").write_text(
+        '[node]\nid = "n1"\ndata_dir = "/var/lib"\n[cluster]\nname = "main"\nbootstrap = ["n1=127.0.0.1:7401"]\n'
+    )
+    assert main(["unit", "n1.toml"]) == Exit.USAGE
+    out, err = capsys.readouterr()
+    assert (out, "node.data_dir must not be /var/lib itself" in err) == ("", True)
