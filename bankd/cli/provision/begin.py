@@ -38,7 +38,7 @@ def run(config: Config) -> int:
 
     Raises:
       UsageError: the node is not in cluster.bootstrap.
-      NotBegun: the node does not run, the bank exists, or another node does not answer.
+      NotBegun: the node does not run or uses another directory, the bank exists, or another node does not answer.
     """
     name = config.node.id
     path = Path(config.node.data_dir)
@@ -54,6 +54,11 @@ def run(config: Config) -> int:
     if not (path / LOCK).exists():
         raise NotBegun(f"no node runs with the data directory {path} (start {name}, and use its configuration)")
     if not (path / META).exists():
+        if last_error is None:  # A waiting node refuses every request, so the node that answered has data elsewhere.
+            raise NotBegun(
+                f"the node at {config.listen.advertise} already belongs to a cluster, but {path} has no data "
+                f"(use the configuration that {name} runs with, and check node.data_dir and listen.advertise)"
+            )
         raise NotBegun(str(last_error))
     show_outcome(f"{name} is in cluster {config.cluster.name} now\nnext: bankctl cluster health --wait")
     return Exit.OK

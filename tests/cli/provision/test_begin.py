@@ -8,7 +8,7 @@ import pytest
 from bankd.base.config import load_config
 from bankd.cli.main import main
 from bankd.errors import Exit
-from bankd.local import Process, free_ports
+from bankd.local import LocalCluster, Process, free_ports
 from tests.waiting import GIVE_UP_S
 
 
@@ -61,3 +61,19 @@ def test_systemd_is_told_that_a_waiting_node_has_started_so_that_the_command_can
             assert (folder / "META").exists()
         finally:
             node.kill()
+
+
+@pytest.mark.processes
+def test_command_says_so_if_the_node_at_the_address_has_another_data_directory(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr("bankd.cli.provision.begin.PATIENCE_S", 0.3)
+    monkeypatch.setattr("bankd.cli.provision.begin.STATUS_TIMEOUT_S", GIVE_UP_S)
+    unused = tmp_path / "unused"
+    unused.mkdir()
+    (unused / "LOCK").touch()  # A node that once waited in this directory has left the file behind.
+    with LocalCluster(tmp_path / "running", nodes=1) as cluster:
+        cluster.start()
+        [address] = cluster.endpoints
+        assert main(["init", "other.toml", "--cluster", cluster.name, "--address", address]) == Exit.OK
+        assert main(["begin", "other.toml", "--set", f"node.data_dir={unused}"]) == Exit.UNAVAILABLE
+    expected = f"NOT_BEGUN: the node at {address} already belongs to a cluster, but {unused} has no data"
+    assert expected in " ".join(capsys.readouterr().err.split())
