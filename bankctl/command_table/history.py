@@ -38,8 +38,8 @@ from bankctl.parsing.values import (
 OUTCOMES: Final = ("committed", "insufficient-funds", "invalid-account", "limit-exceeded", "invalid-reversal")
 KIND: Final = Flag(
     "--kind",
-    "rows of these kinds instead of transfers and captures: transfer, hold, capture, release, expire, open, update, "
-    "check, currency, close_period, transaction, empty, or all",
+    "rows of these kinds instead of transfers and captures: transfer, hold, capture, release, extend, expire, open, "
+    "update, check, currency, close_period, transaction, empty, or all",
     "KIND,...",
     parse_kinds,
     offers=KINDS,

@@ -7,9 +7,11 @@ from itertools import groupby
 import pytest
 
 from bankctl.command_table import COMMANDS, GRAMMAR, GROUPS
+from bankctl.command_table.history import KIND
 from bankctl.parsing.command_types import Command
 from bankctl.parsing.help import WIDTH, help_text
 from bankctl.parsing.parser import HelpRequest, Invocation, parse
+from bankctl.parsing.values import KINDS
 from bankd.cli import main as bankd
 from bankd.errors import Exit
 from tests.bankctl.harness import bankctl
@@ -40,6 +42,11 @@ def test_every_help_fits_a_terminal_and_names_all_its_flags(subject):
     assert [flag.word for flag in flags if f"  {flag.typed}" not in text] == []
     assert "bankctl help flags" in text
     assert not re.search(r"\w-\n", text)
+
+
+def test_help_of_kind_lists_every_kind():
+    listed = KIND.summary.partition(": ")[2].replace(", or ", ", ").split(", ")
+    assert sorted(listed) == sorted(KINDS)
 
 
 def test_global_flags_have_a_help_of_their_own():
