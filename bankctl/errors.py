@@ -128,7 +128,7 @@ def exit_code(error: BankError) -> Exit:
 HINTS_BY_REASON: Final[Mapping[str, str]] = {
     "CHANGE_IN_PROGRESS": "wait for it; if it does not end, bankctl cluster status shows which node is missing",
     "CLUSTER_VERSION_TOO_LOW": "leave it out, or have an operator upgrade the cluster",
-    "DISK_FULL": "nothing was changed; make room there, or let another lead: bankctl cluster transfer-leader",
+    "DISK_FULL": "nothing was changed; free disk space on that node, or make another node the leader: bankctl cluster transfer-leader",  # noqa: E501
     "FOLDER_IS_SHARED": "nothing was changed",
     "FORMER_MEMBER": "stop the node, empty its data directory, and start it again",
     "HISTORY_DAMAGED": "nothing was changed; try again, or see bankctl cluster health: it names the file, to copy from a backup if no node has it",  # noqa: E501
@@ -143,11 +143,11 @@ HINTS_BY_REASON: Final[Mapping[str, str]] = {
     "OPPOSITE_WANTED": "another operator requested the opposite: agree on one change; bankctl cluster status shows the members",  # noqa: E501
     "OUT_OF_MEMORY": "nothing was changed; bankctl cluster health shows what each node has left",
     "PERMISSION_DENIED": "nothing was changed; bankd token list shows what each caller may do",
-    "POSITION_UNKNOWN": "check --endpoints, and begin behind a position of this bank",
+    "POSITION_UNKNOWN": "check --endpoints, and start after a position that belongs to this bank",
     "PROGRAM_TOO_OLD": "nothing was changed; start it with a newer bankd",
     "QUORUM_WOULD_BE_LOST": "start the missing nodes, or remove them first",
     "TLS_FAILED": "nothing was changed; check --endpoints, --ca and --cluster",
-    "TLS_REQUIRED": "nothing was changed; name it with --ca, or use a context",
+    "TLS_REQUIRED": "nothing was changed; give the cluster's CA certificate with --ca, or use a context",
     "UNAUTHENTICATED": "nothing was changed; give --token-file, BANKCTL_TOKEN, or --certificate and --key",
     "UPGRADE_IN_PROGRESS": "run the same command again to wait for it",
     "VOTES_ALREADY": "remove it first",
@@ -218,7 +218,7 @@ def hint_of(error: BankError, code: Exit, noun: str) -> str:
     """Return what the user should do next, or "". `noun` names what was sent, such as "transfer"."""
     tx_id = error.metadata.get("client_tx_id", "")
     if "id_prefix" in error.metadata:  # The caller may use only ids with this prefix.
-        return "begin your own ids so, and give --id-prefix for those that bankctl makes"
+        return "begin your own ids with that prefix, and give --id-prefix for the ids that bankctl generates"
     if error.metadata.get("needs") == "account":  # A tenant has asked for a list without naming one of its accounts.
         return "add an account, or a prefix if --help shows one; bankctl account list shows yours"
     if tx_id and isinstance(error, errors.InvalidReversal) and not error.left:
@@ -254,7 +254,7 @@ def hint_of(error: BankError, code: Exit, noun: str) -> str:
 def how_to_extend(account: str) -> str:
     """Return the advice for a payment from an account that has expired."""
     update = shell_command("bankctl account update", account)
-    return f"pay from another account, or have a manager move the end: {update} --spend-until TIME"
+    return f"pay from another account, or ask a manager to extend this account's expiry: {update} --spend-until TIME"
 
 
 def failure_of_exception(error: BaseException, reached: Reached | None) -> Failure:

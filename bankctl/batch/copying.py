@@ -45,7 +45,8 @@ def days_warning(payments: Sequence[Payment], today: date) -> str | None:
     for row in payments:
         if not row.value_date and (day := _recorded_day(row, UTC)) is not None and day < today:
             return (
-                f"in another bank, old payments count on today, such as {row.row_id} of {day} in line {row.line} "
+                "in another bank, old payments will be booked with today's date, "
+                f"such as {row.row_id} of {day} in line {row.line} "
                 "(to keep their days as value dates, add --keep-dates)"
             )
     return None

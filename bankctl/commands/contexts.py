@@ -45,11 +45,13 @@ def add(context: CommandContext, *, name: str, replace: bool, confirm: bool | No
 
     saved = contexts.load(context.environ)
     if name == DEFAULT:
-        raise usage(f"{DEFAULT} is the context that saves nothing", "choose another name")
+        raise usage(f"{DEFAULT} is the built-in context, and cannot store settings", "choose another name")
     if context.options.data is not None:
         raise usage("a context names a server, and cannot save --data", "give --data with each command")
     if name in saved.targets and not replace:
-        raise usage(f"there is a context {name}, and it was not changed", "--replace discards it, also its token")
+        raise usage(
+            f"context {name} already exists, and was not changed", "--replace overwrites it, including its token"
+        )
     target = context.given_target()
     # Creating a client validates the certificates.
     make_client(target, SyncBankClient).close()
@@ -66,10 +68,10 @@ def use(context: CommandContext, *, name: str) -> Exit:
     target = saved.find(name)
     used = attrs.evolve(saved, in_use=name)
     contexts.save(used, context.environ)
-    where = f": {','.join(target.endpoints)}" if target else ", which saves nothing"
+    where = f": {','.join(target.endpoints)}" if target else "; it has no saved settings"
     context.conclude(Record(COLUMNS, row(name, target, used), f"context {name} is in use{where}"))
     if overriding := [variable for variable in VARIABLES if context.environ.get(variable)]:
-        context.printer.warn(f"the environment wins over every context, and has {', '.join(overriding)}")
+        context.printer.warn(f"these environment variables override every context: {', '.join(overriding)}")
     return Exit.OK
 
 
@@ -84,7 +86,9 @@ def remove(context: CommandContext, *, name: str) -> Exit:
     saved = contexts.load(context.environ)
     target = saved.find(name)
     if target is None:
-        raise usage(f"{DEFAULT} is always there, and saves nothing", "bankctl context list shows the others")
+        raise usage(
+            f"{DEFAULT} is the built-in context, and cannot be removed", "bankctl context list shows the others"
+        )
     others = {other: kept for other, kept in saved.targets.items() if other != name}
     was_in_use = saved.in_use == name
     remaining = Contexts(DEFAULT if was_in_use else saved.in_use, others)

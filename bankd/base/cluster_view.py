@@ -18,7 +18,10 @@ from bankd.status import ClockStatus, ClockVerdict, HoldsStatus, MemberStatus, N
 
 # The errors that are shown for a member whose status was never requested.
 NOT_ASKED: Final = Refusal(Code.UNAVAILABLE, "NO_ENDPOINT", "there was no time to ask it", retryable=True)
-NO_ADDRESS: Final = attrs.evolve(NOT_ASKED, message="the node that was asked has moved, and has not reached it since")
+NO_ADDRESS: Final = attrs.evolve(
+    NOT_ASKED,
+    message="its address is unknown: the node that listed the members has moved, and has not reached it since",
+)
 # A node with an empty data directory refuses every connection with one of these reasons. It either waits to bootstrap a
 # new bank, or has heard of an existing bank and waits to join it.
 WAITS_TO_BEGIN: Final = "WAITS_TO_BEGIN"

@@ -224,7 +224,7 @@ def _not_toml(path: object, error: Exception) -> str:
         where = f"{path}:{line} column {column}: {_truncate(message)}"
     else:
         where = f"{path}: {_truncate(str(error))}"
-    return f"{where} (the file is not TOML; a class stands once, and in straight quotes, as in {EXAMPLE})"
+    return f"{where} (the file is not TOML; write each class only once, and in straight quotes, as in {EXAMPLE})"
 
 
 def _line_of(text: str, near: tuple[str, ...]) -> int:

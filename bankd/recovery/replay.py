@@ -111,9 +111,11 @@ class Replay:
         totals = add_up_accounts(ledger.freeze())
         other_rows = ledger.other_row_count
         if self.version < TRANSACTIONS_SINCE and (totals.imbalance or totals.negative_accounts):
-            self._record_wrong_balances(f"0, none below 0, not to {totals.sums}, {totals.negative_accounts} below 0")
+            self._record_wrong_balances(
+                f"0 with none below 0, but they add up to {totals.sums} with {totals.negative_accounts} below 0"
+            )
         elif totals.imbalance:  # a floor or a forced transfer may take an account below 0
-            self._record_wrong_balances(f"0, not to {totals.sums}")
+            self._record_wrong_balances(f"0, but they add up to {totals.sums}")
         transfers = ledger.transfer_count - other_rows
         return LedgerSummary(ledger.applied_index, ledger.account_count, transfers, other_rows, totals, ledger.digest)
 
@@ -149,5 +151,7 @@ class Replay:
 
     def _record_reread_damage(self, snapshot: SnapshotCheck, damage: SnapshotDamaged) -> None:
         """Record that a snapshot was sound when it was checked, but is damaged now that it is read again."""
-        message = f"expected {damage.expected}: the disk returned other bytes before"
+        message = (
+            f"expected {damage.expected}: the file was intact when first read, but the disk now returns other bytes"
+        )
         self.damages.append(Finding(snapshot.file, damage.offset, message))

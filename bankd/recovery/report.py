@@ -126,7 +126,7 @@ def as_json(report: Report) -> Json:
 
 def _describe_owner(identity: Identity | None) -> str:
     if identity is None:
-        return "META does not say which node's it is"
+        return "META does not say which node this directory belongs to"
     return (
         f"node {identity.node_id} of cluster {identity.cluster} ({identity.cluster_id:016x}), "
         f"directory id {identity.directory_id:016x}"
@@ -193,7 +193,7 @@ def _verdict(report: Report) -> str:
     if not report.log_damaged:
         return f"DAMAGED, {damages}"
     what = "log and ledger are" if report.ledger.index == report.log.last_index else "the log is"
-    return f"DAMAGED, {damages}; {what} shown up to index {report.log.last_index}, before the first"
+    return f"DAMAGED, {damages}; {what} shown up to index {report.log.last_index}, where the log's damage begins"
 
 
 def _table(files: Sequence[FileLine]) -> list[str]:

@@ -182,7 +182,8 @@ def _with_advice(evidence: Evidence, refusal: str) -> str:
         if evidence.history_damaged and evidence.log.is_readable:
             return f"{refusal}; copy each damaged history file from a backup"
         return f"{refusal}; restore a backup"
-    return f"{evidence.marker.file} is damaged, and {refusal}; if nothing else is wrong, move it away"
+    marker = evidence.marker.file
+    return f"{marker} is damaged, and {refusal}; if nothing else is wrong, move {marker} out of the data directory"
 
 
 def _with_new_log(evidence: Evidence, *, state_is_void: bool) -> Start:

@@ -82,7 +82,7 @@ def decode_node_status(body: bytes) -> NodeStatus:
     """Decode the status of a node. Raises ProtocolError."""
     message = parse(pb.NodeStatus, body)
     if any(one.exponent > EXPONENT_MAX for one in message.sums):
-        raise ProtocolError("the sum of a currency is no amount")
+        raise ProtocolError(f"the node's status has a currency with more than {EXPONENT_MAX} decimals")
     return to_value(NodeStatus, message, cluster_version_max=message.cluster_version_max or CLUSTER_VERSION_FIRST)
 
 
@@ -90,7 +90,7 @@ def decode_snapshot_taken(body: bytes, at_least: LogIndex) -> SnapshotTaken:
     """Decode a TriggerSnapshot response. Raises ProtocolError if the snapshot is older than index `at_least`."""
     message = parse(pb.TriggerSnapshotResponse, body)
     if message.index < at_least:
-        raise ProtocolError(f"a snapshot at {message.index}, asked for was one that covers {at_least}")
+        raise ProtocolError(f"the node's snapshot ends at index {message.index}, but it must cover index {at_least}")
     return to_value(SnapshotTaken, message)
 
 
@@ -101,7 +101,7 @@ def decode_snapshot_part(body: bytes, index: LogIndex, term: Term, offset: int) 
     if message.offset != offset or (index and (message.index, message.term) != (index, term)):
         asked = f"{index}-{term} at {offset}"
         found = f"{message.index}-{message.term} at {message.offset}"
-        raise ProtocolError(f"a part of snapshot {found}, asked for was {asked}")
+        raise ProtocolError(f"the node sent a part of snapshot {found}, but {asked} was requested")
     left = message.size_bytes - offset
     if len(message.data) > min(left, PART_BYTES_MAX) or (left > 0 and not message.data):
         raise ProtocolError(f"a part of {len(message.data)} bytes, where {left} are left")

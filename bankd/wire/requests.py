@@ -271,13 +271,17 @@ def _has_too_many_control_bytes(body: bytes, controls_max: int) -> bool:
 
 def _too_many_controls(limit: int, what: str) -> Refusal:
     message = (
-        f"a batch has at most {limit} {what}, without control characters in their texts, and this one has many more"
+        f"a batch has at most {limit} {what}; this one has far more, "
+        "or its texts contain control characters, which are not allowed"
     )
     return Refusal(Code.INVALID_ARGUMENT, "BATCH_TOO_LARGE", message, metadata={"limit": str(limit)})
 
 
 def _too_much_unknown() -> Refusal:
-    message = f"besides its rows a request has at most {UNKNOWN_BYTES_MAX} bytes, fields unknown here included"
+    message = (
+        f"the request is too large: apart from its rows, it may have at most {UNKNOWN_BYTES_MAX} bytes, "
+        "including fields that this node does not know"
+    )
     return Refusal(Code.INVALID_ARGUMENT, "REQUEST_TOO_LARGE", message)
 
 
@@ -287,7 +291,7 @@ def decode_change_members(_versions: Versions, body: bytes) -> ChangeMembers | R
     remove = frozenset(map(NodeId, request.remove))
     names = [*(newcomer.node_id for newcomer in add), *remove]
     if not names or not all(names) or len(set(names)) < len(names):
-        message = "a change names the nodes to add and to remove, each once"
+        message = "a membership change must name at least one node to add or remove, and each node only once"
         return Refusal(Code.INVALID_ARGUMENT, "CHANGE_MALFORMED", message)
     for newcomer in add:
         # An invalid address must not reach the log, because every member would dial it.

@@ -96,11 +96,11 @@ def _fault_of_page(query: GetTurnover) -> str:
     set. Then it lists the accounts of that group, or for "" the accounts that are in no group.
     """
     if query.group is not None and not query.groups:
-        return "group names one of the groups, and there are none"
+        return "group must name one of the groups, but groups is empty"
     if query.group and query.group not in [group.name for group in query.groups]:
         return f"no group has the name {query.group[:NAME_BYTES_MAX]!r}"
     if query.splits and not query.lists_groups:
-        return "only the lines of groups have changes, so splits need groups, and no group"
+        return "splits apply only to the totals of groups, so set groups and leave group unset"
     if query.lists_groups and query.after and not (query.after.isascii() and query.after.isdigit()):
         return f"with groups, after must be the next_after of the last page, not {query.after!r}"
     return ""

@@ -41,7 +41,7 @@ def test_chart_is_read_as_editors_save_it(load, encoding, line_end):
         (TEXT.replace('["ext:*"]', '"ext:*"'), "chart.toml:3 .* needs a list of patterns"),
         (TEXT + 'Assets.Cash = ["cash"]\n', 'chart.toml:7 "Assets" needs a list of patterns'),
         (TEXT + 'Income:Other = ["x"]\n', "chart.toml:7 column 7: .* straight quotes"),
-        (TEXT + '"Income:Fees" = ["x"]\n', "chart.toml:7 column .* a class stands once"),
+        (TEXT + '"Income:Fees" = ["x"]\n', "chart.toml:7 column .* write each class only once"),
         (TEXT.replace("[accounts]", "[Accounts]"), 'chart.toml:2 "Accounts" is unknown'),
         (TEXT.replace("[accounts]", ""), r"chart.toml:3 .* below the line \[accounts\]"),
         ("", "chart.toml:1 the chart has no classes"),

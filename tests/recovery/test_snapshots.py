@@ -344,5 +344,6 @@ def test_disk_that_gives_another_snapshot_at_the_second_reading_is_found_out(ban
     replay.run(log, Progress(io.StringIO(), 1), [newer])
     replay.load_snapshot(older)
     assert [damage.file for damage in replay.damages] == [NEWER, OLDER]
-    assert all(damage.message.endswith(": the disk returned other bytes before") for damage in replay.damages)
+    ending = ": the file was intact when first read, but the disk now returns other bytes"
+    assert all(damage.message.endswith(ending) for damage in replay.damages)
     assert replay.ledger.applied_index == 8

@@ -392,7 +392,7 @@ def test_damaged_marker_of_the_only_member_changes_nothing(config_of_one):
     (bank / REFILL).write_bytes(b"nothing readable")
     assert compared_with_a_start(config_of_one).start.sentence == (
         "none: REFILL is damaged, and n1 is the only voter, so no leader can refill it; "
-        "if nothing else is wrong, move it away"
+        "if nothing else is wrong, move REFILL out of the data directory"
     )
     with pytest.raises(LogDamaged, match=r"REFILL is damaged.* the only voter.* move that file away"):
         open_disk(config_of_one, OsDisk(), lambda: 1)

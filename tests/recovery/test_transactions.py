@@ -91,7 +91,7 @@ def test_currencies_that_add_up_to_0_only_together_are_damage():  # M1
     accounts.balances[accounts.numbers["ann:yen"]] += 150
     assert replay.summary().totals.imbalance == -150
     assert [one.message for one in replay.damages] == [
-        "expected balances that add up to 0, not to -1.50 EUR and 150 JPY"
+        "expected balances that add up to 0, but they add up to -1.50 EUR and 150 JPY"
     ]
 
 

@@ -160,7 +160,7 @@ def test_log_and_ledger_are_reported_up_to_the_first_damage(bank):
     report = verify(bank)
     assert (report.log.last_index, report.ledger.index, report.ledger.accounts, report.ledger.transfers) == (3, 3, 2, 0)
     assert as_text(report).splitlines()[-1] == (
-        "verdict  DAMAGED, 1 damage; log and ledger are shown up to index 3, before the first"
+        "verdict  DAMAGED, 1 damage; log and ledger are shown up to index 3, where the log's damage begins"
     )
 
 
@@ -285,7 +285,7 @@ def test_balances_that_do_not_add_up_are_damage():
     found = replay.summary().totals
     assert (found.imbalance, found.negative_accounts) == (-7, 1)
     assert [str(damage) for damage in replay.damages] == [
-        "ledger: expected balances that add up to 0, none below 0, not to -7, 1 below 0"
+        "ledger: expected balances that add up to 0 with none below 0, but they add up to -7 with 1 below 0"
     ]
 
 

@@ -27,7 +27,7 @@ def test_earlier_timeline_says_what_it_gives_up(folder, in_folder, tmp_path, has
     data = bytearray(base.read_bytes())
     data[len(data) // 2] ^= 1
     base.write_bytes(data)
-    with pytest.raises(ArchiveDamaged, match="gives up the writes" if has_paid else "ends with the same writes"):
+    with pytest.raises(ArchiveDamaged, match="loses the writes" if has_paid else "ends with the same writes"):
         Archive(in_folder).restore(tmp_path / "third")
     warnings = Archive(in_folder).restore(tmp_path / "third", timeline=1).warnings
     assert any("writes that only timeline 2 has" in warning for warning in warnings) == has_paid

@@ -156,7 +156,7 @@ def test_answer_to_a_read_comes_back_with_its_index_and_age(answers, method, dec
 
 def test_snapshot_that_does_not_cover_the_requested_index_is_a_protocol_error():
     body = answered(Method.TRIGGER_SNAPSHOT, TriggerSnapshot(8), SnapshotTaken(7, 1, 9, b"a", 0))
-    with pytest.raises(ProtocolError, match="asked for was one that covers"):
+    with pytest.raises(ProtocolError, match="but it must cover index"):
         decode_snapshot_taken(body, 8)
 
 

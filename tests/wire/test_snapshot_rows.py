@@ -213,8 +213,11 @@ def test_a_column_of_a_later_program_is_never_left_unread():
     [
         (with_columns(pb.Column(number=10, rows=[0, 1], numbers=[1])), "legs that do not fit their rows"),
         (with_columns(pb.Column(number=10), pb.Column(number=10)), "the column leg twice"),
-        (with_columns(pb.Column(number=9, rows=[0], texts=pb.Texts(places=[0]))), "a place without a text"),
-        (with_settings(currencies=[2**16]), "leaves 16 bits"),
+        (
+            with_columns(pb.Column(number=9, rows=[0], texts=pb.Texts(places=[0]))),
+            "a text column that refers to a missing text",
+        ),
+        (with_settings(currencies=[2**16]), "does not fit in 16 bits"),
         (with_settings(states=pb.Texts(distinct=["ajar"], places=[0])), "unknown state of an account ajar"),
         (with_velocity("out,year,0,5,"), "velocity limits that are not valid"),
         (with_velocity("out,day,0,5,", counters=[1, 2]), "counters that do not fit their velocity limits"),
@@ -226,7 +229,7 @@ def test_a_column_of_a_later_program_is_never_left_unread():
         (sealed(pb.Block()), "unknown kind of block None"),
         (pb.SealedBlocks(blocks=[UNKNOWN_FIELD]).SerializeToString(), "unknown kind of block None"),
         (sealed(pb.Block(head=pb.Head())), "version 0"),
-        (sealed(pb.Block(entries=pb.Entries(index_steps=[2**64 - 1, 1]))), "leaves 64 bits"),
+        (sealed(pb.Block(entries=pb.Entries(index_steps=[2**64 - 1, 1]))), "does not fit in 64 bits"),
         (sealed(pb.Block(transfers=pb.Transfers(unknown_sources=["x"]))), "not in pairs"),
         (sealed(pb.Block(transfers=pb.Transfers(memo_rows=[1]))), "do not fit their rows"),
         (sealed(pb.Block(transfers=pb.Transfers(memo_rows=[1, 1], memos=["x", "y"]))), "do not fit their rows"),

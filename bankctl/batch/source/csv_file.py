@@ -48,6 +48,7 @@ from bankctl.batch.source.typing_slips import (
 )
 from bankd.base.text.currency_signs import is_known_sign, split_signs
 from bankd.base.text.tidy import tidy
+from bankd.base.text.units import counted
 
 SEPARATORS: Final = (",", ";", "\t", "|")
 TITLE_ROWS_MAX: Final = 50
@@ -399,8 +400,8 @@ def find_shape_error(line: int, cells: Sequence[str], header: Header, layout: La
     # A row must reach the last named column, and must not be wider than the header.
     has_right_width = named[-1] < len(cells) <= len(keys)
     if not has_right_width and not (is_padded and has_total):
-        count = f"{len(cells)} field{'' if len(cells) == 1 else 's'}"
-        message = f"{count}, and {named[-1] + 1} columns{why_miscounted(cells, len(keys), header.separator)}"
+        counts = f"the row has {counted(len(cells), 'field')}, but the header has {counted(named[-1] + 1, 'column')}"
+        message = f"{counts}{why_miscounted(cells, len(keys), header.separator)}"
         return layout.suspicion(message) if is_padded else message
     stray = [position for position, cell in enumerate(cells) if position not in named and not is_blank(cell)]
     if not stray:

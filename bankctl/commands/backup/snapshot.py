@@ -393,14 +393,16 @@ class Saving:
         report = verify(self.context, path)
         damage = str(report.damage or "")
         if report.content is not None and report.content.content_id != taken.content_id:
-            damage = f"{path}: another snapshot"
+            damage = f"{path}: its content id differs from that of the requested snapshot"
         if damage:
             raise damaged_backup(damage)
         return report
 
 
 def damaged_backup(damage: str) -> BankError:
-    return BankError(Refusal(Code.DATA_LOSS, "SNAPSHOT_DAMAGED", f"what it sent is damaged: {damage}"))
+    return BankError(
+        Refusal(Code.DATA_LOSS, "SNAPSHOT_DAMAGED", f"the snapshot that the node sent is damaged: {damage}")
+    )
 
 
 def row_of(file: str, report: "Found") -> Row:

@@ -35,7 +35,8 @@ def period_of_flags(
 def check_whole_days(span: Period, hint: str) -> None:
     """Raise a usage error if the period starts or ends in the middle of a day in its time zone."""
     if (end_ns := span.end_within_day()) is not None:
-        raise usage(f"value dates are whole days, and {for_people(end_ns, span.zone)} begins none in {span.zone}", hint)
+        end = for_people(end_ns, span.zone)
+        raise usage(f"value dates are whole days, but {end} is not the start of a day in {span.zone}", hint)
 
 
 def for_people(time_ns: int, zone: tzinfo) -> str:

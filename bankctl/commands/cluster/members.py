@@ -79,7 +79,9 @@ def remove_node(context: CommandContext, *, node: str, dry_run: bool, yes: bool)
     view = ask_nodes(context)
     refuse_most_complete_node(view, node_named(view, node))
     if not (dry_run or yes):
-        ask_user(context, f"{node} leaves the cluster and ends. The others continue without it.", answer=node)
+        ask_user(
+            context, f"{node} will leave the cluster and shut down. The other nodes continue without it.", answer=node
+        )
     change = partial(context.bank.cluster.remove_node, node, dry_run=dry_run)
     return run_change(context, f"removing {node}", node, change, dry_run=dry_run)
 
@@ -109,7 +111,7 @@ def replace_node(context: CommandContext, *, old: str, new: str | None, address:
         warn_of_address(context, next((node for node in view.nodes if node.name == new), None), address)
     if not dry_run:
         lost = f"All data on {old}'s old disk is gone for this cluster. {old} joins again with an empty data directory."
-        what = lost if old == new else f"{new} takes the place of {old}. {old} leaves the cluster and ends."
+        what = lost if old == new else f"{new} will replace {old}. {old} will leave the cluster and shut down."
         if not yes:
             ask_user(context, what, answer=old)
         if old != new:

@@ -372,8 +372,8 @@ def check_quorum(context: CommandContext) -> Check:
     try:
         index = context.last_index(QUORUM_S)
     except BankError as error:
-        return Check("quorum", False, f"a read through it failed: {error}")
-    return Check("quorum", True, f"a read through it took {stopwatch} (index {index})")
+        return Check("quorum", False, f"a linearizable read failed: {error}")
+    return Check("quorum", True, f"a linearizable read took {stopwatch} (index {index})")
 
 
 def check_line(row: Row) -> str:

@@ -116,7 +116,10 @@ def read_payment(
         wrong = "takes --from or --prefix, not both" if prefix else "needs the accounts that pay"
         raise usage(f"{command} {wrong}", "give --from for each account, or --prefix for all whose id begins with it")
     if prefix and prefix[-1].isalnum():
-        context.printer.warn(f"--prefix {prefix} does not end with a separator, so it also selects {prefix}x:paid")
+        context.printer.warn(
+            f"--prefix {prefix} does not end with a separator, "
+            f"so it also selects accounts with a longer name, such as {prefix}x:paid"
+        )
     warn_of_value_dates(context.printer, [options["value_date"]])
     currencies = Currencies(context)
     with before_sending("transaction", tx_id):

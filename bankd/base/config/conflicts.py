@@ -83,7 +83,7 @@ def membership(config: Config) -> Iterator[Conflict]:
             f"{seeds[0]} is this node itself (write the address of another node)",
         )
     if len(set(members.values())) < len(members):
-        yield Conflict(("cluster.bootstrap",), "two nodes have the same address (each its own)")
+        yield Conflict(("cluster.bootstrap",), "two nodes have the same address (give each node its own address)")
 
 
 def addresses(config: Config) -> Iterator[Conflict]:

@@ -56,7 +56,7 @@ def run(file: str | None, *, addresses: Sequence[str], cluster: str, tls: bool, 
     steps = list(next_steps(list(settings_by_file), list(members), cluster, has_tls=has_tls))
     if manual_begin:
         steps += [
-            "When all nodes run, begin the bank beside n1:",
+            "When all nodes are running, start the new bank with this command on the host of n1:",
             f"  {shell_command('bankd begin', next(iter(settings_by_file)))}",
         ]
     show_outcome("\n".join(steps))

@@ -130,9 +130,12 @@ def _notes_on_tenant(rights: Rights, others: Callers) -> Iterator[str]:
         yield f"its own accounts {', '.join(unpaid)} are outside its target prefixes, so it may not pay into them"
     if readable and rights.role in WITH_ACCOUNTS:
         if unseen := [one for one in own if not one.startswith(readable)]:
-            yield f"it may pay from {', '.join(unseen)} outside its read prefixes, and refusals show what is too much"
+            yield (
+                f"it may pay from {', '.join(unseen)} outside its read prefixes, "
+                "so it can infer the funds there by testing which payments are refused"
+            )
         if rights.role is Role.MANAGER or OPENING_ACCOUNT in rights.accounts:
-            yield "it can create money, and so find any balance by testing which payments pass the limit of 64 bits"
+            yield "it can create money, so it can infer any balance by testing which payments overflow 64 bits"
         if not rights.id_prefixes:
             yield "without --id-prefix it can use up the ids of others, and learn which ones are taken"
     for key in ("read_prefixes", "id_prefixes"):

@@ -120,7 +120,7 @@ def check_programs(statuses: Sequence[NodeStatus]) -> int:
     if current < target:
         outdated = sorted(node for node in member_ids if node in supported and supported[node] < target)
         if outdated:
-            message = f"the program of {', '.join(outdated)} does not read cluster version {target}"
+            message = f"the bankd release on {', '.join(outdated)} does not support cluster version {target}"
             raise _refused(PROGRAM_TOO_OLD, message, outdated)
     elif current < CLUSTER_VERSION_NEWEST and (silent := member_ids - supported.keys()):
         raise _not_connected(silent, CLUSTER_VERSION_NEWEST)
@@ -149,7 +149,7 @@ def _current_version(statuses: Sequence[NodeStatus]) -> int:
 
 def _not_connected(nodes: Iterable[str], version: int) -> BankError:
     names = sorted(nodes)
-    unknown = f"it is not known whether every member reads cluster version {version}"
+    unknown = f"it is not known whether every member supports cluster version {version}"
     return _refused("MEMBER_NOT_CONNECTED", f"{', '.join(names)} cannot be reached, so {unknown}", names)
 
 

@@ -90,7 +90,9 @@ class Period:
 
     def check_whole_days(self) -> None:
         if (time_ns := self.end_within_day()) is not None:
-            raise ValueError(f"value dates are whole days, and {rfc3339(time_ns)} begins none in {self.zone}")
+            raise ValueError(
+                f"value dates are whole days, but {rfc3339(time_ns)} is not the start of a day in {self.zone}"
+            )
 
 
 def next_month(first: date) -> date:

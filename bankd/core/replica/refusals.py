@@ -3,7 +3,7 @@
 UNAVAILABLE means that the call certainly entered no log. If it may have, the answer is "outcome unknown". In both
 cases the client can send the same id again.
 
-In the messages, a *program* is a release of bankd, and a *raise* is an upgrade of the cluster version.
+In the names below, a *program* is a release of bankd, and a *raise* is an upgrade of the cluster version.
 
 See docs/reference/rules.md for K11 and K13.
 """
@@ -31,7 +31,7 @@ def not_leader(leader_id: NodeId | None) -> Refusal:
 
 def first_raise_pending() -> Refusal:
     """Refuse a write that needs the newest cluster version. Clients retry it, as they do during an election."""
-    message = "this new cluster takes this write once all of its members are connected (start them all)"
+    message = "this new cluster cannot accept this write until all of its members are connected (start them all)"
     return _retryable(Code.UNAVAILABLE, "NO_LEADER", message)
 
 
@@ -176,7 +176,7 @@ def change_in_progress(current: Configuration) -> Refusal:
 
 
 def upgrade_in_progress(version: int) -> Refusal:
-    message = f"the raise to cluster version {version} is not committed yet; ask again to wait for it"
+    message = f"the upgrade to cluster version {version} is not committed yet; repeat the call to wait for it"
     return Refusal(
         Code.DEADLINE_EXCEEDED, "UPGRADE_IN_PROGRESS", message, retryable=True, retry_after_ms=CHANGE_BACKOFF_MS
     )
@@ -184,13 +184,13 @@ def upgrade_in_progress(version: int) -> Refusal:
 
 def program_too_old(nodes: Iterable[NodeId], version: int) -> Refusal:
     """Refuse an upgrade or a new member, because the release on `nodes` does not support this cluster version."""
-    message = f"the program of {_names(nodes)} does not read cluster version {version}"
+    message = f"the bankd release on {_names(nodes)} does not support cluster version {version}"
     return _change_refused(PROGRAM_TOO_OLD, message, nodes)
 
 
 def not_connected(nodes: Iterable[NodeId], version: int) -> Refusal:
     message = (
-        f"{_names(nodes)} cannot be reached, so it is not known whether every member reads cluster version {version}"
+        f"{_names(nodes)} cannot be reached, so it is not known whether every member supports cluster version {version}"
     )
     return _change_refused("MEMBER_NOT_CONNECTED", message, nodes)
 

@@ -126,7 +126,7 @@ def parse_callers(text: str, path: str) -> Callers:
 def _faults(name: str, body: object) -> Iterator[str]:
     """Yield an error message for each problem in the TOML table of one caller."""
     if not isinstance(body, dict):
-        yield f"{name}: stands outside of a caller (write [NAME] above it)"
+        yield f"{name}: is not in the section of any caller (write [NAME] above it)"
         return
     if not NAME.fullmatch(name):
         yield f'[{name!r}]: is not a name (1 to 64 letters, digits, ".", "_", "-")'
@@ -145,9 +145,9 @@ def _faults(name: str, body: object) -> Iterator[str]:
     for key in _TOKENS:
         token = body.get(key, "")
         if not isinstance(token, str) or (token and not _HASH.fullmatch(token)):
-            yield f"[{name}] {key}: is no hash of a token (bankd token add makes one)"
+            yield f"[{name}] {key}: is not a token hash (create one with bankd token add)"
     if body.get("old_token") and not body.get("token"):
-        yield f"[{name}] old_token: needs a token beside it (remove it, or rename it to token)"
+        yield f"[{name}] old_token: is set, but token is not (remove old_token, or rename it to token)"
     for key in body.keys() - set(_KEYS):
         yield f"[{name}] {key}: is not a known key (one of {', '.join(_KEYS)})"
 

@@ -173,7 +173,7 @@ def _leak_in_transaction(within: Within, transaction: Transaction) -> str:
 def _leak_in_leg(within: Within, leg: Leg) -> str:
     """Say why a leg would reveal something outside the read prefixes, or return ""."""
     if leg.kind not in TENANT_LEG_KINDS or not SHOWN_COLUMNS.issuperset(leg.values):
-        return "there is something that is about the whole bank"
+        return "the leg's kind or one of its fields concerns the whole bank"
     if "to_ceiling" in leg.values and not leg.target.startswith(within):
         return f"to_ceiling would show what {leg.target!r} can take"
     if leg.source.startswith(within):

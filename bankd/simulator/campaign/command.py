@@ -34,16 +34,27 @@ def declare(parser: Parser) -> None:
     flags = parser.flags
     which = flags.add_mutually_exclusive_group()
     which.add_argument("--seed", metavar="N", type=whole(0, SEED_MAX), help="run this seed and show what happened")
-    which.add_argument("--plan", metavar="FILE", type=Path, help="run a plan that is kept as text")
+    which.add_argument("--plan", metavar="FILE", type=Path, help="run the plan in this text file")
     which.add_argument(
-        "--from", metavar="N", type=whole(0, SEED_MAX), dest="first", help="first of many seeds; default: drawn"
+        "--from", metavar="N", type=whole(0, SEED_MAX), dest="first", help="run many seeds from N on; default: random"
     )
-    flags.add_argument("--mesh", action="store_true", help="a mesh of members that gossip, in the place of a cluster")
-    flags.add_argument("--members", metavar="N", type=whole(1, MEMBERS_MAX), help="of a mesh; default: drawn, 2 to 200")
-    flags.add_argument("--nodes", metavar="N", type=whole(1, 7), help="1 to 7; default: drawn, 3 to 7")
-    flags.add_argument("--seconds", metavar="S", type=whole(1, DAY_S), help="simulated, with faults; default: 60")
-    flags.add_argument("--shrink", action="store_true", help="look for the smallest plan in which the same breaks")
-    flags.add_argument("--transcript", metavar="FILE", type=Path, help="write the plan as text, shrunk if so asked")
+    flags.add_argument("--mesh", action="store_true", help="simulate only the gossip protocol, not a Raft cluster")
+    flags.add_argument(
+        "--members",
+        metavar="N",
+        type=whole(1, MEMBERS_MAX),
+        help="number of members with --mesh; default: random, 2 to 200",
+    )
+    flags.add_argument(
+        "--nodes", metavar="N", type=whole(1, 7), help="number of nodes, 1 to 7; default: random, 3 to 7"
+    )
+    flags.add_argument(
+        "--seconds", metavar="S", type=whole(1, DAY_S), help="simulated seconds with faults; default: 60"
+    )
+    flags.add_argument("--shrink", action="store_true", help="find the smallest plan that violates the same invariant")
+    flags.add_argument(
+        "--transcript", metavar="FILE", type=Path, help="write the plan as text; with --shrink, the shrunk plan"
+    )
     flags.add_argument(
         "--history", metavar="FILE", type=Path, help="write the responses that clients got, for check-history"
     )
@@ -52,15 +63,17 @@ def declare(parser: Parser) -> None:
         "--count",
         metavar="M",
         type=whole(1, COUNT_MAX),
-        help="so many seeds; default: 500, or no end with --hours",
+        help="number of seeds to run; default: 500, or no limit with --hours",
     )
-    flags.add_argument("--hours", metavar="H", type=hours, help="begin no seed after so long")
-    flags.add_argument("--jobs", metavar="J", type=whole(1, JOBS_MAX), help="processes; default: one for each core")
+    flags.add_argument("--hours", metavar="H", type=hours, help="stop starting new seeds after H hours")
+    flags.add_argument(
+        "--jobs", metavar="J", type=whole(1, JOBS_MAX), help="number of processes; default: one for each core"
+    )
     flags.add_argument(
         "--failures",
         metavar="FILE",
         type=Path,
-        help="add the seeds that failed; default: sim-failures.txt",
+        help="append the failing seeds to this file; default: sim-failures.txt",
     )
     flags.add_argument("--json", action="store_true", help="print one JSON object")
 
@@ -115,12 +128,12 @@ def refuse_misplaced(options: argparse.Namespace) -> None:
     if options.json and options.trace:
         raise UsageError("--trace is for people and --json for programs: leave one out (see bankd sim --help)")
     if options.mesh:
-        refuse(CLUSTER_FLAGS, "clusters")
+        refuse(CLUSTER_FLAGS, "cluster runs, not for --mesh")
     else:
-        refuse(("members",), "meshes")
+        refuse(("members",), "runs with --mesh")
     if options.plan is not None:
-        refuse(SEED_FLAGS, "seeds, a plan says its own")
+        refuse(SEED_FLAGS, "runs from a seed; a plan file has its own value")
     if options.plan is not None or options.seed is not None:
-        refuse(MANY_RUNS_FLAGS, "many seeds")
+        refuse(MANY_RUNS_FLAGS, "runs of many seeds, not for --seed or --plan")
     else:
-        refuse(ONE_RUN_FLAGS, "one run, of --seed or --plan")
+        refuse(ONE_RUN_FLAGS, "a single run, with --seed or --plan")

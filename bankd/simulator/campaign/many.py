@@ -180,7 +180,8 @@ def run(options: CampaignOptions, *, as_json: bool) -> int:
     campaign = Campaign(options)
     output = Output()
     tell(
-        f"seeds from {options.first} on, on {counted(options.jobs, 'process', 'processes')} (Ctrl-C ends it in order)\n"
+        f"seeds from {options.first} on, on {counted(options.jobs, 'process', 'processes')} "
+        "(Ctrl-C stops the run and prints the results so far)\n"
     )
     campaign.carry_out(Progress(sys.stderr))
     output.attempt(show, json.dumps(summary(campaign)) if as_json else table(campaign))

@@ -150,8 +150,8 @@ def summary(result: Result, command: str) -> dict[str, object]:
 
 # Shrinking
 
-INTERRUPTED: Final = "it was interrupted, and more may go"
-RUNS_SPENT: Final = "the runs are used up, and more may go"
+INTERRUPTED: Final = "shrinking was interrupted, so a smaller plan may exist"
+RUNS_SPENT: Final = "the limit of runs was reached, so a smaller plan may exist"
 
 
 class RunsSpent(Exception):
@@ -185,7 +185,7 @@ class Search(Generic[P]):
             self.unfinished = INTERRUPTED
         except RunsSpent:
             self.unfinished = RUNS_SPENT
-        end = self.unfinished or "nothing more can go"
+        end = self.unfinished or "nothing more can be removed"
         tell(f"{_clear_line()}{before} became {self._sizes()} in {counted(self.runs, 'run')}; {end}\n")
 
     def _breaks(self, candidate: P) -> bool:

@@ -171,7 +171,7 @@ def work_of(counts: Mapping[str, int]) -> list[str]:
     if not operations:
         return [work]
     percent = 100 * (operations - counts["unjudged"]) / operations
-    return [work, f"{counted(operations, 'operation')} in histories, {percent:.1f} % of them judged by the witness"]
+    return [work, f"{counted(operations, 'operation')} in histories, {percent:.1f} % of them checked for consistency"]
 
 
 CLUSTERS: Final = Simulator[Plan](

@@ -289,7 +289,7 @@ def _check_rows(moved: Moved, rows: int) -> None:
     for name in ("decided", "available", "differs", "reasons"):
         for row in getattr(moved, name):
             if row >= rows:
-                raise FieldWrong(f"result.{name} names '{row}', which is none of the rows")
+                raise FieldWrong(f"result.{name} names '{row}', which is not the number of a row")
 
 
 # Values by their types
@@ -353,7 +353,7 @@ def _require_type(kind: type[Any], value: object, where: str) -> Any:
     if not isinstance(value, kind) or (kind is int and isinstance(value, bool)):
         raise FieldWrong(f"{where} must be {KINDS[kind]}")
     if isinstance(value, int) and value.bit_length() > NUMBER_BITS_MAX:
-        raise FieldWrong(f"{where} must be smaller than 2**{NUMBER_BITS_MAX} either way")
+        raise FieldWrong(f"{where} must have an absolute value below 2**{NUMBER_BITS_MAX}")
     return value
 
 
@@ -383,7 +383,7 @@ def _labels(value: object, where: str) -> dict[str, str]:
 def _times(value: object, where: str) -> dict[int, int]:
     for key, time_ns in _require_type(dict, value, where).items():
         if not re.fullmatch(r"0|[1-9][0-9]{0,19}", key):  # up to 20 digits, without leading zeros
-            raise FieldWrong(f"{where} names {key!r}, which is no log index")
+            raise FieldWrong(f"{where} names {key!r}, which is not a log index")
         if not 0 <= _require_type(int, time_ns, f"{where}.{key}") <= TIME_NS_MAX:
             raise FieldWrong(f"{where}.{key} must be nanoseconds since 1970, from 0 to 2**64 - 1")
     return {int(key): time_ns for key, time_ns in _require_type(dict, value, where).items()}
@@ -405,7 +405,7 @@ def _by_row(read: Read, value: object, where: str) -> dict[int, Any]:
     by_row = {}
     for key, item in _require_type(dict, value, where).items():
         if not re.fullmatch(r"0|[1-9][0-9]{0,8}", key):  # up to 9 digits, without leading zeros
-            raise FieldWrong(f"{where} names {key!r}, which is none of the rows")
+            raise FieldWrong(f"{where} names {key!r}, which is not the number of a row")
         by_row[int(key)] = read(item, f"{where}.{key}")
     return by_row
 
@@ -420,7 +420,7 @@ def _value_of(line: str | bytes) -> object:
     except FieldWrong:  # A key is repeated. This is a ValueError, too, so the next clause would hide it.
         raise
     except ValueError:  # Python refuses to parse an integer with thousands of digits.
-        raise FieldWrong(f"holds a number that must be smaller than 2**{NUMBER_BITS_MAX} either way") from None
+        raise FieldWrong(f"a number is too large: its absolute value must be below 2**{NUMBER_BITS_MAX}") from None
     return value
 
 
@@ -428,7 +428,7 @@ def _object_without_duplicates(pairs: list[tuple[str, object]]) -> dict[str, obj
     value = dict(pairs)
     if len(value) < len(pairs):
         [(twice, _)] = Counter(name for name, _ in pairs).most_common(1)
-        raise FieldWrong(f"{twice} stands twice in one object")
+        raise FieldWrong(f"the key {twice} appears twice in one object")
     return value
 
 

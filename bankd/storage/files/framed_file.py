@@ -39,7 +39,7 @@ def read_framed(data: bytes, message: Message) -> str | None:
     try:
         message.ParseFromString(data[_FRAME.size :])
     except DecodeError:
-        return _damage_of(data) or f"the fields of {message.DESCRIPTOR.name.upper()}, not bytes that are none"
+        return _damage_of(data) or f"the fields of {message.DESCRIPTOR.name.upper()}, not bytes that cannot be parsed"
     return _damage_of(data)
 
 

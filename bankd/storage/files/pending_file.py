@@ -30,8 +30,8 @@ def require_room(disk: Disk, path: Path, size_bytes: int, reserve_bytes: int) ->
     """Raise DiskFull if writing `size_bytes` more would leave less than `reserve_bytes` free for the log."""
     if reserve_bytes and (free_bytes := disk.free_bytes(path.parent)) < size_bytes + reserve_bytes:
         raise DiskFull(
-            f"{path}: {size_bytes} bytes more would leave less than {reserve_bytes} bytes of the {free_bytes} that are "
-            "free to the log (free some)"
+            f"{path}: writing {size_bytes} more bytes would use space that is reserved for the log: "
+            f"{free_bytes} bytes are free, and {reserve_bytes} must stay free (free some disk space)"
         )
 
 

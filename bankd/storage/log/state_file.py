@@ -186,7 +186,7 @@ def inspect_state(data: bytes, path: Path) -> StateFound:
     slots = [_read_slot(sector, slot_number, path) for slot_number, sector in enumerate(sectors)]
     newest = max(filter(None, slots), key=lambda slot: slot.sequence, default=None)
     if newest is None:
-        return StateFound(None, f"a sound slot in {path}, not two that are none")
+        return StateFound(None, f"an intact slot in {path}, but both slots are invalid")
     if len(data) != STATE_BYTES:
         return StateFound(newest, f"{STATE_BYTES} bytes of {path}, not {len(data)}")
     slot_number = 1 - newest.sequence % SLOTS  # the slot that does not hold `newest`

@@ -49,9 +49,11 @@ class Amount:
         meanings = {one.code: _minor_units(number.lstrip("-−"), one.exponent) for one in candidates}
         if not any(meanings.values()):
             advice = (
-                "write only the number, with the decimals of its currency" if candidates else f"it has no {signs[-1]}"
+                "write only the number, with the decimals of its currency"
+                if candidates
+                else f"the bank has no currency {signs[-1]}"
             )
-            raise ValueError(f"{text[:SHOWN_CHARS_MAX]!r} is no amount in a currency of this bank ({advice})")
+            raise ValueError(f"{text[:SHOWN_CHARS_MAX]!r} is not an amount in a currency of this bank ({advice})")
         return cls(meanings)
 
     @property

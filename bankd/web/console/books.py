@@ -117,7 +117,7 @@ async def turnover_file(visit: Visit) -> Response:
         read = partial(visit.bank.turnover, prefix=visit.text("prefix"), groups=groups, **days.options)
         report = await read(group=group, limit=LINES_MAX)
         if report.next_after:
-            advice = "choose how they begin, or use `bankctl report turnover`"
+            advice = 'narrow the list with "Account begins with", or use `bankctl report turnover`'
             raise ValueError(f"a download has at most {LINES_MAX:,} accounts ({advice})")
         lines = _in_currency(report.accounts, visit.text("currency"))
         return await csv_file(f"turnover_{days.first}_{days.last}", _turnover_records(lines))

@@ -243,7 +243,7 @@ def _decode_settings(rows: pb.Settings) -> SettingsRows:
     try:
         currencies = array("H", rows.currencies[:])
     except OverflowError:
-        raise StateInvalid("the number of a currency that leaves 16 bits") from None
+        raise StateInvalid("a currency number that does not fit in 16 bits") from None
     states = _decode_texts(rows.states)
     by_name = {state: known(_STATES, state, "state of an account") for state in dict.fromkeys(states)}
     return SettingsRows(
@@ -283,7 +283,7 @@ def _decode_texts(texts: pb.Texts) -> list[str]:
     try:
         return [distinct[place] for place in texts.places[:]]
     except IndexError:
-        raise StateInvalid("a place without a text") from None
+        raise StateInvalid("a text column that refers to a missing text") from None
 
 
 def _decode_requests(message: pb.Block) -> RequestRows:
@@ -369,7 +369,7 @@ def _delta_decode(steps: Sequence[int]) -> "array[int]":
     try:
         return array("Q", list(accumulate(steps[:])))
     except OverflowError:
-        raise StateInvalid("a column that leaves 64 bits") from None
+        raise StateInvalid("a column with a value that does not fit in 64 bits") from None
 
 
 _DECODERS: Final[Mapping[str | None, Callable[[pb.Block], Block]]] = {

@@ -70,7 +70,12 @@ def test_accounts_open_with_nothing_if_their_balances_are_ignored(content, form)
         ("bob,5\naccount,initial_balance\n", "csv", 1, "an account cannot stand above the column names"),
         ("account,initial_balance\nbob,-5\n", "csv", 2, "initial_balance: -5 is negative"),
         ('account,initial_balance\nbob,"1,250"\n', "csv", 2, "initial_balance: 1,250 is ambiguous"),
-        ("account,initial_balance\nbob,1,250.00\n", "csv", 2, "3 fields, and 2 columns (a value that holds a comma"),
+        (
+            "account,initial_balance\nbob,1,250.00\n",
+            "csv",
+            2,
+            "the row has 3 fields, but the header has 2 columns (a value that holds a comma",
+        ),
         ("account\n1.23457E+15\n", "csv", 2, "1.23457E+15 is a number that a spreadsheet has shortened"),
         ("account\n@opening\n", "csv", 2, "account: account '@opening' belongs to the system"),
         ("account,initial_balance\nbob,5\neve,\n", "csv", 3, "initial_balance: an amount is missing: write 0.00"),

@@ -89,7 +89,9 @@ def test_variable_that_wins_over_the_context_is_named(at_home: Type) -> None:
     at_home("context add a")
     assert at_home("context use a").err == ""
     used = at_home("context use a", BANKCTL_ENDPOINTS="h:1", BANKCTL_CLUSTER="x")
-    assert used.err == "warning: the environment wins over every context, and has BANKCTL_ENDPOINTS, BANKCTL_CLUSTER\n"
+    assert (
+        used.err == "warning: these environment variables override every context: BANKCTL_ENDPOINTS, BANKCTL_CLUSTER\n"
+    )
 
 
 def test_list_shows_all_but_the_token(at_home):
@@ -114,8 +116,11 @@ def test_removed_context_is_no_longer_used(at_home, file):
 @pytest.mark.parametrize(
     ("line", "error"),
     [
-        ("context add a", "there is a context a, and it was not changed (--replace discards it, also its token)"),
-        ("context add default", "default is the context that saves nothing (choose another name)"),
+        (
+            "context add a",
+            "context a already exists, and was not changed (--replace overwrites it, including its token)",
+        ),
+        ("context add default", "default is the built-in context, and cannot store settings (choose another name)"),
         ("context add a,b", "NAME: 'a,b' is not a name (1 to 64 letters, digits, '.', '_', '-') (see bankctl cont"),
         (
             "context add b --ca none.pem",
@@ -123,7 +128,10 @@ def test_removed_context_is_no_longer_used(at_home, file):
         ),
         ("context use b", "there is no context b (there are a, default; bankctl context add saves one)"),
         ("context remove b", "there is no context b (there are a, default; bankctl context add saves one)"),
-        ("context remove default", "default is always there, and saves nothing (bankctl context list shows the oth"),
+        (
+            "context remove default",
+            "default is the built-in context, and cannot be removed (bankctl context list shows the oth",
+        ),
         ("balance x --context b", "there is no context b (there are a, default; bankctl context add saves one)"),
     ],
 )

@@ -45,7 +45,7 @@ def files(request, old, tmp_path, monkeypatch):
 @pytest.mark.slow
 def test_copy_warns_of_what_it_loses_and_keeps_it_on_request(files):
     said = "".join(new("batch", export, "--dry-run").err for export in files)
-    assert "old payments count on today, such as top-up of 2025-03-31" in said
+    assert "old payments will be booked with today's date, such as top-up of 2025-03-31" in said
     assert "forced payments, such as hotel in line" in said
     for export in files * 2:
         ran = new("batch", export, "--keep-dates", "--timezone", "Europe/Zurich", "--keep-forced")

@@ -292,7 +292,7 @@ def test_what_arrives_damaged_never_gets_the_name(cluster, tmp_path):
     path.write_bytes(b"the last good one")
     ran = ask(cluster, "snapshot save", str(path), "--force")
     assert ran.exit is Exit.UNHEALTHY
-    assert ran.err.splitlines()[-1].startswith("error: SNAPSHOT_DAMAGED: what it sent is damaged: ")
+    assert ran.err.splitlines()[-1].startswith("error: SNAPSHOT_DAMAGED: the snapshot that the node sent is damaged: ")
     assert [(file.name, file.read_bytes()) for file in tmp_path.iterdir()] == [("bank.snap", b"the last good one")]
 
 

@@ -84,7 +84,7 @@ def test_the_time_limit_ends_it(ask):
         ("watch nobody", Exit.NOT_FOUND, "'nobody' does not exist"),
         ("watch --after 1.5", Exit.USAGE, "it looks like 4182_3"),
         (f"watch --after 3_1-{'b' * 15}", Exit.UNAVAILABLE, "belongs to another bank"),
-        ("watch --after 99", Exit.UNAVAILABLE, "begin behind a position of this bank"),
+        ("watch --after 99", Exit.UNAVAILABLE, "start after a position that belongs to this bank"),
     ],
 )
 def test_a_watch_that_cannot_begin_says_why(ask, line, exit_code, said):

@@ -201,7 +201,7 @@ ONE_LINE_CHANGED = [
         'id = "n1"\nlabels = ["zone"]',
         'f.toml:3 node.labels: "zone" is not a label (a name, "=" and 1 to 64 bytes, as in "zone=eu-1a")',
     ),
-    ("7411", "7401", "f.toml:6 cluster.bootstrap: two nodes have the same address (each its own)"),
+    ("7411", "7401", "f.toml:6 cluster.bootstrap: two nodes have the same address (give each node its own address)"),
     ("n2=", "n2:", 'f.toml:6 cluster.bootstrap: "n2:127.0.0.1:7411" does not name a node (write "id=host:port")'),
     (
         ":7421",

@@ -128,7 +128,7 @@ def test_older_copy_that_has_caught_up_has_all_payments_raises_the_alarm_and_is_
         faults.heal()
         await world.wait_until(lambda: node.copy_guard.alarms.keys() == set(aware))
         assert node.replica.ledger.digest == world.node(unaware[0]).replica.ledger.digest
-        assert "then restart this node" in node.copy_guard.shortage.text
+        assert "in that case, restart this node" in node.copy_guard.shortage.text
         await faults.kill(victim)
         await world.start(victim)
         await world.wait_until(lambda: world.hosts[victim].node and world.node(victim).copied)

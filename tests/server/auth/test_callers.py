@@ -38,14 +38,14 @@ def test_file_holds_no_token():
 
 
 FAULTS = [
-    ("role = 'reader'", "f role: stands outside of a caller (write [NAME] above it)"),
+    ("role = 'reader'", "f role: is not in the section of any caller (write [NAME] above it)"),
     ("[a]", "f [a] role: is missing or unknown (one of reader, teller, manager, operator, admin)"),
     ("[a]\nrole = ['admin']", "f [a] role: is missing or unknown (one of reader, teller, manager, operator, admin)"),
     ("['a b']\nrole = 'admin'", 'f [\'a b\']: is not a name (1 to 64 letters, digits, ".", "_", "-")'),
     ("[a]\nrole = 'teller'\naccounts = 'x'", 'f [a] accounts: is not a list of texts (as in ["shop"])'),
     ("[a]\nrole = 'teller'\nprefixes = ['']", 'f [a] prefixes: is not a list of texts (as in ["shop"])'),
     ("[a]\nrole = 'reader'\naccounts = ['x']", "f [a] accounts: is for tellers and managers only (remove it)"),
-    ("[a]\nrole = 'admin'\ntoken = 'secret'", "f [a] token: is no hash of a token (bankd token add makes one)"),
+    ("[a]\nrole = 'admin'\ntoken = 'secret'", "f [a] token: is not a token hash (create one with bankd token add)"),
     (
         "[a]\nrole = 'admin'\ntokn = 'x'",
         "f [a] tokn: is not a known key "

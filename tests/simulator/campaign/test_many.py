@@ -105,7 +105,7 @@ def test_no_seed_is_begun_when_the_time_is_up(tmp_path):
 TABLE = """\
 runs: 3 of 3 nodes
 3,000 events  300 calls acknowledged  15 leaders elected
-600 operations in histories, 85.0 % of them judged by the witness
+600 operations in histories, 85.0 % of them checked for consistency
 
 FAULT  DRAWN
 crash      6

@@ -61,7 +61,7 @@ def test_good_run_says_what_happened_and_ends_with_0(file, capsys):
     assert first == "seed 5  3 nodes  10 calls  faults: 4 crash, 1 freeze"
     work = r"\d+\.\d{3} s simulated  [\d,]+ events  \d+ calls? acknowledged  \d+ leaders? elected  trace [0-9a-f]{16}"
     assert re.fullmatch(work, second)
-    assert re.fullmatch(r"\d+ operations in histories, \d+\.\d % of them judged by the witness", third)
+    assert re.fullmatch(r"\d+ operations in histories, \d+\.\d % of them checked for consistency", third)
     assert fourth == "No invariant broke."
 
 
@@ -114,7 +114,9 @@ def test_violation_is_reported_and_its_plan_shrunk_to_what_it_needs(file, tmp_pa
     head, *_, verdict, replay = out.splitlines()
     found = re.fullmatch(r"S4 violated on n\d at \d+\.\d{6} s, step \d+: (votes for n\d, whose log ends at .*)", head)
     assert (verdict, replay) == (f"S4 broke: {found[1]}", f"To see it again: bankd sim --plan {shell_word(file)}")
-    assert re.search(r"^3 nodes, 5 faults, 10 calls became 3, \d and \d in \d+ runs; nothing more can go$", err, re.M)
+    assert re.search(
+        r"^3 nodes, 5 faults, 10 calls became 3, \d and \d in \d+ runs; nothing more can be removed$", err, re.M
+    )
     text = saved.read_text()
     assert text.startswith("# S4: votes for ")
     left = CLUSTERS.loads(text)
@@ -129,7 +131,7 @@ def test_shrinking_that_has_used_up_its_runs_says_that_more_may_go(file, monkeyp
     monkeypatch.setattr(one, "SHRINK_RUNS_MAX", 5)
     assert main(["sim", "--plan", str(file), "--shrink", "--json"]) == 8
     shown = json.loads(capsys.readouterr().out)
-    assert "\n# shrunk in 5 runs; the runs are used up, and more may go\n" in shown["shrunk"]
+    assert "\n# shrunk in 5 runs; the limit of runs was reached, so a smaller plan may exist\n" in shown["shrunk"]
     assert not shown["minimal"]
 
 
@@ -147,7 +149,7 @@ def test_interrupted_shrinking_gives_the_smallest_plan_so_far(ending, file, monk
     monkeypatch.setattr(CLUSTERS, "carry_out", interrupted)
     assert main(["sim", "--plan", str(file), "--shrink"]) == 130
     out = capsys.readouterr().out
-    assert re.search(r"\n# shrunk in \d runs?; it was interrupted, and more may go\n", out)
+    assert re.search(r"\n# shrunk in \d runs?; shrinking was interrupted, so a smaller plan may exist\n", out)
     assert len(CLUSTERS.loads(out[out.index("# S4: ") :]).faults) < len(PLAN.faults)
 
 
@@ -193,12 +195,12 @@ WRONG = [
     (["--from", "1", "--count", "1", "--failures", "no/f.txt"], "FILE_UNUSABLE: no/f.txt cannot be written: No such"),
     (["--plan", "wrong.txt"], "PLAN_INVALID: line 2: no line begins with 'sead'"),
     (["--seed", "1", "--plan", "x"], "USAGE: argument --plan: not allowed with argument --seed"),
-    (["--seed", "1", "--count", "3"], "USAGE: --count is for many seeds"),
-    (["--plan", "x", "--nodes", "3"], "USAGE: --nodes is for seeds, a plan says its own"),
-    (["--from", "1", "--history", "f"], "USAGE: --history is for one run, of --seed or --plan"),
+    (["--seed", "1", "--count", "3"], "USAGE: --count is for runs of many seeds, not for --seed or --plan"),
+    (["--plan", "x", "--nodes", "3"], "USAGE: --nodes is for runs from a seed; a plan file has its own value"),
+    (["--from", "1", "--history", "f"], "USAGE: --history is for a single run, with --seed or --plan"),
     (["--seed", "1", "--json", "--trace"], "USAGE: --trace is for people and --json for programs: leave one out"),
-    (["--mesh", "--seed", "1", "--nodes", "3"], "USAGE: --nodes is for clusters"),
-    (["--seed", "1", "--members", "3"], "USAGE: --members is for meshes"),
+    (["--mesh", "--seed", "1", "--nodes", "3"], "USAGE: --nodes is for cluster runs, not for --mesh"),
+    (["--seed", "1", "--members", "3"], "USAGE: --members is for runs with --mesh"),
     (["--from", str(2**63 - 499)], "USAGE: there are no 500 seeds from 9223372036854775309 on, the largest is"),
     (["--seed", "-1"], "USAGE: argument --seed: '-1' is not a whole number from 0 to 9223372036854775807"),
     (["--hours", "nan"], "USAGE: argument --hours: 'nan' is not a number above 0 and up to 100000"),

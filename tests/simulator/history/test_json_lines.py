@@ -152,7 +152,7 @@ WRONG: list[tuple[object, str]] = [
     ({}, "operation is missing"),
     (GOOD | {"client": "1"}, "client must be a whole number"),
     (GOOD | {"call_ns": 5.0}, "call_ns must be a whole number"),
-    (GOOD | {"client": 2**127}, "client must be smaller than 2**127 either way"),
+    (GOOD | {"client": 2**127}, "client must have an absolute value below 2**127"),
     (GOOD | {"index": -1}, "index must not be negative"),
     (GOOD | {"color": 1}, "color is not known"),
     (GOOD | {"return_ns": 4}, "return_ns lies before call_ns"),
@@ -172,10 +172,11 @@ WRONG: list[tuple[object, str]] = [
     (MOVED | {"operation": MOVE | {"sources": [1]}}, "operation.sources[0] must be a text"),
     (MOVED | {"result": {"statuses": [1, 1]}}, "result.statuses has 2 rows and not 1"),
     (MOVED | {"result": {"statuses": [9]}}, "result.statuses[0] is 9, which is not an outcome of a row"),
-    (MOVED | {"result": {"statuses": [1], "decided": {"1": 4}}}, "result.decided names '1', which is none of the rows"),
+    (MOVED | {"result": {"statuses": [1], "decided": {"1": 4}}},
+     "result.decided names '1', which is not the number of a row"),
     (MOVED | {"result": {"statuses": [1], "decided": {"0": -4}}}, "result.decided.0 must not be negative"),
     (MOVED | {"operation": MOVE | {"amounts": [2**127]}},
-     "operation.amounts[0] must be smaller than 2**127 either way"),
+     "operation.amounts[0] must have an absolute value below 2**127"),
     (MOVED | {"result": {"statuses": [255], "differs": {"0": [1]}}}, "result.differs.0[0] must be a text"),
     (ASKED | {"result": {"status": 255, "source": "a", "target": "b", "amount": 1, "decided": 1}},
      "result.status is 255, which is not a recorded outcome"),
@@ -194,7 +195,7 @@ WRONG: list[tuple[object, str]] = [
     (transacted({"kind": "expire"}), "operation.legs[0].kind is 'expire', which only a recorded row can have"),
     (transacted({"kind": "update", "velocity": [{"period": "day"}]}),
      "operation.legs[0].velocity[0].direction is missing"),
-    (MOVED | {"times": {"last": 1}}, "times names 'last', which is no log index"),
+    (MOVED | {"times": {"last": 1}}, "times names 'last', which is not a log index"),
     (MOVED | {"times": {"7": -1}}, "times.7 must be nanoseconds since 1970, from 0 to 2**64 - 1"),
     ({"client": 1, "operation": MOVE, "call_ns": 1, "times": {"7": 1}},
      "times come from an answer: an unknown outcome has none"),
@@ -242,13 +243,17 @@ def test_a_line_that_is_too_long_is_refused_before_all_of_it_is_read() -> None:
 
 def test_a_row_number_of_thousands_of_digits_is_no_row() -> None:
     line = json.dumps(MOVED | {"result": {"statuses": [1], "decided": {"9" * 5000: 4}}})
-    with pytest.raises(HistoryMalformed, match=r"^h:1: result\.decided names '9{5000}', which is none of the rows$"):
+    with pytest.raises(
+        HistoryMalformed, match=r"^h:1: result\.decided names '9{5000}', which is not the number of a row$"
+    ):
         list(read_history([line], "h"))
 
 
 def test_a_number_of_thousands_of_digits_is_refused_in_our_words() -> None:
     line = json.dumps(GOOD).replace("9", "9" * 5000)
-    with pytest.raises(HistoryMalformed, match=r"^h:1: holds a number that must be smaller than 2\*\*127 either way$"):
+    with pytest.raises(
+        HistoryMalformed, match=r"^h:1: a number is too large: its absolute value must be below 2\*\*127$"
+    ):
         list(read_history([line], "h"))
 
 
@@ -256,7 +261,7 @@ def test_a_number_of_thousands_of_digits_is_refused_in_our_words() -> None:
 def test_a_name_that_appears_twice_in_one_object_is_refused(once: str, name: str) -> None:
     line = json.dumps(GOOD)
     assert once in line
-    with pytest.raises(HistoryMalformed, match=rf"^h:1: {name} stands twice in one object$"):
+    with pytest.raises(HistoryMalformed, match=rf"^h:1: the key {name} appears twice in one object$"):
         list(read_history([line.replace(once, f"{once}, {once}")], "h"))
 
 

@@ -205,13 +205,13 @@ def test_a_snapshot_leaves_the_log_its_room_and_is_taken_once_there_is_more():  
     disk.mkdir(SNAP)
     store = SnapshotStore.open(disk, SNAP, CLUSTER, reserve_bytes=1_001)
     incoming = SnapshotRef(9, 1, size_bytes, b"x" * 16)
-    with pytest.raises(DiskFull, match=r"bytes of the .* that are free"):
+    with pytest.raises(DiskFull, match=r"reserved for the log: .* bytes are free"):
         store.receive(incoming)
     assert names(disk) == []
     disk.free += 1
     assert store.receive(incoming).received_bytes == 0
     disk.free = 1_001
-    with pytest.raises(DiskFull, match="would leave less than 1001 bytes"):
+    with pytest.raises(DiskFull, match="and 1001 must stay free"):
         store.begin(header_of(5))
     assert names(disk) == ["receiving.tmp"]
     disk.free += size_bytes

@@ -323,7 +323,7 @@ def test_totals_lead_to_their_accounts(web):
         ("/account?id=nobody", 404, "nobody"),
         ("/account?id=fees&page=%ff", 422, "token"),
         ("/transaction?id=wide&page=-1", 422, "whole number"),
-        ("/payments?amount=much", 422, "is no amount"),
+        ("/payments?amount=much", 422, "is not an amount"),
         ("/payments?show=lost", 422, "one of: paid, partly refunded"),
         ("/account?id=fees&from=Tuesday", 422, "must be a day"),
         ("/payments?from=2026-02-01&to=2026-01-01", 422, "ends before it begins"),

@@ -20,7 +20,9 @@ from bankd.server.process.service_manager import PINGS_PER_WATCHDOG, WORKS, Serv
 from bankd.storage.replica.start import tick_s
 from bankd.wire.tls.chain import why_expired
 
-STARTING: Final = Refusal(Code.UNAVAILABLE, "STARTING", "the node reads its data (try again later)", retryable=True)
+STARTING: Final = Refusal(
+    Code.UNAVAILABLE, "STARTING", "the node is still loading its data (try again later)", retryable=True
+)
 
 # The main loop counts as stuck after this long without an iteration ("turn"). It normally takes at least two turns per
 # election timeout, and mostly several per second.
@@ -63,11 +65,11 @@ class Health:
         """Return why clients should use another node, or ""."""
         node = self.node
         if node is None:
-            return "the node reads its data" if self.waiting is None else self.waiting.message
+            return "the node is still loading its data" if self.waiting is None else self.waiting.message
         raft = node.replica.raft
         link = node.leader_link
         if node.draining or self.is_stopping:
-            return "the node shuts down"
+            return "the node is shutting down"
         if expired := why_expired(node.encryption.first_expiry()):
             return expired
         # A `Shortage` is a status that says why a node refuses writes. The write gate's is not about disk or memory: it
@@ -76,17 +78,17 @@ class Health:
         if replaced_status is not None:
             return f"the node {replaced_status.text}"
         if raft.is_refilling:
-            return "the node lost data, and a leader sends it again"
+            return "the node lost data, and is fetching it from a leader again"
         if not raft.configuration.members:
-            return "the node waits to be added to the cluster"
+            return "the node is waiting to be added to the cluster"
         if node.copy_guard.is_paused:
-            return "the node is paused, because a copy of it runs"
+            return "the node is paused, because a copy of it is running"
         if raft.leader_id is None:
             return "there is no leader"
         if link is not None and not link.connected:
             return "the node is not connected to the leader"
         if not node.has_caught_up:
-            return "the node applies its log"
+            return "the node is still applying its log"
         if not node.resources.takes_writes and node.stalls.leader_applied_index > node.replica.ledger.applied_index:
             return "the node has no room for new writes, so its data is old"
         stall = node.stalls.own  # set if this node has stopped storing the log

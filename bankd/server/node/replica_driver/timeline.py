@@ -97,7 +97,7 @@ class Timeline:
         before, self._configuration = self._configuration, now
         changes = {
             "can vote": now.voters - before.voters,
-            "only learns": now.learners - before.learners,
+            "is a learner, and cannot vote": now.learners - before.learners,
             "is no longer a member": before.members - now.members,
         }
         for what, nodes in changes.items():

@@ -105,50 +105,50 @@ def _faults(plan: Plan) -> Iterator[str]:
     for fault in plan.faults:
         name = f"{word_of(type(fault))} at {fault.at_ns / 10**9:g}s"
         if not 0 <= fault.at_ns < plan.safety_ns:
-            yield f"{name}: it never begins, the faults end at {plan.safety_ns / 10**9:g}s"
+            yield f"{name}: the fault would never begin, because faults end at {plan.safety_ns / 10**9:g}s"
         yield from _numbers(name, fault)
         match fault:
             case LinkFault(links=links) if any(sender == receiver for sender, receiver in links):
-                yield f"{name}: a link from a node to itself"
+                yield f"{name}: a link must not lead from a node to itself"
             case FailingDisk(operation=operation) if operation not in DISK_OPERATIONS:
                 yield f"{name}: there is no operation {operation!r} (one of {', '.join(DISK_OPERATIONS)})"
             case OlderCopy(taken_ns=taken_ns) if taken_ns > fault.at_ns:
-                yield f"{name}: the copy is taken before it is put back"
+                yield f"{name}: the copy must be taken before it is put back"
 
 
 def _operations(plan: Plan) -> Iterator[str]:
     for operation in plan.operations:
         name = f"client {operation.client} at {operation.at_ns / 10**9:g}s"
         if not 0 <= operation.client < plan.clients:
-            yield f"{name}: there are {plan.clients}, counted from 0"
+            yield f"{name}: there is no such client; the plan has {plan.clients}, numbered from 0"
         if not 0 <= operation.at_ns < plan.safety_ns:
-            yield f"{name}: it never calls, the calls end at {plan.safety_ns / 10**9:g}s"
+            yield f"{name}: the call would never be made, because calls end at {plan.safety_ns / 10**9:g}s"
         match operation.request:
             case Move(tx_ids=()):
-                yield f"{name}: a move of no rows"
+                yield f"{name}: a move must have at least one row"
             case Move(amounts=amounts) if not all(BALANCE_MIN <= amount <= BALANCE_MAX for amount in amounts):
-                yield f"{name}: an amount that is no 64-bit number"
+                yield f"{name}: an amount does not fit in 64 bits"
             case Open(balance=balance) if not BALANCE_MIN <= balance <= BALANCE_MAX:
-                yield f"{name}: a balance that is no 64-bit number"
+                yield f"{name}: a balance does not fit in 64 bits"
             case Submit() as submit:
                 yield from (f"{name}: {broken}" for broken in _transactions(submit))
             case Ask(values={"kinds": kinds}) if not set(kinds.split(",")) <= set(LegKind):
                 yield f"{name}: kinds of rows with commas between them ({', '.join(LegKind)}), not {kinds!r}"
             case Ask(values={"limit": limit}) if not 0 <= limit < 2**32:
-                yield f"{name}: a limit that is no unsigned 32-bit number"
+                yield f"{name}: the limit must be an unsigned 32-bit number"
 
 
 def _transactions(submit: Submit) -> Iterator[str]:
     """Yield an error for each value that cannot be encoded. Invalid transactions are allowed, to test refusals."""
     if not submit.transactions:
-        yield "a submit of no transactions"
+        yield "a submit must have at least one transaction"
     for leg in (leg for transaction in submit.transactions for leg in transaction.legs):
         numbers = [leg.amount, *(value for value in leg.values.values() if isinstance(value, int))]
         limits = unpack_limits(leg.values.get("velocity", NO_LIMITS))
         numbers += [figure or 0 for limit in limits for figure in (limit.amount, limit.count)]
         if not all(BALANCE_MIN <= number <= BALANCE_MAX for number in numbers):
-            yield "an amount or a bound that is no 64-bit number"
+            yield "an amount or a bound does not fit in 64 bits"
         if not 0 <= leg.values.get("exponent", 0) < 2**32:
-            yield "an exponent that is no unsigned 32-bit number"
+            yield "an exponent must be an unsigned 32-bit number"
         if leg.values.get("expires_in_ms", 0) < 0:
             yield "an expires_in_ms that is negative"

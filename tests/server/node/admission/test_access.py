@@ -126,7 +126,8 @@ def test_tokens_are_required_only_once_every_node_checks_calls(certificates, tok
         unknown = [await connect(world, certificates, node_id) for node_id in NODES]
         assert [await reason(caller, Method.GET_MEMBERS) for caller in unknown] == [""] * 3
         assert {node_status(world.node(node_id)).security.auth for node_id in NODES} == {"waiting"}
-        assert caplog.text.count("unknown_callers_allowed why='auth.required counts after bankctl cluster upgrade") == 3
+        warning = "unknown_callers_allowed why='auth.required takes effect only after bankctl cluster upgrade"
+        assert caplog.text.count(warning) == 3
 
         operator = await connect(world, certificates, await world.wait_leader(), TOKENS[Role.OPERATOR])
         assert await reason(operator, Method.UPGRADE_CLUSTER) == ""

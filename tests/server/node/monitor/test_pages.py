@@ -248,7 +248,7 @@ def test_pages_are_there_while_a_node_reads_its_data():
         "/events": 503,
         "/": 200,
     }
-    assert shown["/readyz"].body == b"the node reads its data\n"
+    assert shown["/readyz"].body == b"the node is still loading its data\n"
     assert b"process_resident_memory_bytes" in b"".join(pages["/metrics"](Request("/metrics")).body)
 
 

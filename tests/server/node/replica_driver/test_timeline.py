@@ -49,7 +49,7 @@ def test_timeline_tells_of_a_change_of_the_members_when_it_is_finished(timeline)
     for configuration in (learning, joint, finished, attrs.evolve(finished, version=2)):
         timeline.add_replica_event(ConfigurationChanged(9, configuration, {}))
     assert texts(timeline)[1:] == [
-        "n4 only learns",
+        "n4 is a learner, and cannot vote",
         "n4 can vote",
         "n3 is no longer a member",
         "the cluster version is 2",

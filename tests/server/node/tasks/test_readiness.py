@@ -42,7 +42,7 @@ async def test_restarted_node_is_ready_when_it_has_applied_what_was_committed(wo
         await trio.sleep(0.001)
     assert node.replica.ledger.applied_index >= committed
     assert health.why_not_ready() == ""
-    assert why[-1] == "the node applies its log"
+    assert why[-1] == "the node is still applying its log"
 
 
 @pytest.mark.slow

@@ -70,13 +70,15 @@ class Leaders:
             return
         heard = [node.name, *(name for name, tick in leadership.heard.items() if tick >= oldest_allowed_tick)]
         if not is_quorum(node.log.newest.members, heard):
-            raise node.violation("V1", f"leads term {leadership.term} on without hearing a majority")
+            raise node.violation(
+                "V1", f"still leads term {leadership.term}, although it no longer hears from a majority"
+            )
         writes = leadership.writes
         # Drop the writes that have completed. `node.writes` has those that are still in progress, the oldest first.
         while writes and (not node.writes or writes[0][0] < node.writes[0].write_seq):
             writes.popleft()
         if writes and writes[0][1] < oldest_allowed_tick:
-            raise node.violation("V1", f"leads term {leadership.term} on with a disk that hangs")
+            raise node.violation("V1", f"still leads term {leadership.term}, although its disk hangs")
 
 
 def _is_contact(message: PeerMessage, term: Term) -> bool:
