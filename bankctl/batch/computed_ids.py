@@ -19,7 +19,9 @@ The input of the hash must never change, because the ledger stores the ids. It c
 - No other column, and no future one. So a file keeps its ids if the user adds value dates or labels, and the ledger
   itself prevents a second payment.
 
-A file can have other ids in two cases. `sent_before` looks these variants up in the ledger, and chooses the ids to use.
+The same payments can have other ids in these cases. `sent_before` looks the variants up in the ledger, and then chooses
+the ids to use, or refuses the file.
+- The file was converted between CSV and JSON, which may spell an account or an amount differently.
 - The user has added a HASHED column, such as memos, after sending the file. That changes the ids. There are four such
   columns, so the file can have been sent in at most 15 other forms, one for each set of them that was left out.
 - The ledger has the file's ids, but with other value dates. The file then makes the same payments for another day, and

@@ -61,12 +61,12 @@ def requests_for(
       BatchInvalid: the file was sent before in another form.
       BankError: the ledger could not be asked.
     """
-    # Computed ids are always hashed from the values as release 0.2.0 parsed them.
+    # Computed ids are always hashed from the values as the first builds of 0.2.0 parsed them.
     in_0_2_0 = older_versions.payments_in_0_2_0(payments)
     computed = choose_ids(payments, in_0_2_0, run, ledger, id_prefix)
     # A named run is meant to pay the file again, so the ids of 0.1.0 do not count then.
     old_prefix = None if run else older_versions.prefix_on_record(payments, content, ledger)
-    # This maps an id in the column `reverses` to the spelling under which release 0.2.0 has recorded that payment.
+    # This maps an id in the column `reverses` to the spelling under which those builds have recorded that payment.
     originals = older_versions.originals_in_0_2_0(payments, ledger)
 
     requests: list[TransferRequest] = []

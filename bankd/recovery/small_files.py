@@ -8,7 +8,8 @@
 - `wal/STATE` also shows whether the log has lost a term or a vote.
 
 Limits: STATE has two slots, and each write goes to the older one. A crash may leave that slot half written, which looks
-just like a flipped bit in it. So a fault in the older slot is not reported. No start uses that slot.
+just like a flipped bit in it. So neither is reported as damage, and no start uses that slot. An unreadable slot is
+reported only if it may have held the newest write (storage/log/state_file.py).
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence

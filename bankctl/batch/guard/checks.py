@@ -81,8 +81,9 @@ class Verdict:
 def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int) -> Verdict:
     """Check a file against the bank as of this log index or later. Raises BankError and CommandFailed.
 
-    The checks come in this order: --expect-rows and --expect-total, ids that have moved to other rows, a batch id that
-    is already in use, and look-alikes. A batch id in use raises at once. Other refusals are returned in the verdict.
+    The checks come in this order: the record of the batch id, --expect-rows and --expect-total, ids that have moved to
+    other rows, recent payments under the batch id, and look-alikes. A batch id that cannot be used for this file raises
+    at once. Other refusals are returned in the verdict.
     """
     batch_id = options.batch_id
     free_batch_id = batch_id if batch_id and not is_recorded(context, plan, batch_id, index) else None

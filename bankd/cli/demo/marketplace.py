@@ -60,7 +60,7 @@ class Marketplace:
         """Record the past orders unless the bank has them, and continue numbering after the last order."""
         if self._bank.get_transaction("marketplace") is not None:  # `_open_accounts` has run.
             # Every order pays a fee, so the newest fee has the last order number. Continue 10 numbers later, because
-            # an interrupted `step` may have used a later number for a top-up without placing its order.
+            # an interrupted `step` may have used a later number, such as for a top-up, without placing its order.
             rows = self._bank.iter_transfers("fees", newest_first=True, text="INV-")
             self._number = next((int(row.labels["order"]) + 10 for row in rows if "order" in row.labels), FIRST_ORDER)
         else:

@@ -1,8 +1,8 @@
 """Decide whether and when a client without a connection tries the nodes again, and remember why they have failed.
 
 A *round* tries each known node once (endpoints.py). A node *refuses* the client if its error is permanent, such as a
-wrong token or a wrong cluster. A *bank* is one ledger, identified by its *bank number*. A restore from a backup keeps
-that number, but changes the cluster id.
+wrong token or a wrong cluster. The *bank number* identifies a ledger. A restore from a backup keeps that number, but
+changes the cluster id. So a restored copy of the client's bank refuses the client, too, and counts as *another bank*.
 
 When all nodes have failed, the first rule that applies decides:
 
@@ -117,8 +117,8 @@ class Rounds:
     def _is_outnumbered(self, failure: Refusal) -> bool:
         """Return whether `failure` comes from another bank, and the client's own nodes outnumber the foreign ones.
 
-        The own nodes are those whose last connection got a Hello. The *rivals* are the nodes of other banks, except for
-        *strangers* at addresses that the client's bank is not known to have used.
+        The own nodes are those that have completed a handshake, and have not failed since. The *rivals* are the nodes
+        of other banks, except for *strangers* at addresses that the client's bank is not known to have used.
         """
         # A removed member that `Endpoints` has dropped is not counted, because it is never contacted again.
         own = {node for address, node in self._own_nodes.items() if address in self._endpoints.known}

@@ -347,7 +347,8 @@ async def _pay(
     """Send the legs that `make_legs` returns. A failure is in the result, unless the call is invalid.
 
     A list of sources is sent as it is. For a `Prefix`, first read the accounts with that prefix, and choose the sources
-    among them. If that fails and the id is already recorded, send the payment again with the recorded sources.
+    among them. A retry may choose other sources than the first try did. So if the payment fails in a way that suggests
+    this, and its id is already recorded, send it again with the recorded sources.
 
     `notes` has the memo, the reference, the value date and the labels of the transaction.
     """

@@ -54,9 +54,9 @@ class Configuration:
     If `voters_outgoing` is not empty, the configuration is joint: decisions need a majority of `voters` and one of
     `voters_outgoing` (paper section 6).
 
-    `directory_ids` has the id of the data directory of each current and former member. A founding member may be missing
-    from it. A removed node cannot return with its old data directory. With a new one it can be added again under its
-    old name, and counts as a new node.
+    `directory_ids` has the id of the data directory of each member, and of a limited number of former members. A
+    founding member may be missing from it. A removed node cannot return with its old data directory. With a new one it
+    can be added again under its old name, and counts as a new node.
 
     `version`: the cluster version (see `core.versions`). Changes of the members keep it.
     """

@@ -309,7 +309,7 @@ class Replication:
             self.appends_due = True
 
     def report_receiving(self, peer: NodeId) -> None:
-        """Note that a follower still receives data, although its heartbeats are queued behind that data.
+        """Note that a follower is silent only because its heartbeats wait behind data that it is still receiving.
 
         The leader then keeps the log for it, as for an active member. This does not count towards a quorum.
         """

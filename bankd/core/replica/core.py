@@ -98,7 +98,9 @@ COMPARE_TICKS: Final = 10 * SWEEP_TICKS  # Digests are compared every 20 heartbe
 GATHERED_ENTRIES_MAX: Final = 32  # together they take less than 1 ms
 GATHERED_BYTES_MAX: Final = 4096  # of an entry: applying a larger one takes long enough by itself
 BACKLOG_BYTES_MAX: Final = 16 * 1024  # of the gathered entries, by estimate: applying them takes a few milliseconds
-PASSES_MAX: Final = 3  # calls of `_run_pass` in one ready(): 1 may unblock a proposal, 2 logs it, 3 sends the rest
+# The calls of `_run_pass` in one `ready()`. The first may unblock a proposal, the second logs it, and the third sends
+# what is left.
+PASSES_MAX: Final = 3
 NOT_FOR_RAFT: Final = (DigestNotice, ClockRequest, ClockResponse)
 
 

@@ -75,8 +75,9 @@ _ROUTER: Final = _Router()
 def _route(opened: dict[str, _Transaction], model: Any, hints: dict[str, Any]) -> str:
     """Return the alias for a read: the application's usual choice, or an outbox's database in place of its replica.
 
-    If the application has named the outbox's replicas, only those are replaced. If not, the usual choice is taken for a
-    replica if it has the same SQL dialect, the model is written to the outbox's database, and that uses its table.
+    If the application has named the outbox's replicas, only those are replaced. Otherwise this guesses. The usual
+    choice counts as a replica if the outbox's database has the same SQL dialect, gets the model's writes, and uses the
+    model's table.
     """
     usual: str = router.db_for_read(model, **hints)
     if usual in opened:

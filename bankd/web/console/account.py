@@ -113,7 +113,10 @@ def _balances_of_rows(account: Account, activity: Found[Payment]) -> Sequence[tu
 
 
 async def _balances_by_day(bank: BankClient, account: Account, days_back: range) -> Sequence[tuple[str, int]]:
-    """Return (day, closing balance) for each of `days_back`, oldest first. It is 0 before the account was opened."""
+    """Return (day, closing balance) for each of `days_back`, oldest first.
+
+    The balance is 0 on the days before the account was opened.
+    """
     today = notation.today()
     opened = to_datetime(account.created_ns).date()
     points = []

@@ -1,7 +1,7 @@
 """The console's overview page, and its lists of accounts, payments and holds.
 
 Each function takes a request (`Visit`), and returns the values for the template of the same name. The query parameter
-`page` is a cursor. If a page has several lists, the argument `time_share` gives each a fraction of its search time.
+`page` is a cursor. The argument `time_share` is the fraction of the page's search time that one list may use.
 """
 
 from collections.abc import Callable, Mapping

@@ -46,8 +46,8 @@ _BALANCE: Final = re.compile(
 _BALANCE_OR_PAYMENT: Final = re.compile(
     r"(?:(?:final|new|account) )?balance|(?:saldo|solde)(?: finale?)?", re.IGNORECASE
 )
-# Three or more characters without a digit, but not a currency code such as EUR. Here and below, `[^\W\d]` is a letter
-# of any alphabet, or an underscore.
+# A letter, and then two or more characters without a digit, but not a currency code such as EUR. Here and below,
+# `[^\W\d]` is a letter of any alphabet, or an underscore.
 _NAME: Final = re.compile(r"(?![A-Z]{3}$)[^\W\d]\D{2,}")
 _PLAIN: Final = re.compile(r"-?[0-9]+(?:[.,][0-9]+)?")  # a bare number, such as 12 or -12,50
 _DIGIT: Final = re.compile(r"\d")

@@ -176,8 +176,9 @@ class Adviser:
     def _with_clear_price(self, wanted: Refund) -> list[Refund]:
         """Return the variants of `wanted` that avoid PRICE_UNCLEAR by selecting the legs of one account or prefix.
 
-        Each variant selects one account that the payer has paid. Unless a single such account got the whole price and
-        its variant works, a variant that selects the payer's own legs is tried, too, and comes first.
+        One variant is tried for each account that the payer has paid, up to ACCOUNTS_TRIED_MAX. If there is only one
+        such account and its variant works, that is enough. Otherwise a variant that selects the payer's own legs is
+        tried, too. It comes first, because it covers the whole price.
         """
         # If the caller has already selected an account or a prefix, another one would refund another seller's part.
         if wanted.party != WHOLE_BANK:

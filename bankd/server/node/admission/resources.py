@@ -16,7 +16,7 @@ such a follower stores what it has missed once for each leader (core/raft/follow
 least CATCH_UP_SHARE of the third limit. The rest is for its next start.
 
 A node stores a snapshot, its own or a leader's, only if half of storage.min_free stays free (storage/replica/start.py).
-So a follower that needs the leader's snapshot to catch up waits until it has that much room.
+So a follower that needs the leader's snapshot to catch up waits until it has room for the snapshot and for that half.
 
 tasks/resource_watch.py measures the resources and applies these decisions. The members tell each other by gossip that
 they are short.

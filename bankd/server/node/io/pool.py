@@ -5,7 +5,8 @@ Each kind has a limit of its own (bankd/server/process/descriptors.py), so that 
   the most. A Hello takes one round trip, so the oldest is the least likely to send one. Connections whose TLS handshake
   is queued on this node are never evicted (`timeout_paused`). If all older ones are queued, the new one is closed.
 - Clients: a new one replaces an idle one of the caller that has the most (bankd/server/auth/limits.py). If none is
-  idle, it replaces a busy one of a caller that has at least two more connections than its own, or else it is refused.
+  idle, it replaces a busy one of a caller that has at least two more connections than the new client's caller. If
+  there is no such caller, the new client is refused.
 - Unauthenticated ("untrusted") clients, which have no rights: each gives way to any new client, and is asked to leave
   after UNTRUSTED_CHECKS_MAX seconds.
 - Peers: each has one connection, and a new one replaces the old one. Peers that are in no configuration known here have

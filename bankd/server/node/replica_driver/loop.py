@@ -42,8 +42,8 @@ from bankd.server.turns.ticks import NEVER_NS
 from bankd.server.turns.turns import EffectHandler, Turns
 
 INLINE_CALLS_MAX: Final = 1
-# These limits say how long a sync may block the event loop. A slower sync is handed to the log's writer thread.
-# That hand-over and the way back cost as much CPU time as the rest of a transfer.
+# These limits say how long a sync may block the event loop. If recent syncs took longer on average, the write is handed
+# to the log's writer thread. That hand-over and the way back cost as much CPU time as the rest of a transfer.
 SYNC_S_MAX_ALONE: Final = 0.005  # For a single call: half of the shortest heartbeat interval.
 SYNC_S_MAX_BUSY: Final = 0.001  # For when other calls could be served in that time.
 # Timers are set this much late, because converting to seconds may round down to just before the tick.

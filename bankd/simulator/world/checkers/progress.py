@@ -104,7 +104,7 @@ class Progress:
     def finish(self, nodes: list[NodeRecord]) -> None:
         """The run is over: a linearizable read must have been answered if one was sent, and `nodes` must be up to date.
 
-        Another checker compares the states of the nodes.
+        state/states.py checks that their states are equal.
         """
         if self._reads_wanted and not self._has_read:
             raise Violation("V1", "no linearizable read was answered after everything was repaired")

@@ -162,14 +162,15 @@ class Snapshots:
     def _check_due(self, node: NodeRecord, due: SnapshotDue) -> None:
         index, head = due.index, due.state.head
         self._check_committed(node, (index, due.term))
-        # A release that knows only the first cluster version writes its configuration without a version.
-        without_version, with_version = self._bank.configurations(index)
+        # A release that knows only the first cluster version keeps the configuration as the log has it. Newer releases
+        # add the cluster version if it is missing.
+        as_written, with_version = self._bank.configurations(index)
         knows_versions = node.version_max > CLUSTER_VERSION_FIRST
         version = min(node.version_max, self._cluster.chain.configuration_at(index).members.version)
         wrong = ""
         if head.applied_index != index or head.digest != self._states.digests[index]:
             wrong = f"of {head.applied_index}, with digest {head.digest.hex()[:8]}"
-        elif due.configuration != (with_version if knows_versions else without_version):
+        elif due.configuration != (with_version if knows_versions else as_written):
             wrong = "with another configuration than the log has there"
         elif due.commands_bytes != self._bank.commands_bytes[index]:
             wrong = f"with {due.commands_bytes} bytes of commands before it, where the log has others"
