@@ -43,7 +43,7 @@ class BankSource(Protocol):
         """
 
     def blocks(self, begin: int, end: int) -> Iterator[HistoryBlock]:
-        """Yield the blocks that have these rows. The first and the last block may also have rows outside the range."""
+        """Yield the blocks that have these rows. The caller must ignore any rows outside the range."""
 
     def close(self) -> None: ...
 
@@ -51,7 +51,7 @@ class BankSource(Protocol):
 class NodeSource:
     """Reads from the first endpoint, and fails over to the next. Raises BankError when all have failed.
 
-    No response is older than the log index `index`, or than an earlier response.
+    `NotAllowed` is raised at once. No response is older than the log index `index`, or than the accounts read so far.
     """
 
     def __init__(
@@ -62,7 +62,7 @@ class NodeSource:
         timeout_s: Callable[[], float],
         on_failure: Callable[[str, BankError], None],
     ) -> None:
-        """Find a node that hands out blocks to this caller. `on_failure` is called for each node that fails."""
+        """Find a node that hands out blocks to this caller. `on_failure` is called before each failover."""
         self._nodes = [NodeReader(bank, endpoint) for endpoint in endpoints]
         self._index = LogIndex(index)
         self._timeout_s = timeout_s

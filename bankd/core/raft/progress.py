@@ -9,7 +9,8 @@ to a heartbeat restarts replication, so a lost message cannot stop it for good. 
 limits the memory that a stuck follower can occupy.
 
 A *refilling* follower has lost entries from its disk. It identifies that loss by a random nonce, and counts in no
-quorum until its log reaches the *barrier*, an index that the leader sets (refill.py).
+quorum until its log reaches the *barrier*, an index that the leader sets (refill.py). The leader first confirms with a
+*heartbeat round*, a numbered heartbeat that a quorum answers, that it still led when it set the barrier.
 
 Sources: thesis 10.2.1 (pipelining), paper section 7 (snapshots); the states are those of etcd-io/raft.
 """
@@ -79,22 +80,27 @@ class Progress:
     match_index: LogIndex = LogIndex(0)  # the follower's log is durable and equal to ours up to here
     state: ProgressState = ProgressState.PROBE
     probe_sent: bool = False  # an append (PROBE), or a chunk or an offset request (SNAPSHOT), is unanswered
-    waiting_since_tick: int = 0  # when the last progress was seen
+    waiting_since_tick: int = 0  # when the wait for the next answer began
     snapshot: SnapshotRef | None = None
     snapshot_advanced_tick: int = 0  # when `snapshot_received_bytes_max` last increased
     snapshot_received_bytes_max: int = 0  # the most that the follower ever had of the snapshot
     chunk_offset: int | None = None  # of the chunk that is being read or is unanswered
     receiving_until_tick: int = 0  # until then it counts as receiving data over a slow link, and so as alive
-    # Once the follower has installed a snapshot, the leader delays compaction for it only while it lags by fewer
-    # entries than this.
+    # A follower that has installed a snapshot still needs the entries after it. The leader keeps them in its log only
+    # while the follower lags by fewer entries than this. The limit is 0 until a snapshot is sent.
     kept_entries_max: int = 0
-    refilling: int = 0  # its nonce if it is refilling (see `refill`), else 0
+
+    # The refill after a data loss
+    refilling: int = 0  # the nonce of the loss, or 0 if the follower is not refilling
     barrier_index: LogIndex = LogIndex(0)  # the refill is complete at this index
     barrier_round: int = 0  # the heartbeat round that must confirm the barrier; 0: none yet
     confirmed_round: int = 0  # the newest heartbeat round that it answered
-    round_index: LogIndex = LogIndex(0)  # a learner's catch-up round ends at this index; 0: no round has begun
+
+    # A learner's catch-up rounds (`measure_catch_up_round`), which are unrelated to heartbeat rounds
+    round_index: LogIndex = LogIndex(0)  # the current round ends at this index; 0: no round has begun
     round_started_tick: int = 0
     is_caught_up: bool = False  # the last catch-up round was fast enough
+
     applies_backlog: bool = False  # Its last heartbeat response said that it has many entries left to apply.
 
     @property
@@ -150,10 +156,11 @@ class Progress:
 
         In REPLICATE, the leader falls back to PROBE. In PROBE, it moves `next_index` back, and may probe again.
 
-        Two kinds of rejection are ignored. One is a late answer to an append other than the last probe. The other
-        rejects an entry that the follower has already acknowledged. That answer is late too, or else the follower's
-        disk has lost the entry. After such a loss every probe would be rejected, so the next one waits for a heartbeat.
+        In PROBE, only the answer to the last probe counts.
         """
+        # The follower has already acknowledged this entry. So the rejection is late, or the follower's disk has lost
+        # the entry. After such a loss, every probe would be rejected in a busy loop. Leave `probe_sent` set, so that
+        # the next probe waits for a heartbeat.
         if prev_index <= self.match_index:
             return
         if self.state is ProgressState.REPLICATE:
@@ -205,7 +212,7 @@ class Progress:
     def record_received_bytes(self, received_bytes: int, now_tick: int) -> bool:
         """Record how much of the snapshot the follower has. Return whether the next chunk must be read.
 
-        Repeated answers change nothing.
+        A repeated answer only restarts the wait for the next one.
         """
         self.waiting_since_tick = now_tick
         if self.snapshot is None or received_bytes >= self.snapshot.size_bytes or received_bytes == self.chunk_offset:

@@ -5,7 +5,7 @@ payment is kept, and then reported as an error. This module does no I/O.
 
 `bankctl reconcile` asks `Notices.reason` about each row. In a `Row`, `cells` has the values of the known columns,
 `unread` the other cells, `written` all cells, and `texts` all that are not empty. `misfit` is set if the cells do not
-line up with the header.
+line up with the header, and `is_short` if the row has fewer cells than the header.
 """
 
 import re
@@ -68,7 +68,7 @@ _PERIODS: Final = frozenset(
     {"day", "daily", "week", "weekly", "month", "monthly", "quarter", "quarterly", "year", "yearly", "annual"}
     | {"period", "statement", "q", "sept", *MONTHS, *(month[:3] for month in MONTHS)}  # "q" is the word in Q4.
 )
-# The words besides _PERIODS that may accompany "total" in the label of a total row.
+# The words besides _PERIODS that may accompany "total" in the label of a total row. "s" is the end of "today's".
 _AROUND_TOTAL: Final = frozenset(
     {"account", "amount", "credits", "debits", "items", "payments", "payout", "sales", "transactions"}
     | {"date", "end", "for", "grand", "gross", "in", "net", "of", "s", "this", "to"}
@@ -115,8 +115,9 @@ class Notices:
             return None
         if not money and not row.misfit:
             return Reason.NO_AMOUNT
-        # The row has words where an amount should be, or where there is no column. It counts as a malformed payment if
-        # the ledger knows its reference, or if it has all its cells and something like an id or an amount.
+        # The row has no usable amount: its amount cells have words, or its cells do not line up with the header. It is
+        # either a remark or a malformed payment. It counts as a payment if the ledger knows its reference. Otherwise a
+        # short row is a remark, and a full row is a payment if it has something like an id or an amount.
         if reference in self.booked:
             return None
         if row.is_short:
@@ -137,7 +138,8 @@ def is_balance(row: Row, reference: str) -> bool:
     """Return whether a row states a balance. With an ambiguous label, it must also lack the details of a payment."""
     if not (labels := balance_labels(row, reference)):
         return False
-    return not (all(map(_BALANCE_OR_PAYMENT.fullmatch, labels)) and _has_details_of_payment(row))
+    is_ambiguous = all(map(_BALANCE_OR_PAYMENT.fullmatch, labels))
+    return not is_ambiguous or not _has_details_of_payment(row)
 
 
 def balance_labels(row: Row, reference: str) -> list[str]:
@@ -168,15 +170,17 @@ def may_be_total(row: Row, reference: str) -> bool:
     """
     if reference and not TOTAL.match(reference):
         return False
+    # `reconcile` reads no date from a row, so a date can only be among the unread cells.
     has_date = any(_is_day(tidy(str(cell))) for cell in row.unread if cell is not None)
     if not has_date:
         return True
     if not reference and any(map(_is_total_of_period, row.texts)):
         return True
-    # A cell that only begins with "Total" may be a label ("Total November") or a payee ("Total Fitness"). A payment
-    # usually has another cell with words. In a row with such a cell, only the bare word "Total" counts as a label.
+    # A cell that begins with "Total" may be a label ("Total November") or a payee ("Total Fitness"). A payment usually
+    # also has a name or a description in another cell. If the row has that, the label must be just the word "Total".
     has_name = any(_NAME.fullmatch(text) and not TOTAL.match(text) and not side_of(text) for text in row.texts)
-    return any(map(TOTAL.fullmatch if has_name else TOTAL.match, row.texts))
+    is_label = TOTAL.fullmatch if has_name else TOTAL.match
+    return any(map(is_label, row.texts))
 
 
 def _is_total_of_period(text: str) -> bool:

@@ -31,7 +31,8 @@ from bankd.wire.requests import Write, decode_request
 
 log = logging.getLogger("bankd.node.audit")
 
-# Calls of these methods are logged with their result. Other calls are logged only if they are denied.
+# Calls of these methods are logged with their result, but CREATE_ACCOUNT only with an opening balance. Other calls are
+# logged only if they are denied.
 AUDITED_METHODS: Final = ADMINISTRATIVE | {Method.CREATE_ACCOUNT}
 # A larger request is logged only by its size, because even an unauthorized client could make the node decode it.
 DECODED_BYTES_MAX: Final = 4096

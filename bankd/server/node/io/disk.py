@@ -70,7 +70,7 @@ class DiskWriter:
     def submit(self, persist: Persist, wait_s_max: float) -> None:
         """Make a write durable, and then call `durable` for it.
 
-        If recent writes suggest that it takes at most `wait_s_max`, that happens before this method returns.
+        That happens before this method returns if the disk is idle, and recent writes took at most `wait_s_max`.
 
         Raises:
           DiskFailed: the write was made at once and failed. The node must end.
