@@ -4,8 +4,13 @@ A node keeps only a short log. So the shipper keeps reading while an upload is s
 BYTES_MAX.
 
 A `LogPage` is one response of the bank: some entries, and a description of its newest state. A `Point` is the state
-after one entry. Its `digest` is the ledger's running hash, `last_write` is the digest after the last client write, and
-`stamp` is a fingerprint of that write. The state includes every write that was acknowledged before the time `seen_ns`.
+after one entry. It has these attributes, among others:
+
+- `digest` is the ledger's running hash.
+- `last_write` is the digest after the last client write. The constructor takes it as `write_digest`.
+- `stamp` is a fingerprint of that write, or of an earlier write if `stamp.is_last` is false.
+- `seen_ns` is a time such that the state includes every write that was acknowledged before it.
+- `write_seen_ns` is when the shipper first read the last write.
 
 Invariant: the entries follow `stored` without a gap, and end at `end`.
 """
@@ -67,14 +72,14 @@ def newest_point(page: LogPage, asked_ns: int, last_write: bytes, before: Point)
 
     The read is linearizable, so this state includes every write that was acknowledged before `asked_ns`.
 
-    `before` is an earlier state. If no client has written since, the result keeps the `write_seen_ns` of `before`, and
-    also its stamp, provided that this is the stamp of the last write (`is_last`).
+    `last_write` becomes the result's `last_write`. `before` is an earlier state. If it has the same last write, the
+    bank was idle, so the result keeps what `before` knows about that write: its stamp, and when it was first seen.
     """
     is_idle = last_write == before.last_write
     stamp = before.stamp
     is_stamp_current = is_idle and stamp and stamp.is_last
     if not is_stamp_current:
-        # `earlier_stamp` is the old stamp, without the claim to be that of the last write.
+        # If the page has no stamp, keep the old one, but with `is_last` cleared.
         stamp = page.stamp or before.earlier_stamp
     write_seen_ns = before.write_seen_ns if is_idle and before.write_seen_ns else asked_ns
     return Point(
@@ -128,14 +133,16 @@ class Buffer:
             self._ahead = None
             return attrs.evolve(newest, time_ns=max(newest.time_ns, before.time_ns))
         # The page ends before the bank's newest state, and under load every page may. `seen_ns` must still advance, or
-        # the backup would seem to be stuck. So remember one reported state in `_ahead`, and take its `seen_ns` and
-        # `rows` once the buffer has passed it.
+        # the backup would seem to be stuck. Suppose that at 12:00 a page ends at index 100, and reports that the bank
+        # is at 150. `_ahead` remembers that report. The first page that reaches index 150 has every write from before
+        # 12:00, so it takes its `seen_ns` and `rows` from `_ahead`. The report in that page becomes the next `_ahead`.
         passed = before
         if self._ahead is None or self._ahead.index <= index:
             passed = self._ahead or before
             self._ahead = newest
         writes = [body for kind, body in zip(page.types, page.bodies, strict=True) if kind == EntryType.COMMANDS]
         time_ns = time_of_batch(writes[-1]) if writes else before.time_ns
+        # The bank's stamp is that of its newest write, so it does not apply if that write lies beyond this page.
         stamp = newest.stamp if page.write_index <= index else before.earlier_stamp
         return Point(
             index=index,

@@ -3,8 +3,9 @@
 The *shipper* copies a bank's log into a backup archive. Its *notes* say where it stopped, how it is doing, and whether
 the bank was restored. notes.py documents the methods, and storage/files/shipper_files.py lists the files.
 
-The position and the progress are hints. They are overwritten in place and rarely synced. A reader ignores one whose
-checksum is wrong. A note that cannot be written is dropped, because a full disk is no reason to stop the backup.
+The files about one archive share a name, and differ in their suffix. `.archive` holds an `ArchiveNote`. `.position` and
+`.progress` are only *hints*: they are overwritten in place and rarely synced, and a reader ignores one whose checksum
+is wrong. A note that cannot be written is dropped, because a full disk is no reason to stop the backup.
 """
 
 import os
@@ -70,12 +71,12 @@ class FolderNotes(ProcessNotes):
         self._stem = self._find_stem()
         # The hint files stay open. If another folder is moved to this path, our hints must not be written into it.
         self._hints: dict[str, BinaryIO] = {}
-        # A restored bank may lack the writes that were archived up to the time in RESTORE_TIME. If that file is
-        # damaged, assume the time 0, so that the bank may lack none.
+        # A restore from a backup file leaves the note RESTORE_TIME. The restored bank is allowed to lack the writes
+        # that were archived up to the time in that note. If it is damaged, assume the time 0, which excuses no write.
         if os.path.lexists(folder / RESTORE_TIME):
             self.restored_point = _read_note(Point, folder / RESTORE_TIME) or Point(0, EMPTY_DIGEST)
         self._note = self._read(ArchiveNote, ".archive")
-        if self._note is None:
+        if self._note is None:  # Old versions wrote no note, and left only the lock file.
             self.has_shipped = os.path.exists(self.lock_path)
         else:
             self.has_shipped = self._note.has_shipped
@@ -103,8 +104,8 @@ class FolderNotes(ProcessNotes):
     def has_certainly_shipped(self) -> bool:
         """Whether a note confirms that the bank has shipped to this archive.
 
-        `has_shipped` also trusts a lock file without a note. But version 0.4 left one even if the archive had refused
-        the bank.
+        `has_shipped` is less certain, because it also trusts a lock file without a note. Version 0.4 left that lock
+        file even if the archive had refused the bank.
         """
         return self._note is not None and self._note.has_shipped
 
@@ -147,7 +148,8 @@ class FolderNotes(ProcessNotes):
                 self.restore_note = restore
             elif restore.is_of_last_moment and restore.start:
                 # The bank was restored to the latest state of another archive, so the operator did not mean to discard
-                # any write. It may therefore lack only what was archived up to the time of the restored state.
+                # any write. `seen_ns` is the time up to which the bank is allowed to lack archived writes. So set it to
+                # the time of the restored state, which excuses no later write.
                 self.restored_point = attrs.evolve(restore.start, seen_ns=restore.start.time_ns)
 
     def is_running(self) -> bool:

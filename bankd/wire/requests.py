@@ -5,8 +5,8 @@ The result is either valid input for the log or the ledger, or a refusal that us
 the log as they came, and its leader applies what was decoded here while its followers decode the log.
 
 Invariant: a Write's `command` is exactly what any release decodes from a log entry with its `raw` bytes. Otherwise the
-replicas would diverge (S3). So the command is decoded from `raw`, and `schemas` rejects anything that releases could
-read differently.
+replicas would diverge (S3 in docs/reference/guarantees.md). So the command is decoded from `raw`, and schemas.py
+rejects anything that releases could read differently.
 
 `versions.now` is the *cluster version*, the log format that the entry will have. `versions.newest` is the highest one
 that this release supports. A node calls `decode_request`, and `call_table.py` names the decoder of each method.
@@ -71,8 +71,9 @@ from bankd.wire.transactions.columns import decode_transactions
 from bankd.wire.turnover import PATTERNS_MAX
 
 # Parsing a million empty rows would take 0.1 s, so a batch that is far too large is refused before it is parsed. Its
-# control bytes (those below 32) give it away, because the length prefix of each short string is such a byte. Valid
-# strings contain none, so a row has at most one for each column, and three for protobuf tags. The limit is twice that.
+# number of rows is estimated by counting its control bytes (those below 32): the length prefix of each short string is
+# such a byte, and valid strings contain none. So a valid row has at most one for each column, and three for protobuf
+# tags. The limit is twice what a full batch of such rows has.
 _CONTROLS: Final = bytes(range(32))
 _CONTROLS_MAX: Final = 2 * (len(REQUIRED) + len(OPTIONAL) + 3) * BATCH_TRANSFERS_MAX + UNKNOWN_BYTES_MAX
 # The same for transactions. A leg may have two sets of labels. Allow six control bytes for each label, and 100 for the
@@ -206,7 +207,9 @@ def decode_submit_transfers(versions: Versions, body: bytes) -> Write | Refusal:
         return refusal
     command = commands.submit_transfers(request)
     if len(body) > UNKNOWN_BYTES_MAX:
-        # Measure the unknown fields: parse with the newest schema, clear all known fields, and see what remains.
+        # Limit the size of the fields that this release does not know: clear all known fields, and measure the rest.
+        # This needs the newest schema, whose columns the cluster version may lack. So the rows are counted again, now
+        # including those columns.
         newest = request if versions.now == versions.newest else parse_wrapped(raw, versions.newest).submit_transfers
         rows = commands.count_rows(newest)
         commands.clear_columns(newest)

@@ -34,13 +34,13 @@ from bankd.client import Transfer
 from bankd.errors import Code, Exit
 from bankd.types import Currency
 
-# The search of recent payments has a budget of rows, which depends on the file's size. It may read more until it
-# has run for PATIENCE_S, if the file has fewer than MANY_ROWS rows or the user will be asked to confirm anyway.
+# The search of recent payments reads a number of history rows that depends on the file's size. If the file has fewer
+# than MANY_ROWS rows, or the user will be asked to confirm anyway, the search may go on until PATIENCE_S has passed.
 PATIENCE_S: Final = 1.0
 MANY_ROWS: Final = 5000
 SHOWN_MAX: Final = 3  # ids or days in one sentence
-# A warning does not stop the file, so it must not advise an edit. The file may be paid by the time the user reads it,
-# and an edited file without ids pays all its rows again.
+# This text ends a warning, and must not advise an edit of the file. A warning does not stop the run, so the file may be
+# paid by the time the user reads the warning. If a file without ids is then edited and sent, it pays all rows again.
 PAYS_AGAIN: Final = "sending this file pays each such row again"
 PAY_TWICE: Final = "--allow-lookalikes pays all rows, also those that were paid"
 
@@ -92,10 +92,12 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
     if not plan.requests:
         return Verdict()
     # Ids have "moved" if a payment was recorded under an id that is now on another row, as after renumbering the rows.
-    # A file with a batch id skips this check. If that id is new, `require_every_row` makes the check later, when a row
-    # fails in the file's dry run.
+    # A file with a batch id skips this check here. If its batch id is new, the file later gets a dry run, and
+    # `require_every_row` looks for moved ids if a row fails in it.
     if not batch_id and (moved := refuse_moved_ids(context, plan, index)):
         return Verdict(refusal=moved)
+
+    # Search the recent payments for twins of the rows. If a look-alike would refuse the file, search for longer.
     is_strict = options.refuses_lookalikes and not options.allows_lookalikes
     recent = Recent(context, plan.requests, index)
     ledger = Lookups(context, at_least=index)
@@ -109,6 +111,8 @@ def check(context: CommandContext, plan: Plan, options: BatchOptions, index: int
         if prefix == context.id_prefix:
             raise other_list(batch_id, paid.time_ns)
         raise other_prefix(batch_id, paid.time_ns, prefix)
+
+    # Warn of the look-alikes, and decide whether they refuse the file.
     refunded = Refunds(context, index).read([one.tx_id for one in lookalikes.payments])
     earlier = still_paid_first(lookalikes.payments, refunded)
     unchecked = describe_unchecked(plan, lookalikes, recent, was_thorough=is_strict)
@@ -230,7 +234,10 @@ def describe_unchecked(plan: Plan, lookalikes: Lookalikes, recent: Recent, *, wa
 
 
 def refuse_paid_file(lookalikes: Lookalikes, earlier: Sequence[Transfer], run: str | None) -> CommandFailed | None:
-    """Return the refusal for a file that was plainly paid before, or None. Raises BankError."""
+    """Return the refusal for a file that was plainly paid before, or None. Raises BankError.
+
+    That is so if a row's id is only another spelling of its twin's id, or if the file repeats a whole earlier file.
+    """
     if pair := lookalikes.find_respelled():
         row, twin = pair
         why = f"the id {row.row_id} in line {row.payment.line} was written {twin.tx_id} then"

@@ -1,8 +1,9 @@
 """Decide whether and when a client without a connection tries the nodes again, and remember why they have failed.
 
 A *round* tries each known node once (endpoints.py). A node *refuses* the client if its error is permanent, such as a
-wrong token or a wrong cluster. The *bank number* identifies a ledger. A restore from a backup keeps that number, but
-changes the cluster id. So a restored copy of the client's bank refuses the client, too, and counts as *another bank*.
+wrong token. A node of *another bank* always refuses the client. That may be an unrelated bank, which has a different
+*bank number* (the id of a ledger). Or it may be a copy of the client's bank that was restored from a backup, which has
+the same bank number, but a new cluster id.
 
 When all nodes have failed, the first rule that applies decides:
 
@@ -107,9 +108,13 @@ class Rounds:
             self.failure = failure
 
     def _is_stray(self, address: str, failure: Refusal) -> bool:
-        """Return whether the other bank at this address is unrelated to the client's bank, and so can be ignored."""
+        """Return whether the other bank at this address is unrelated to the client's bank, and so can be ignored.
+
+        A bank that differs only in its cluster id is never ignored. Any other bank is ignored at a stray address, or if
+        it is a *stranger*: it has a different bank number, and the client's bank is not known to have used its address.
+        """
         kind = mismatch_of(failure)
-        if kind is Mismatch.CLUSTER_ID:  # It may be this bank, restored at the address of a standby.
+        if kind is Mismatch.CLUSTER_ID:  # It may be the client's bank, restored on a standby machine.
             return False
         is_stranger = kind is Mismatch.BANK_NUMBER and not self._known.was_own(address)
         return is_stranger or self._known.is_stray(address)
@@ -118,14 +123,14 @@ class Rounds:
         """Return whether `failure` comes from another bank, and the client's own nodes outnumber the foreign ones.
 
         The own nodes are those that have completed a handshake, and have not failed since. The *rivals* are the nodes
-        of other banks, except for *strangers* at addresses that the client's bank is not known to have used.
+        of other banks, except for strangers (see `_is_stray`).
         """
         # A removed member that `Endpoints` has dropped is not counted, because it is never contacted again.
         own = {node for address, node in self._own_nodes.items() if address in self._endpoints.known}
-        # A stranger has a different bank number. Only that proves a node unrelated: a node that refused for
-        # another reason may serve this very bank after a restore or a recovery, and the own nodes may be leftovers.
-        strangers = {address for address, one in self._other_banks.items() if mismatch_of(one) is Mismatch.BANK_NUMBER}
-        rivals = sum(address not in strangers or self._known.was_own(address) for address in self._other_banks)
+        # Only a different bank number proves a node unrelated. A node that refused for another reason may serve this
+        # very bank after a restore or a recovery, and then the own nodes are the leftovers of the old cluster.
+        unrelated = {address for address, one in self._other_banks.items() if mismatch_of(one) is Mismatch.BANK_NUMBER}
+        rivals = sum(address not in unrelated or self._known.was_own(address) for address in self._other_banks)
         wins_tie = bool(own) and not self._may_be_restored
         own_side_wins = len(own) > rivals or (len(own) == rivals and wins_tie)
         return failure.reason in _OTHER_BANK_REASONS and own_side_wins
@@ -136,7 +141,11 @@ class Rounds:
             self.failure = failure
 
     def retry_excused(self) -> bool:
-        """Allow the excused nodes to be tried again in this round. Return whether there are any."""
+        """Let the excused nodes be tried again in this round. Return False if there are none, or that is forbidden.
+
+        A refusal forbids the retry. The exception is a refusal from another bank that does not look like a restored
+        copy, which allows a single retry.
+        """
         if self.failure is not None and self._is_refused:
             if self.failure.reason not in _OTHER_BANK_REASONS or self._may_be_restored or self._has_retried_excused:
                 return False
@@ -154,11 +163,15 @@ class Rounds:
         return type(error)(attrs.evolve(error.refusal, message=message))
 
     def end(self, late: Set[str], now: float) -> bool:
-        """End a round in which every node has failed, or is `late` with its Hello. Return whether calls should wait."""
+        """Handle a round in which every node has failed, or is `late` with its Hello. Return whether calls should wait.
+
+        If a late node is the only hope, the round goes on, and the calls wait for its Hello. Otherwise the next round
+        is scheduled, and the calls wait for it unless a node has refused the client, or the retry policy is exhausted.
+        """
         if late and not self._is_new_round_useful(late):
             return True
         if self.failure is not None and not self._is_refused and not late and not self._is_shared_folder:
-            # A shared folder is excluded because a failed round is normal there when the host process changes.
+            # No node can be reached, which is an outage. In a shared folder, that is normal while the host changes.
             self._outages.begin(self.failure.message)
         self._failed_rounds += 1
         self.has_renewed_token = self._has_retried_excused = False

@@ -14,8 +14,10 @@ it is 10. A source pays its `part` from its hold, and its `share` of the excess.
 - Otherwise ordinary captures end the holds, and a chain of transfers (`legs.spend`) pays the excess. Only a chain lets
   the ledger decide the shares. A cluster below version 12 always gets transfers.
 
-An expired hold needs no guard. It can no longer be captured or released, so the client's read cannot become stale. If
-all holds have expired and transfers pay the charge, a last leg, the *link*, names one of the holds in its memo.
+An expired hold needs no guard. It can no longer be captured or released, so the client's read cannot become stale.
+
+If all holds have expired and transfers pay the charge, none of these legs refers to the reservation. So a last leg, the
+*link*, names one of the holds in its memo. That lets `undo` find the charge of a reservation.
 
 Codes such as K61 are rules in docs/reference/rules.md.
 """
@@ -112,7 +114,8 @@ class Charge:
         """Return the legs of the charge.
 
         Without an excess, they only end the holds. If the client can compute the shares of the excess, captures pay
-        it, unless `must_transfer` is set. Otherwise the holds are ended, and transfers follow.
+        it, unless `must_transfer` is set. Otherwise the holds are ended, and transfers follow: a forced one for each
+        share if the charge has `force` and the shares are known, or else a chain.
 
         For an excess with `force`, `accounts` must have the accounts of all sources but the last.
         """
@@ -140,7 +143,7 @@ class Charge:
         *earlier, last = sources
         shares = []
         rest = self.excess(sources)
-        taken = Counter[str]()
+        taken = Counter[str]()  # the shares so far, by account, because a reservation may name a source twice
         for row, hold, _, cap in earlier:
             is_new_payment = hold is None or self.must_transfer
             funds = _spendable(accounts[row.source], is_new_payment) - taken[row.source]
@@ -181,6 +184,7 @@ class Charge:
             return _extension(row)
         # The hold has reached its limit of extensions, so capture one minor unit as the guard. If it has also reached
         # its limit of partial captures and releases, the guard must be a final capture of all that is held.
+        # `hold.rows` includes the row that placed the hold, so with `<=` there is still room for one partial capture.
         can_stay_open = len(hold.rows) <= HOLD_EXTENSIONS_MAX + HOLD_PARTS_MAX
         if can_stay_open:
             return self._capture(row, 1, beyond_hold=False, final=False)
@@ -218,9 +222,11 @@ class Charge:
     def _link(self, *, as_check: bool) -> Leg:
         """Return a leg that moves no money, and names an expired hold, so that `undo` can find the transfers.
 
-        It is the payee who undoes a charge, and a payee that is a tenant sees an empty leg only if the leg has
-        `to_ceiling` (K49). `as_check` is the fallback if the cluster is too old for that flag, or if the caller may not
-        read the target.
+        The link is normally a transfer of nothing with the flag `to_ceiling`. The payee must see it in order to undo
+        the charge, and a payee that is a tenant sees an empty transfer only if it has that flag (K49).
+
+        With `as_check`, the link is a check that always passes. That is the fallback if the cluster is too old for
+        `to_ceiling`, or if the caller may not read the target.
         """
         row = next(row for row in self.rows if row.held)
         memo = LATE_CHARGE_MEMO + row.tx_id
@@ -239,9 +245,9 @@ class Charge:
     ) -> tuple[TextLike, Mapping[str, TextLike] | None]:
         """Return the memo and the labels of a settlement with these legs, given those that the caller passed.
 
-        A charge after the expiry is not listed among the hold's rows. So it inherits the reservation's memo and labels,
-        which lets a search find it. The caller's own values take precedence. If the merged labels exceed the limits,
-        only the caller's are used.
+        Normally these are the caller's. But a charge after all holds have expired is not listed among their rows. So
+        it inherits the reservation's memo and labels, which lets a search find it. The caller's own values take
+        precedence. If the merged labels exceed the limits, only the caller's are used.
         """
         needs_open_hold = any("hold" in leg.values and "beyond_hold" not in leg.values for leg in new_legs)
         if needs_open_hold or not self.amount:
@@ -264,8 +270,9 @@ class Charge:
     def recorded_legs(self, sent: Transaction) -> list[Leg]:
         """Rebuild the legs of `sent` for a retry. Return [] unless it charges this amount to this reservation.
 
-        `sent` may have paid the excess with captures or with transfers. Releases up to 0.7.0 always sent transfers, and
-        no link.
+        `sent` is the transaction that is recorded under the id of the charge. It has up to three groups of rows, in
+        this order: legs that are rebuilt one by one (`others`), a chain, and the link. It may have paid the excess with
+        captures or with transfers. Releases up to 0.7.0 always sent transfers, and no link.
         """
         rows = [*sent.legs]
         link = []
@@ -301,7 +308,7 @@ class Charge:
                 return ending_leg(placed, row.amount, self.force)
             if row.kind is LegKind.CAPTURE and row.amount:
                 return self._capture(placed, row.amount, beyond_hold=row.beyond_hold, final=not row.keep_open)
-            return _extension(placed)
+            return _extension(placed)  # The leg was a guard.
         # A leg that names no hold is rebuilt only for a forced charge, as a transfer or a check of one of its sources.
         if not self.force or not self.amount or all(row.source != placed.source for placed in self.rows):
             return None

@@ -47,14 +47,17 @@ class Lookups:
     """The lookups of one ledger. The supplied rows are kept in `Transfers.read_back`."""
 
     _transfers: Transfers
-    supplied: RowsWanted | None = None  # the request that these rows answer
+    supplied: RowsWanted | None = None  # the `RowsWanted` that the last `supply` has answered
 
     def supply(self, read: RowsRead) -> None:
         self.supplied = read.wanted
         self._transfers.read_back = ReadBack(read.transfers, read.returned, read.requests)
 
     def wanted_by_entry(self, spilled: Spilled, index: LogIndex, commands: Sequence[Command]) -> RowsWanted | None:
-        """Return the rows that an entry needs from history files, or None if it can be applied now."""
+        """Return the rows that an entry needs from history files, or None if it can be applied now.
+
+        `spilled` describes the current files. The last `supply` may have prefetched this entry's rows from them.
+        """
         supplied = self.supplied
         if supplied is not None and index in supplied.entries and supplied.spilled is spilled:
             return None
@@ -69,9 +72,10 @@ class Lookups:
         request_ids: Sequence[str] = (),
         listed: frozenset[str] = frozenset(),
     ) -> RowsWanted | None:
-        """Return the request for these ids, or None if there are no ids or their rows have just been supplied.
+        """Return a `RowsWanted` for these ids, or None if there are no ids or their rows have just been supplied.
 
-        Rows that were supplied for any other request are dropped.
+        `ids` name rows, and `request_ids` name requests to open an account. Rows that were supplied for any other
+        `RowsWanted` are dropped.
         """
         wanted = None
         if ids or request_ids:
@@ -93,9 +97,9 @@ class Lookups:
         """
         if (spilled := self._transfers.spilled) is None:
             return None
-        # Linked rows are newer than their original. So if the original is in memory, they are, too, and the files are
-        # not needed. WITHOUT_LINKED_ROWS cannot take this shortcut. A reversal can be both in a file and still in
-        # memory, and the sum of the reversals then takes its amount from the file.
+        # With WITH_LINKED_ROWS, skip the ids whose rows are in memory. Their linked rows are newer, and so are in
+        # memory, too. WITHOUT_LINKED_ROWS must ask the files even for such an id. A row and its reversal can be in a
+        # file while they are still in memory, and the sum of the reversals then takes that amount from the file.
         if entries == WITH_LINKED_ROWS:
             ids = [tx_id for tx_id in ids if self._transfers.index.find(tx_id) is None]
         supplied = self._supplied_ids(spilled, entries, listed)
@@ -109,7 +113,7 @@ class Lookups:
         supplied = self.supplied
         if supplied is None or supplied.spilled is not spilled or supplied.entries != entries:
             return set()
-        # That lookup may have skipped the rows that its client already had, but this client may lack them.
+        # The last lookup may have skipped the rows that were `listed` in it. If this read needs one, it must ask again.
         perhaps_skipped = supplied.listed - listed
         return set(supplied.ids) - perhaps_skipped
 
@@ -145,15 +149,19 @@ class Lookups:
         return TransactionFound(rows)
 
     def read_rows(self, query: GetRows, time_ns: TimeNs) -> RowsFound | RowsWanted:
-        """Answer `GetRows` in two steps: the holds with their linked rows, and then the rows without reversals."""
-        # `progress` keeps the holds while the read is repeated for the second step.
+        """Answer `GetRows` in two steps, each of which may need history files.
+
+        The first step reads `query.hold_ids` with their linked rows. The second reads `query.ids` with only the sums of
+        their reversals.
+        """
+        # If the second step returns `RowsWanted`, this method is called again. `progress` keeps the holds until then.
         if "holds" not in query.progress:
             if (wanted := self.wanted_by_read(query.hold_ids, WITH_LINKED_ROWS)) is not None:
                 return wanted
             query.progress["holds"] = find_holds(self._transfers, query, time_ns)
-        # The client already has the rows in `query.listed`, so the files may skip them unless they were reversed. That
-        # does not hold for a reader that is restricted to some accounts (`query.within`): what it sees of a row depends
-        # on the other legs, so all its rows are read.
+        # The client already has the rows in `query.listed`, and needs one again only if it was reversed. The files know
+        # only their own reversals, so they must not skip a row that has a reversal in memory. They skip no row if
+        # the reader is restricted to some accounts (`query.within`), because what it sees depends on the other legs.
         listed = self._transfers.without_reversals_in_memory(() if query.within else query.listed)
         if (wanted := self.wanted_by_read(query.ids, WITHOUT_LINKED_ROWS, listed)) is not None:
             return wanted

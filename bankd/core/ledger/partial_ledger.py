@@ -136,7 +136,7 @@ def decide(
     restored_hold_ids = yield from _restore_holds(state, excerpt)
     ledger = make_ledger(**attrs.asdict(state, recurse=False))
     time_ns = TimeNs(excerpt.totals.time_ns)
-    if state.holds.count_due(time_ns):
+    if state.holds.count_due(time_ns):  # An entry without commands only expires the holds, as a step of its own.
         ledger.applied_index = index
         ledger.apply(LogIndex(index + 1), time_ns, [])
         yield
@@ -162,7 +162,8 @@ def decide(
     kept = Excerpt(state.accounts.currencies.by_number, state.copy_accounts(state.numbers(keep.accounts), gains={}))
     kept.requests.update(state.copy_requests(keep.requests, spilled, index + 1))
     kept.totals = state.copy_totals(index + 1, time_ns, state.holds.placed, excerpt.totals.of_callers)
-    # In an excerpt, None marks a hold that has ended. Mark all restored holds, and then overwrite those still open.
+    # In an excerpt, None marks a hold that has ended. A hold that `_restore_holds` left out keeps its old copy. Each
+    # restored hold is first marked as ended, and then gets a new copy if it is still open.
     still_open = state.copy_holds(map(state.holds.find, keep.holds))
     holds = excerpt.holds | dict.fromkeys(restored_hold_ids) | still_open
     kept.holds = {id_: holds[id_] for id_ in keep.holds if id_ in holds}
@@ -208,6 +209,8 @@ def _restore(excerpt: Excerpt) -> Steps[State]:
         yield
     number_of = accounts.numbers.get
     other = accounts.numbers[_OTHER_ACCOUNT]
+    # A row names its accounts by number. It has NO_ACCOUNT if it names none, or one that did not exist. An account that
+    # exists, but is not in the excerpt, gets the number of the placeholder `_OTHER_ACCOUNT`.
     rows: list[SpilledTransfer] = []
     for records in cut([row.record for row in excerpt.rows.values()], STEP_ACCOUNTS):
         for record in records:
@@ -230,14 +233,14 @@ def _restore(excerpt: Excerpt) -> Steps[State]:
 
 
 def _restore_holds(state: State, excerpt: Excerpt) -> Steps[list[TxId]]:
-    """Add the holds whose amounts the copied accounts already include, and return their ids.
+    """Add the open holds of the excerpt to the state, if they fit the copied accounts. Return the added ids.
 
     An open hold is part of its source's `held`, of its target's `incoming`, and of the usage of their velocity limits.
-    The copied accounts can include a hold only if releasing it would make none of these negative.
+    The copied accounts should include these amounts already. To test that, this works out what a release of the hold
+    would leave. If one of the figures would become negative, the copies cannot include the hold.
 
-    Any other hold is left out, and so counts as not open. That happens if the commands do not name both of its
-    accounts. It also happens in a dry run of several calls, if an earlier call copied an account before the hold was
-    placed.
+    Such a hold is left out, and so counts as not open. That happens if the commands do not name both of its accounts.
+    It also happens in a dry run of several calls, if an earlier call copied an account before the hold was placed.
     """
     accounts = state.accounts
     holds = state.holds

@@ -156,13 +156,15 @@ class RaftStatus:
     def confirms_reads(self) -> bool:
         """Whether this node has recently confirmed or forwarded a steady stream of reads.
 
-        A *round* is a ReadIndex round that the leader has sent, or a read that this node has forwarded. Rounds are *in
-        a row* if each follows the last within a heartbeat interval. A few in a row do not count, because each member
-        starts a round once a second, only to learn the age of its state.
+        This counts *rounds*: the ReadIndex rounds that this node has sent as the leader, and the reads that it has
+        forwarded as a follower. A steady stream is a series of rounds, each within a heartbeat interval of the last.
+
+        A short series does not count. Even without any client, each member causes one round a second, to learn the age
+        of its state, and these rounds may happen to follow each other closely.
         """
         state = self._state
         is_recent = state.now_tick - state.read_round_tick <= state.options.heartbeat_ticks
-        occasional_rounds_max = len(state.addresses) + 1  # The rounds of all members may happen to come in a row.
+        occasional_rounds_max = len(state.addresses) + 1  # one for each member, and one to spare
         return is_recent and state.read_rounds_in_row > occasional_rounds_max
 
     @property

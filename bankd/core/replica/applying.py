@@ -17,9 +17,11 @@ have started from a snapshot that an old release took, and whose configuration l
 When a snapshot is due (`snapshot_policy`), nothing more is applied until `schedule_next_snapshot`, because the
 snapshot must have the state at exactly this index.
 
-An entry may need transfers that are in history files (`wanted`): a repeated id, for example. Then nothing more is
-applied until `supply`. The same request also prefetches the rows for the following entries, because in a long history
-nearly every large batch of random ids has a few ids that the in-memory index cannot rule out.
+Old transfers (*rows*) are not in memory, but in history files. An entry may need some of them, for example to tell
+whether an id was used before. `apply` then sets `wanted`, and applies nothing more until the driver has read these rows
+and called `supply`. `wanted` also prefetches the rows for the following entries. Otherwise nearly every large batch
+of random ids would wait for a read of its own, because in a long history the in-memory index cannot rule out all its
+ids.
 """
 
 from collections import deque
@@ -46,7 +48,7 @@ from bankd.errors import ProtocolError, Refusal, UnknownEntryVersion
 from bankd.status import DigestReport
 from bankd.types import LogIndex, Term, TimeNs
 
-IDS_AHEAD_MAX: Final = 256  # prefetching stops once a request has more ids than this
+IDS_AHEAD_MAX: Final = 256  # prefetching stops once `wanted` has more ids than this
 
 
 class Batch(Protocol):
@@ -118,10 +120,14 @@ class Applier:
         self.schedule_next_snapshot()
 
     def schedule_next_snapshot(self) -> None:
-        """Apply entries again, until the next snapshot is due."""
-        # A snapshot is due when `distance_left` is 0 or less. It counts down with each entry and byte that is applied.
-        # `_thresholds` are counts of entries, transfers, requests and accounts. When one of them is reached,
-        # `_check_thresholds` asks the policy, and may set `distance_left` to 0 early.
+        """Let `apply` continue until the next snapshot is due, which is when `distance_left` is 0 or less.
+
+        That happens in one of two ways:
+
+        - `distance_left` counts down with each entry and each byte that is applied.
+        - The number of entries, transfers, requests to open an account, or accounts reaches its value in `_thresholds`.
+          `_check_thresholds` then asks the policy, and may set `distance_left` to 0 early.
+        """
         self.distance_left = self._policy.distance_to_next(self.applied_index, self.commands_bytes)
         self._thresholds = self._policy.next_marks(self._counts)
 
@@ -153,8 +159,8 @@ class Applier:
     def ask_one_by_one(self) -> bool:
         """Retry without prefetching, after the driver has failed to read the `wanted` rows.
 
-        If the request covered several entries, drop it and return True, because the first entries may not need the
-        damaged file.
+        If `wanted` covers several entries, drop it and return True, because the first entries may not need the damaged
+        file. Otherwise return False.
         """
         if self.wanted is None or len(self.wanted.entries) == 1:
             return False
@@ -171,18 +177,18 @@ class Applier:
         Raises:
           UnknownEntryVersion: this release cannot read the cluster version of the first entry in the backlog.
         """
-        # With a snapshot every E entries or B bytes, the distance between two snapshots is E * B. So an entry covers B
-        # of it, and a byte covers E. See `SnapshotPolicy.distance_to_next`.
+        # With a snapshot every E entries or B bytes, an entry covers 1/E of the way to the next one, and a byte 1/B. To
+        # avoid fractions, the whole distance is E * B. So an entry covers B, and a byte covers E.
         distance_per_entry = self._policy.commands_bytes
         distance_per_byte = self._policy.entries
         reversals_before, legs_before = self.ledger.reversal_count, self.ledger.leg_work
         while self.backlog and budget_ns > 0 and self.distance_left > 0:
             entry = self.backlog[0]
-            size = commands = 0
+            size = command_count = 0
             if entry.type is EntryType.COMMANDS:
                 size = len(entry.body)
-                commands = self._apply_commands(entry, replies)
-                if self.wanted is not None:
+                command_count = self._apply_commands(entry, replies)
+                if self.wanted is not None:  # The entry was not applied, because it needs rows from history files.
                     if entry.index >= self._prefetch_from:
                         self.wanted = self._with_prefetch(self.wanted, budget_ns)
                     break
@@ -204,8 +210,9 @@ class Applier:
                 or ledger.account_count >= accounts
             ):
                 self._check_thresholds()
+            # Charge the entry's estimated time. The ledger's counters are totals, so take what this entry has added.
             reversals, legs = ledger.reversal_count, ledger.leg_work
-            budget_ns -= applying_ns(size, commands, reversals - reversals_before, legs - legs_before)
+            budget_ns -= applying_ns(size, command_count, reversals - reversals_before, legs - legs_before)
             reversals_before, legs_before = reversals, legs
             if self._rows_supplied:
                 budget_ns -= SPILLED_ROW_NS * self._rows_supplied

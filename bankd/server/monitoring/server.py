@@ -4,10 +4,16 @@ It runs on trio and on asyncio. Pages must never delay a node, however many clie
 read. So the server throttles itself to about a tenth of the event loop's time:
 - It pauses after accepting each connection. Further ones wait in the listen backlog.
 - It renders one page at a time, in chunks if it is long, and then pauses for nine times as long as that took.
-- At CONNECTIONS_MAX connections, a new one evicts the one that has been idle the longest.
-- An unauthenticated connection is evicted first, even if it is active. It is closed unless its first request comes
-  within UNTRUSTED_S_MAX. Once it is older than that, its next response has `Connection: close`. Closing it unannounced
+
+A connection is *untrusted* until one of its requests has authenticated. At CONNECTIONS_MAX connections, a new one
+evicts the oldest untrusted connection, even an active one. If all are trusted, it evicts the one that has been idle the
+longest.
+
+An untrusted connection also has a short life. Counted from when it was accepted:
+- Its first request must come within UNTRUSTED_S_MAX.
+- After UNTRUSTED_S_MAX, its next response has `Connection: close`. The server announces the close, because a silent one
   could fail a probe that a load balancer is just sending.
+- If no request comes in a further PROBE_S_MAX, the server closes the connection anyway.
 """
 
 import logging
@@ -41,8 +47,8 @@ PAUSE_FACTOR: Final = 9  # the pause after rendering, as a multiple of the CPU t
 HANDSHAKE_S_MAX: Final = 5.0
 REQUEST_S_MAX: Final = 120.0  # a scraper keeps its connection between two scrapes, mostly a minute apart at most
 UNTRUSTED_S_MAX: Final = 10.0
-# After UNTRUSTED_S_MAX, an unauthenticated connection has this long to send its last request. Then it is closed. The
-# sum of both, 35 s, is no usual interval between a load balancer's probes, so the close is unlikely to cross one.
+# An untrusted connection that falls silent is closed at the age of UNTRUSTED_S_MAX + PROBE_S_MAX, or 35 s. That is no
+# usual interval between a load balancer's probes, so the close is unlikely to coincide with a probe.
 PROBE_S_MAX: Final = 25.0
 ACCEPT_RETRY_S: Final = 0.1  # after a failure: mostly the process has too many open files
 
@@ -73,8 +79,9 @@ class HttpServer:
         self._log_denial = log_denial
         self._connections = 0
         self._streams = 0
-        self._waiting: dict[anyio.CancelScope, None] = {}  # connections without a request, the oldest first
-        self._untrusted: dict[anyio.CancelScope, None] = {}  # connections that have shown no rights, the oldest first
+        # The connections that may be evicted, as two ordered sets, oldest first. Cancelling a scope ends a connection.
+        self._waiting: dict[anyio.CancelScope, None] = {}  # trusted connections that wait for their next request
+        self._untrusted: dict[anyio.CancelScope, None] = {}
         self._page_lock = anyio.Lock()
 
     async def run(self, accept: Callable[[], Awaitable[ByteStream]]) -> None:
@@ -113,9 +120,9 @@ class HttpServer:
 
         `eviction_scope` identifies the connection in `_untrusted`. Cancelling it closes the connection.
         """
-        # Both times apply only while the connection is unauthenticated. From `close_after_s` on, a response announces
-        # the close. The next request must come by `request_deadline_s`, which is extended after the first response.
-        close_after_s = request_deadline_s = anyio.current_time() + UNTRUSTED_S_MAX
+        # These two times apply only while the connection is untrusted.
+        close_after_s = anyio.current_time() + UNTRUSTED_S_MAX  # From then on, a response announces the close.
+        request_deadline_s = close_after_s  # for the first request; later requests get PROBE_S_MAX more
         context = self._tls_context()
         certificate = None  # the name in the client's certificate, if it shows one
         client_ip = str(stream.extra(SocketAttribute.remote_address, ("?", 0))[0])
@@ -140,7 +147,7 @@ class HttpServer:
             is_untrusted = eviction_scope in self._untrusted
             with anyio.CancelScope(deadline=request_deadline_s) if is_untrusted else self._idle(REQUEST_S_MAX):
                 request = await connection.receive()
-            if request is None:
+            if request is None:  # The wait has timed out or was cancelled, or the connection has ended.
                 return
             rights = await self._rights(request, certificate)
             if rights is not None:
@@ -163,7 +170,7 @@ class HttpServer:
                 self._waiting.pop(scope, None)
 
     def _evict_oldest(self) -> bool:
-        """End the oldest connection without rights, or else the one that has waited for a request the longest.
+        """End the oldest untrusted connection, or else the one that has waited for a request the longest.
 
         Return False if there is no such connection.
         """

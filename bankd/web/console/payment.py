@@ -25,7 +25,10 @@ def sums(payment: Payment) -> list[Sum]:
 
 @attrs.frozen
 class Figure:
-    """What a line shows in one currency. Only the line of an account or a prefix has the last four fields."""
+    """What a line shows in one currency.
+
+    `is_signed`, `got`, `paid` and `within` are set only if money has moved, and the party is an account or a prefix.
+    """
 
     currency: str
     exponent: int
@@ -51,7 +54,8 @@ def _figure(payment: Payment, currency_sum: Sum, party: Party) -> Figure:
     got = sum(amount for account, amount in currency_sum.got.items() if party.owns(account))
     paid = sum(amount for account, amount in currency_sum.paid.items() if party.owns(account))
     if not is_paid:
-        # Among the party's own accounts, `got` equals `paid`. Such a hold or refusal shows its total instead of 0.
+        # A hold or a refusal shows the party's net amount, without a sign. That is 0 if all accounts are the party's
+        # own, and then the line shows the total instead.
         return attrs.evolve(total, amount=abs(got - paid) or total.amount)
     moved = [leg for leg in payment.legs if has_moved(leg) and leg.currency == total.currency]
     internal_legs = [leg for leg in moved if party.owns(leg.source) and party.owns(leg.target)]
@@ -88,9 +92,9 @@ def notes(payment: Payment, prefix: str = "") -> list[str]:
     charges = charges_of(payment.legs, holds)  # the transfers and captures that can be refunded
     charged_sums = add_up(charges)
     refunded_by_currency = {charged.currency: refunded_of(charges, charged.currency) for charged in charged_sums}
-    # `payment.refunded` can be more accurate than the sum from these legs. Some refunds look like a waived fee except
-    # for their label, and only `payment.refunded` includes those. In the list of a prefix, it also considers the other
-    # legs of the transaction.
+    # In two cases `payment.refunded` is more accurate than the sum from these legs, and replaces it. In the list of a
+    # prefix, it also considers the legs of the transaction that the line leaves out. In any list it may be greater,
+    # because it includes the refunds that only their label distinguishes from a waived fee.
     if payment.refunded and (prefix or payment.refunded > refunded_by_currency.get(payment.currency, 0)):
         refunded_by_currency[payment.currency] = payment.refunded
     refunded = [

@@ -107,7 +107,10 @@ class Columns:
         self.money_positions = [position for choice in self._money.values() for position in choice.values()]
 
     def pick(self, cells: Sequence[object]) -> NamedCells:
-        """Return a row's values by column name. If several headings map to a column, the first with a value wins."""
+        """Return a row's values by column name. If several headings map to a column, the first with a value wins.
+
+        The MONEY columns are picked together, from the first entry of `_money` in which any of them has a value.
+        """
         # Later entries of a dict overwrite earlier ones, so go backwards to let the first heading win.
         row = {
             name: cells[position] for name, position in reversed(self._others) if self._has_value(name, cells[position])
@@ -176,9 +179,12 @@ class CsvRows:
     def _row(self, line: int, cells: list[str]) -> Row:
         """Pick the values of a row, and set its `misfit` if the cells may not line up with the headings.
 
-        Usually every column has a heading and a cell. Otherwise two things are suspicious: a value in a column without
-        a heading, and an amount that a comma may have split. The latter counts only if the row's number of cells
-        matches neither the header nor any row whose amounts are certainly not split.
+        Usually every column has a heading and a cell. Otherwise two things make the row a misfit:
+
+        - It has a value in a column without a heading. A debit or credit mark right after the amount is the exception,
+          and counts as the row's direction.
+        - A comma may have split an amount, as in an unquoted 12,50, and the row has an unusual number of cells. The
+          usual numbers are that of the header, and those of the rows whose amounts are certainly not split.
         """
         keys = self._header.keys
         if len(cells) == len(keys) and "" not in keys:
@@ -199,9 +205,10 @@ class CsvRows:
         return Row(line, named, cells, is_short=len(cells) < self._named_width, misfit=misfit)
 
     def _unnamed_positions(self, cells: Sequence[str]) -> list[int]:
-        """Return the positions of the filled cells without a heading that follow an amount or the last named column.
+        """Return the positions of the filled cells that have no heading, and are in a suspicious place.
 
-        Such a cell may be a part of the amount, or show that the row has shifted.
+        A cell right after an amount may be a part of that amount. A cell beyond the last named column may show that the
+        row has shifted.
         """
         keys = self._header.keys
         after_money = [
@@ -257,7 +264,8 @@ class JsonRows:
     def __iter__(self) -> Iterator[Row | Fault]:
         """Yield the rows. Each top-level value is either one row, or an envelope with exactly one list of rows."""
         root_object = only_object(self._text)  # None for an array, or for JSON lines with several objects
-        for line, value in json_values(self._text) if root_object is None else [(1, root_object)]:
+        top_level_values = json_values(self._text) if root_object is None else [(1, root_object)]
+        for line, value in top_level_values:
             lists = self._lists_of_rows(value) if isinstance(value, dict) else []
             if isinstance(root_object, dict):
                 self._warn_of_other_lists(root_object, lists)

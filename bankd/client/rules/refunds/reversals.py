@@ -4,8 +4,9 @@ The ledger knows only reversals of a named amount. To reverse all that is left, 
 computes the amount. A retry must name the same amounts as the first try, so it copies them from the reversal that is
 recorded under its id.
 
-Copying is wrong if the id belongs to a partial reversal. The ledger cannot detect this, because that part may equal
-what is left. The client can: a full reversal leaves nothing, so if something is left, the recorded one was partial.
+Copying is wrong if the id belongs to a partial reversal. Suppose that 50 of 100 were reversed under an id, and a call
+now uses the same id to reverse the rest. It sends 50, too, so the ledger would take it for a retry. The client can tell
+the difference: a full reversal leaves nothing, so if something is left, the recorded reversal was partial.
 
 The client also splits an amount among the legs of a transaction: last first, or pro rata (shares.py). The ledger
 records only the resulting legs, not the arguments of the refund. So a call counts as a retry if the recorded legs
@@ -39,7 +40,8 @@ Plan = list[tuple[Transfer, int]]  # the legs to pay back, in this order, each w
 def is_partial_reversal(recorded: Sequence[Transfer], original: Sequence[Transfer]) -> bool:
     """Return whether the rows `recorded` have paid back rows of `original`, and something is still left of it.
 
-    A true answer counts only if `original` was read after `recorded`: a retry may overlap with the first try.
+    Trust a true answer only if `original` was read after `recorded`. Otherwise the first try may have taken effect
+    between the two reads, and `original` would still show an amount that is no longer left.
     """
     paid = {row.tx_id: row for row in original if has_moved(row)}
     took_effect = all(row.ok and row.reverses in paid for row in recorded)
@@ -63,7 +65,8 @@ def plan_reversal(
     back: those that the refund names, or else those that paid more than they got.
 
     `recorded` is the transaction that already has the id of this refund, if any. `reservation` is the one that the
-    original may have settled. The caller has checked `needs_pro_rata`.
+    original may have settled. If the refund has an amount without `pro_rata`, the caller must have checked that the
+    legs have an order in which to pay it back (`selection.needs_pro_rata`).
 
     Raises:
       InvalidArgument: `currency` is missing or wrong.
@@ -100,11 +103,12 @@ def plan_reversal(
 def _plan_of_retry(part: Part, refund: Refund, recorded: Transaction, payers: Collection[str]) -> Plan:
     """Return the recorded amounts if the call is a retry, and otherwise raise IdConflict.
 
-    For a full refund without arguments, return [] instead of raising. The ledger then reports the conflict.
+    For a full refund without arguments, return [] instead of raising. `plan_reversal` then plans a new refund, and the
+    ledger reports the conflict, with the fields that differ.
     """
     paid = {leg.tx_id: leg for leg in part.paid}
     if not all(leg.reverses in paid for leg in recorded.legs):
-        if refund == Refund():  # The ledger names the fields that differ.
+        if refund == Refund():
             return []
         raise id_conflict(recorded.tx_id, ["reverses"], None)
     plan = [(paid[leg.reverses], leg.amount) for leg in recorded.legs]
@@ -117,7 +121,7 @@ def _all_that_is_left(part: Part, refund: Refund) -> Plan:
     """Return the rest of each leg, last first. Raises InvalidReversal."""
     left = [(leg, leg.amount - leg.reversed) for leg in part.paid if leg.reversed < leg.amount]
     # A leg that is itself a refund cannot be reversed. The ledger would refuse that, but it never sees a leg whose
-    # share of the amount is 0. So the client checks this itself.
+    # share of the amount is 0. So the client checks this itself if the refund has `pro_rata`, `account` or `prefix`.
     if not refund.has_only_amount and any(leg.reverses for leg, _ in left):
         why = "includes a refund, which cannot be reversed (reverse its other legs by their ids)"
     elif left:

@@ -1,8 +1,8 @@
 """Reproduce the original effect of lost payments on holds, although the payments are resent at a later time.
 
-A *lost* payment is an outbox entry that was paid, and that the bank lacks after a restore from a backup. replaying.py
-resends these payments, and asks `Expiries` what to do about their holds. A hold is *due* at its expiry time. There are
-two cases:
+A *lost* payment is an outbox entry that was paid, and that the bank lacks after a restore from a backup. A *pending*
+entry has no recorded outcome, so the old bank may or may not have paid it. replaying.py resends the lost payments, and
+asks `Expiries` what to do about their holds. A hold is *due* at its expiry time. There are two cases:
 
 - The bank has lost the hold. Resending it starts a new lifetime. If the original lifetime is over, the repair inserts a
   `Release` among the resent payments, at the point where the hold had expired.
@@ -63,8 +63,8 @@ class _HoldHistory:
     survivor: Hold | None  # the hold in the restored bank; None if the bank has lost it
     due_ns: int  # its original expiry time, or _NEVER_NS
     is_ended: bool = False  # by a capture or a release
-    # The position of the last payment that found the hold open. A release must come after it, even if an earlier
-    # resend has given that payment a time after `due_ns`.
+    # The position of the last lost payment that used the hold while it was open. The release must come after it. Times
+    # alone cannot ensure that, because an earlier resend may have overwritten some of them with times after `due_ns`.
     last_open_position: int = 0
     # What each adapted payment had captured or released, less its extensions, by the id of the payment.
     taken: dict[str, int] = attrs.field(factory=dict)
@@ -139,7 +139,10 @@ class Expiries:
                     await sender.entries.database.put_checkpoint(session, prefix + name, row)
 
     async def releases(self, senders: Sequence[Sender[Any]]) -> dict[str, list[Entry]]:
-        """Return the releases that follow each lost payment, by its id. Those under "" come before all payments."""
+        """Return the releases to insert among the lost payments, by the id of the payment that they follow.
+
+        The key "" has the releases that must be sent before the first payment.
+        """
         lost_ids = {entry.tx_id for entry in self._lost}
         releases: dict[str, list[Entry]] = {}
         for sender in senders:
@@ -156,7 +159,8 @@ class Expiries:
         database = sender.entries.database
         lost = list(self._lost)
         stored = {hold: json.loads(row) for hold, row in (await database.rows_named(_RELEASE_PREFIX)).items()}
-        # The running maximum is sorted, as bisect needs.
+        # `times[i]` is the latest time of the lost payments up to position i. Unlike their own times, this list is
+        # certain to be sorted, as bisect needs.
         times = list(accumulate((entry.bank_ns for entry in lost), max))
         new = {}
         for hold, history in self._histories.items():
@@ -167,7 +171,7 @@ class Expiries:
             if not is_placed_again or not is_overdue or is_stored:
                 continue
             placing_payment = lost[history.position]
-            if self._lost[placing_payment] is sender:
+            if self._lost[placing_payment] is sender:  # The row belongs in the outbox that has placed the hold.
                 # Put the release before the first payment that was made after the hold became due. The search starts
                 # after the last payment that found the hold open, because that payment needs the hold.
                 release_position = bisect_left(times, history.due_ns, history.last_open_position + 1)
@@ -195,12 +199,13 @@ class Expiries:
 
     async def left_for_pending(self, hold: Hold) -> int:
         """Return what a pending entry could capture of a hold if the hold had not expired."""
-        # If a repair has replaced the expiry by a `Release`, that has released all that was left.
+        # If a repair has sent a `Release` in place of the expiry, the amount that it released is what was left.
         released = sum(row.released or 0 for row in hold.rows if row.memo == REPEATED_EXPIRY_MEMO)
         return released or await self._left(hold)
 
     async def _left(self, hold: Hold) -> int:
         """Return what the payments that were resent so far have left of an expired hold."""
+        # Nothing is left if a resent payment had ended the hold. This run or an earlier one has then written a marker.
         if hold.id in self._ended:
             return 0
         if self.was_bypassed(hold.id) and await self._bank.get_transaction(lost_end_id(hold.id)) is not None:
@@ -220,7 +225,7 @@ class Expiries:
         Call this only for an entry that the old bank is known to have paid, because `beyond_hold` charges the payer
         even though the hold has ended.
         """
-        expired = {}
+        expired = {}  # the legs to adapt, by their numbers
         for number, hold, leg in _legs_of_holds(entry):
             # `read` has seen only the lost payments, so the hold of a pending entry may have no history yet.
             await self._history_of(hold, leg, position=0)
@@ -233,9 +238,10 @@ class Expiries:
             return as_resent(entry, payment)
         is_pending = entry.state == State.PENDING
         if is_pending and any(leg.kind is LegKind.CAPTURE and "rest" in leg.values for leg in expired.values()):
-            return entry  # It captures the rest, and neither store knows how much that was.
+            return entry  # It captures the rest, and neither the outbox nor the bank knows how much that was.
         amounts = [] if is_pending else json.loads(entry.amounts_json)
-        # A check needs an account. If the caller is a tenant, use one of its own.
+        # The check that replaces a release or an extension needs an account. A tenant, which is a caller that is
+        # restricted to some accounts, must name one of its own.
         accounts = {number: self._run.own_account([leg]) or leg.source for number, leg in expired.items()}
         return _without_holds(entry, accounts, amounts)
 
@@ -268,7 +274,8 @@ class Expiries:
     def _adapted_legs_by_hold(self, entry: Entry) -> dict[str, list[Leg]]:
         """Return the legs of a payment that need adapting, by hold, if the hold was open at the original time.
 
-        A leg without `beyond_hold` proves that the hold was open, because the bank would have refused it otherwise.
+        The hold was open if the payment's time is before the expiry. It was also open if a leg lacks `beyond_hold`,
+        because the bank would have refused that leg otherwise.
         """
         by_hold: dict[str, list[Leg]] = {}
         for _, hold, leg in _legs_of_holds(entry):
@@ -282,16 +289,22 @@ class Expiries:
         }
 
     def _needs_adapting(self, hold: str, leg: Leg) -> bool:
+        """Return whether a leg captures, releases or extends a survivor that has expired in the restored bank.
+
+        There is one exception. Suppose that a lost extension would have kept the hold open until today. A check in its
+        place would silently drop the reservation. So that leg stays, its dry run fails, and the operator is asked.
+        """
         history = self._histories[hold]
         if leg.kind is LegKind.HOLD or history.survivor is None or history.survivor.state not in _EXPIRED:
             return False
-        # If an extension would keep the hold open until today, a check in its place would silently drop the
-        # reservation. So the leg stays, its dry run fails, and the operator gets a question.
         return leg.kind is not LegKind.EXTEND or history.is_ended or history.due_ns <= self._now_ns
 
 
 async def expired_holds_captured_by(bank: Bank, entry: Entry) -> list[Hold]:
-    """Return the expired holds that make the bank refuse a pending capture, which the old bank may have paid."""
+    """Return the expired holds that a pending entry captures without `beyond_hold`.
+
+    The bank refuses such an entry now, although the old bank may have paid it before the expiry.
+    """
     return await _expired_among(bank, await _captured_holds(bank, entry))
 
 
@@ -341,7 +354,7 @@ def _captured_by_legs(entry: Entry) -> list[str]:
 
 
 def as_resent(entry: Entry, payment: Transaction) -> Entry:
-    """Return the entry with the same legs adapted as in `payment`, so that sending it causes no id conflict."""
+    """Adapt the entry to match `payment`, the bank's record of an earlier resend, so that it causes no id conflict."""
     rows = dict(enumerate(payment.legs))
     accounts = {
         number: rows[number].source
@@ -394,7 +407,10 @@ def _apply(history: _HoldHistory, leg: Leg, time_ns: int) -> None:
 
 
 def _left_of(hold: Hold, taken: Mapping[str, int]) -> int:
-    """Return what a hold had when it expired, less the amounts in `taken` that the bank has not yet subtracted."""
+    """Return what a hold had when it expired, less what the payments in `taken` have taken from it.
+
+    A payment that is among the hold's rows is skipped, because the bank has already subtracted its amount.
+    """
     counted = {transaction_id(row) for row in hold.rows}
     held_at_expiry = hold.held or hold.expired  # The amount moves to `expired` when the bank records the expiry.
     return held_at_expiry - sum(amount for tx_id, amount in taken.items() if tx_id not in counted)
