@@ -9,15 +9,15 @@ The ids belong to the file as a whole: with one row changed, all are new. If eac
 rent would be taken for a repeat of last month's. To pay the same file again on purpose, the user gives it a new name
 with --run or --batch-id. That name (`run`) becomes a part of each id.
 
-The value of --id-prefix is put in front of the whole id. A file that was partly or fully sent without a prefix keeps
-its ids, so a caller who gets a prefix pays nothing twice. The ids under another prefix cannot be guessed, so under a
-different prefix the file is a new batch.
+The value of --id-prefix is put in front of the whole id. Suppose that a user sends a file without a prefix, in whole or
+in part, and later sends it again with one. The file then keeps its ids without the prefix, so nothing is paid twice.
+But if the first attempt had another prefix, its ids cannot be guessed, and the file is a new batch.
 
 The input of the hash must never change, because the ledger stores the ids. It covers:
 - Accounts, amounts, written ids, and the HASHED columns. An amount counts as the file has it: CSV in hundredths, JSON
   in minor units. So the ids do not depend on the accounts' currencies, or on whether the accounts exist yet.
-- No other column, and no future one. So a file keeps its ids if the user adds value dates or labels, and the ledger
-  itself prevents a second payment.
+- No other column, and no future one. So a file keeps its ids if the user adds value dates or labels. The ledger then
+  recognizes the ids, and does not pay again.
 
 The same payments can have other ids in these cases. `sent_before` looks the variants up in the ledger, and then chooses
 the ids to use, or refuses the file.
@@ -46,10 +46,13 @@ HASHED: Final = (*TEXTS, "transaction")
 
 
 class Ids:
-    """An id for each payment, whether it needs one or not. The rows of a transaction all have its id.
+    """The computed ids of a file: `ids[position]` is the id of `payments[position]`. A transaction's rows share one id.
 
-    The HASHED columns in `without` count as empty. With `dated`, the value dates count. `ids[position]` is the id of
-    `payments[position]`.
+    Each row becomes a *line* of text (`line_of`). The sorted lines are hashed, and a row's number is the rank of its
+    line. An id is computed even for a row that has its own `tx_id`.
+
+    `without` and `dated` select the variants above. The HASHED columns in `without` count as empty. With `dated`, the
+    value dates are hashed, too.
     """
 
     def __init__(
@@ -85,8 +88,9 @@ class Ids:
     def _sorted_positions(self, lines: Sequence[str]) -> list[int]:
         """Sort the positions of the rows by their lines.
 
-        Equal lines are sorted by value date and labels, and equal transactions do not mix. Otherwise two such rows
-        could swap their ids when the file is sorted, and the one that was paid would block the other.
+        Two rows have equal lines if they differ only in value date or labels, so those break the tie. Otherwise the two
+        could swap their ids when the user sorts the file, and the unpaid row would get the id of the paid one. All legs
+        of a transaction share one tie-breaker, so that the legs of two equal transactions do not mix.
         """
         tie_breakers = [row.value_date + row.labels for row in self._payments]
         for positions in self._transactions:

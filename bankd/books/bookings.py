@@ -61,8 +61,8 @@ class Books:
     ) -> list[Booking]:
         """Return the payments of a period. `stage` names this read in progress reports.
 
-        With `only`, skip payments whose reference is not in that collection. Payments that may inherit a reference are
-        always kept.
+        With `only`, skip payments whose reference is not in that collection. Reversals and rows without a reference are
+        always kept, because they may inherit another reference (see `bookings_of`).
         """
         period = period_of(None, since, until, self.zone, "a statement")
         by = one_of("by", self.by, ("time", "value-date"))
@@ -92,10 +92,10 @@ class Books:
     async def bookings_of(self, paid: Sequence[tuple[Transfer, date]]) -> list[Booking]:
         """Turn (row, day) pairs into bookings.
 
-        A reversal inherits the reference of its original. A row without a reference inherits that of the hold which it
-        settles.
+        A reversal inherits the reference of its *original*, the row that it pays back. A row without a reference
+        inherits that of the hold which it settles. Rows that moved no money, or are newer than `index`, are left out.
         """
-        paid = [pair for pair in paid if pair[0].amount and pair[0].index <= self.index]
+        paid = [(row, day) for row, day in paid if row.amount and row.index <= self.index]
         reader = PaymentReader(self.node(), [row for row, _ in paid], with_originals=False)
         await reader.read_rows([row.reverses for row, _ in paid if row.reverses])
         # A row that is not a reversal counts as its own original.
@@ -132,15 +132,19 @@ class NearestBookings:
     _nearest: dict[str, list[Booking]] = attrs.field(init=False)  # the result so far, by reference
 
     async def find(self, references: Collection[str]) -> dict[str, list[Booking]]:
-        """Return at most NEAREST_MAX bookings of each reference, the nearest first."""
+        """Return at most NEAREST_MAX bookings of each reference, the nearest first.
+
+        This first scans the account's history. Once the scan has cost as much as one lookup per reference would, it
+        gives up, and looks each reference up in the node's index of references.
+
+        A tenant, which is a caller that may read only some accounts, always scans to the end. It cannot use that index,
+        so each lookup would be another scan.
+        """
         self._nearest = {reference: [] for reference in references}
-        # There are two ways to search: scan the account's history once, or look each reference up in the node's index
-        # of references. A tenant (a caller that may read only some accounts) cannot use that index, so each lookup
-        # would be another scan. A tenant therefore scans to the end. Other callers give up the scan once it has cost as
-        # much as the lookups would.
         is_tenant = bool(await self._books.node().read_prefixes())
         scan_pages_max = inf if is_tenant else len(references) // LOOKUPS_PER_PAGE
-        if await self._search(Conditions(), scan_pages_max):
+        is_scan_complete = await self._search(Conditions(), scan_pages_max)
+        if is_scan_complete:
             return self._nearest
         for done, reference in enumerate(references):
             self._books.report("references that the period lacks", done, len(references))
@@ -177,7 +181,7 @@ class NearestBookings:
         moved = [row for row in rows if row.ok and row.amount and row.kind in PAYMENT_KINDS]
         paid = [(row, self._day_of(row)) for row in moved if self._books.account in (row.source, row.target)]
         for booking in await self._books.bookings_of(paid):
-            # A refund counts under its own reference if the file has that, and otherwise under that of its payment.
+            # A refund counts under its own reference if the file lists it, and otherwise under its original's.
             reference = booking.reference_to_match(self._in_file)
             kept = self._nearest.get(reference)
             if kept is not None and booking not in kept:

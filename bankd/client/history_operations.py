@@ -97,13 +97,13 @@ class HistoryOperations(Client, Protocol):
     ) -> Balance:
         """Return the balance that an account had right before `at`, or right after the log index `at_index`.
 
-        Give exactly one of the two. A date means the start of that day in `timezone`. If the time is in the future by
-        this machine's clock, the result has what is recorded so far, and is marked `provisional`. `held`, `incoming`
-        and `available` are None, because they are not known.
+        Give exactly one of the two, except for a balance by value date. A date means the start of that day in
+        `timezone`. If the time is in the future by this machine's clock, the result has what is recorded so far, and is
+        marked `provisional`. `held`, `incoming` and `available` are None, because they are not known.
 
-        With `by="value-date"`, a transfer counts on its value date if it has one, as in `statement`. Then `at` must
-        be the start of a day in `timezone`. A later transfer may be dated back, so to get the same balance again, also
-        pass the `index` of the result as `at_index`.
+        With `by="value-date"`, a transfer counts on its value date if it has one, as in `statement`. Then `at` is
+        required, and must be the start of a day in `timezone`. A later transfer may be dated back. So to get the same
+        balance again, pass the `index` of the result as `at_index`, together with `at`.
 
         The read is linearizable unless `read` is given. It can take as long as `list_transfers`. `time` and `index`
         are older names of `at` and `at_index`.
@@ -134,11 +134,11 @@ class HistoryOperations(Client, Protocol):
         if read is not None:
             conditions["read"] = read
         left_s = countdown(self, timeout_s)
-        # With `newest_first`, `page.balance` is the balance at the requested point, or None if the account was not open
-        # yet.
+        # First read the recorded balance: list the newest transfer before the requested point. `page.balance` is then
+        # the balance at that point, or None if the account was not open yet.
         page = await HistoryOperations.list_transfers(self, account, limit=1, timeout_s=timeout_s, **conditions)
         late_openings: tuple[str, ...] = ()
-        if by_value_date:
+        if by_value_date:  # Correct that balance by the transfers whose value date is on the other side of `at`.
             last_index = min(at_index or page.index, page.index)
             adjustment = await _value_date_adjustment(self, text("account", account), afterwards, last_index, left_s)
             if page.balance is None and adjustment is not None:
@@ -150,7 +150,7 @@ class HistoryOperations(Client, Protocol):
             page = attrs.evolve(page, balance=balance, index=last_index)
         # This raises if the log has not reached `at_index`, or if there is no balance.
         past = calls.past_balance(text("account", account), page, at_index, read_mode(read, None, LINEARIZABLE))
-        # Only a transfer that took effect certainly has the currency of the account.
+        # Last, find the account's currency. The listed transfer certainly has it only if it took effect.
         with_currency: Transfer | Balance | None = next((row for row in page.transfers if row.ok), None)
         if with_currency is None:
             with_currency = await run(self, calls.get_balance(account, AtLeast(LogIndex(page.index))), left_s())

@@ -5,6 +5,8 @@ The *host* is the process that holds the folder's lock. It runs the node, and li
 a connection and finds no host tries to become the host (hosting.py). If it loses that race, its connection closes, and
 it tries again after its usual backoff. It retries its calls with the same idempotency keys, as after a leader change.
 
+A `Run` is one attempt of this process to host: a thread that competes for the lock, and then runs the node.
+
 On Windows, Python has no Unix sockets. There only the clients in the host's own process reach it.
 
 Invariant: from `open` to `close`, a client speaks only to the bank that it saw first. Another bank at the same path, or
@@ -67,7 +69,7 @@ _ANOTHER_MUST_HOST: Final = (DataDirLocked, NotOwner)
 
 
 class _NotOpen(Enum):
-    """The states of a node that knows no bank. The state of an open node is its `KnownBank`."""
+    """The values of `SharedNode._bank` while no bank is open. Once a bank is open, that field has its `KnownBank`."""
 
     CLOSED = auto()
     OPENING = auto()  # from `start` until `wait_ready` has found a host
@@ -94,12 +96,14 @@ class _OtherHost:
 
 @attrs.frozen
 class _OwnAttempt:
-    """This process has tried to host. The run may be starting, serving or over. In a forked child it is the parent's.
+    """This process has tried to host. The run may be starting, serving or over.
+
+    A forked child inherits this state, but the run belongs to its parent, and `run.is_ours` is false.
 
     `timeout_refusal` is carried over from the previous state. It applies until the run gets the lock or fails.
     """
 
-    run: Run  # the node's thread in this process; its `refusal` is None until it has ended
+    run: Run  # `run.refusal` is None until the run has ended
     disk: HostDisk
     timeout_refusal: Refusal
 
@@ -125,8 +129,8 @@ class SharedNode(ManagedNode):
         timeout_s: float,
         create: bool,
     ) -> None:
-        # Skip the check if there is no bank and none may be created. For an empty mount point, the error must say
-        # that the bank is missing, and not that root owns it.
+        # Do not check the folder's owner if there is no bank and none may be created. The folder may be an empty mount
+        # point, and the error must then say that the bank is missing, and not that root owns the folder.
         if user_id() != ROOT and (create or not lacks_bank(folder)):
             require_owner(folder)
         identity = identity_if_any(folder)
@@ -262,7 +266,11 @@ class SharedNode(ManagedNode):
         super().note_answer(method, body)
 
     def explain_silence(self) -> Refusal:
-        """Return the retryable error that tells a caller why its call has had no response so far."""
+        """Return the retryable error that tells a caller why its call has had no response so far.
+
+        If this process holds the lock, its node is busy or still starting. If its attempt to host has failed, that
+        failure is the reason. In all other cases, `_host` has the error.
+        """
         host = self._host
         if not isinstance(host, _OwnAttempt) or not host.run.is_ours:
             return host.timeout_refusal
@@ -308,9 +316,10 @@ class SharedNode(ManagedNode):
         return connection
 
     def _raise_recent_failure(self) -> None:
-        """Raise Unavailable if the node failed to start within the last FAILURE_KEPT_S.
+        """Raise Unavailable if this process failed to start the node less than FAILURE_KEPT_S ago.
 
-        Otherwise each call would read a damaged bank again and again, until its time runs out.
+        Without this pause, each call would read a damaged bank again and again, until its time runs out. An attempt
+        that has only lost the race for the lock does not count.
         """
         if not isinstance(self._host, _OwnAttempt) or not self._host.run.is_ours:
             return

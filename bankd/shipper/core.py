@@ -97,7 +97,8 @@ class Shipper:
         self.counters = Counters()
         self.joiner = Joiner(source, catalog, clocks, notes, warn, repair)
         self.bases = BaseSaver(source, catalog, clocks, self.counters, repair)
-        self.restorable: Point | None = None  # the newest state that a restore is known to give; index 0: no account
+        # The newest state that a restore is known to give. Its index is 0 if the bank has no account yet.
+        self.restorable: Point | None = None
         self.lost_ns = 0  # when the archive was last found to have lost that state
         self.answer = Answer(0)  # the latest confirmation, which waiting callers poll
         self.is_prepared = False  # The archive was found to be new, or this bank's.
@@ -111,10 +112,13 @@ class Shipper:
         self._final_ticket: float = inf  # the ticket of `finish`; inf until that is called
         self._prepared: tuple[ArchiveComparison | None, float] = (None, -inf)  # what `prepare` has read, and when
         self._judged_ticket = 0  # the last ticket that was issued before the bank was compared with the archive
-        self._dormant_until_s = -inf
+        self._dormant_until_s = -inf  # when an idle copy of the bank must be compared with the archive again (`_join`)
 
     def prepare(self) -> Work[bool]:
-        """Check the archive. `ship` does so, too. This job is for a shipper that waits for the lock of its folder."""
+        """Check that the archive is new or this bank's, without joining a timeline.
+
+        A shipper runs this extra job while it waits for the lock of its folder. `ship` makes the same check.
+        """
         comparison = yield from self._accept_archive()
         self._prepared = (comparison, self._clocks.monotonic_s())
         return False
@@ -134,7 +138,11 @@ class Shipper:
 
     @property
     def covered(self) -> Point | None:
-        """`restorable`, with the latest time at which it was known to be the bank's newest state. Thread-safe."""
+        """The same state as `restorable`, but with an up-to-date timestamp. Thread-safe.
+
+        The timestamp says when that state was last known to be the bank's newest. While the bank is idle, it advances
+        only in the shipment's buffer.
+        """
         restorable, shipment = self.restorable, self.shipment
         stored = None if shipment is None else shipment.buffer.stored
         return stored if stored and restorable and stored.index == restorable.index else restorable
@@ -217,8 +225,8 @@ class Shipper:
     def _drop_shipment(self) -> None:
         """Leave the current timeline, so that the next round of `ship` joins one again.
 
-        Save `covered` first. While the bank is idle, only the shipment's buffer records that the archive is still up to
-        date. Without that timestamp, `Health` would see an old backup, and wrongly warn of a slow store.
+        The shipment's buffer is dropped too, so its timestamp is saved first (see `covered`). Otherwise `Health` would
+        take the backup of an idle bank for an old one, and wrongly warn of a slow store.
         """
         self.restorable, self.shipment = self.covered, None
 
@@ -237,7 +245,9 @@ class Shipper:
     def _join(self) -> Work[bool]:
         """Compare the bank with the archive, and set `shipment` if there is a timeline to continue or to begin.
 
-        A *dormant* bank, which is an idle copy that must upload nothing (`ArchiveComparison.is_dormant`), joins none.
+        A recent comparison from `prepare` is reused. Two kinds of bank join no timeline, and have their tickets
+        confirmed at once: a bank without an account, and a *dormant* bank, which is an idle copy that must upload
+        nothing (`ArchiveComparison.is_dormant`).
         """
         if (yield from self._can_skip_comparison()):
             return False
@@ -266,8 +276,9 @@ class Shipper:
             is_audited=not base,  # With a base, what earlier shippers have stored must still be checked for holes.
             site=timeline.site,
         )
-        # A timeline without a base cannot be restored. `restorable` stays valid only if the previous timeline still has
-        # that state: after a restart, or after a gap (the bank dropped entries before they were shipped).
+        # A timeline cannot be restored until it has a base. Until then, `restorable` is valid only if the previous
+        # timeline still has that state. This is so if the new timeline began because of a restart, or because of a gap,
+        # which means that the bank dropped entries before they were shipped.
         if not base and (timeline.origin is None or timeline.origin.reason not in ("gap", "restart")):
             self._note_loss()
         self._notes.note_position(self.shipment.position)
@@ -291,6 +302,7 @@ class Shipper:
         return self.answer.ticket == self._last_ticket and self._clocks.monotonic_s() < self._dormant_until_s
 
     def _is_put_due(self, shipment: Shipment) -> bool:
+        """Whether to upload buffered entries: it is urgent, a ticket or a base waits, or the interval is over."""
         waiting = shipment.buffer
         # At shutdown, the final read fails if the nodes have already stopped. Upload the buffer without waiting for it.
         is_finishing = self._final_ticket < inf
@@ -309,9 +321,12 @@ class Shipper:
         return is_time or (ticket >= self._final_ticket and not self.is_finished)
 
     def _verify_timeline(self, shipment: Shipment, ticket: int, *, must_renew: bool, must_put: bool) -> Work[bool]:
-        """Return whether the timeline is still the bank's own, and ends where this shipper has left it."""
-        # Each check returns True if it finds *news*: a change in the archive, such as a new timeline, after which the
-        # joiner must compare the bank with the archive again (`review`). `together` runs its arguments concurrently.
+        """Return whether the timeline is still the bank's own, and ends where this shipper has left it.
+
+        Two questions go to the store concurrently (`together`). Is what this shipper has stored still there? And is
+        there *news*: another change in the archive, such as a new timeline? After news, the joiner compares the bank
+        with the archive again (`review`), and decides. `ticket` is the one that this round is about to confirm, or 0.
+        """
         checks = [self.joiner.has_news(shipment.timeline, is_thorough=bool(ticket) or must_renew)]
         if must_renew or ticket:  # A copy of the bank may have continued the timeline while this bank was idle.
             checks.append(self._catalog.has(objects.log_name(shipment.timeline, shipment.buffer.stored.index + 1)))
@@ -324,8 +339,9 @@ class Shipper:
     def _check_intact(self, shipment: Shipment, ticket: int, must_write: bool) -> Work[bool]:
         """Return whether the archive still has this shipper's last log object and its base.
 
-        A round that only confirms a ticket skips the requests if a check has passed since the ticket was issued. That
-        is usually the check before the ticket's put.
+        A round that writes to the archive always asks the store. A round that only confirms a ticket need not ask if
+        this check has already passed since the ticket was issued. Usually it has, in the round that uploaded the
+        ticket's writes.
         """
         if not must_write and ticket <= shipment.intact_for_ticket:
             return True

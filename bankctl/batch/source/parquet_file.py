@@ -2,14 +2,13 @@
 
 So a Parquet file has the same checks, ids and results as the same rows in another format. It needs pyarrow.
 
-The type of a column of amounts decides their units:
+An amount of 1250 can mean 1250.00 (major units) or 12.50 (minor units). The type of its column decides:
 
-| type | 1250 is |
-|---|---|
-| text, or a decimal with digits after the point | 1250.00, as in CSV, unless the user states minor units |
-| integer, float, or a decimal without such digits | what the user states, since both meanings are common |
-| text, if all amounts of the file are whole numbers | what the user states: our own JSON has minor units as text |
-| integer, in a file of `bankctl export` | 12.50: the file has minor units, and names their exponent |
+- Text, and decimals with digits after the point, are in major units as in CSV, unless the user states minor units. But
+  if all amounts of the file are whole numbers, the user must state the units, because our own JSON has minor units as
+  text.
+- For integers, floats, and decimals without such digits, the user must state the units, since both meanings are common.
+- A file of `bankctl export` always has minor units, and names their exponent.
 
 Limits: the file and its lines each have at most FILE_BYTES_MAX when they are unpacked (`parquet_size`).
 """
@@ -124,7 +123,10 @@ def _named_ranges(file: pq.ParquetFile) -> dict[str, range]:
 
 
 def _has_only_whole_numbers(file: pq.ParquetFile, names: list[str]) -> bool:
-    """Whether no amount has decimals or a currency, and at least one is not 0. Words such as "none" do not count."""
+    """Whether all amounts in these columns are plain whole numbers, and at least one is not 0.
+
+    Amounts such as "12.50" and "12 EUR" make the result False. Cells without a digit, such as "none", are ignored.
+    """
     has_nonzero = False
     for batch in file.iter_batches(CONVERTED_ROWS, columns=names, use_threads=False):
         for cell in [str(cell) for column in batch.columns for cell in _values(column)]:
@@ -139,6 +141,7 @@ def _exported(file: pq.ParquetFile, units: str | None, *, of_accounts: bool) -> 
     """Return the lines that `bankctl export` or `bankctl account list` writes for the rows of a Parquet export."""
     names = file.schema_arrow.names
     if not (ACCOUNTS if of_accounts else HISTORY).issubset(names):
+        # The user has named the wrong file of the export. Say what this file has, and which one is needed.
         what, other = ("history", "accounts.parquet") if of_accounts else ("accounts", "a file in its folder history")
         raise Unreadable(f"has the {what} of an export", f"name {other}")
     if units == "major":

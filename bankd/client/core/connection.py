@@ -11,9 +11,9 @@ Rules
   not hold calls until their deadlines.
 - The silence timer is per connection, not per call. If a call times out or is cancelled, the node is pinged and the
   timer keeps running. Otherwise a program with timeouts below SILENCE_S_MAX would never leave an unresponsive node.
-- Received bytes are a sign of life when they complete a frame, or another PROGRESS_BYTES (wire/frames.py) of a response
-  that a call waits for. So a large response may take its time on a slow link. One that is no longer wanted only delays
-  the others, and does not keep the connection open.
+- Each complete frame is a sign of life. So is every PROGRESS_BYTES (wire/frames.py) of a large response that a call
+  waits for, which may therefore take its time on a slow link. The parts of a response to a cancelled call do not count,
+  because that response only delays the others.
 - Progress in sending is a sign of life, too, because a full socket takes more only when the other side has acknowledged
   something. A large request on a slow line may take longer than SILENCE_S_MAX, and a ping waits behind it.
 
@@ -38,9 +38,9 @@ if TYPE_CHECKING:
 
 CONNECT_S_MAX: Final = 1.0  # to connect and get the Hello; after that the next endpoint is tried
 GREETING_S_MAX: Final = 5.0  # for the Hello of a node that is busy, while other endpoints are tried
-# While a connection opens, its wait is not measured by the clock. Instead, each call of `silent` that is due adds one
-# fixed step to the wait. So if this process stalls for seconds, only one step counts against the node. The first steps
-# make up the *head start*, the time before the client also tries the next node.
+# The wait for a connection to open is counted in fixed steps. Whenever the time of a step has passed, `silent` adds
+# that one step, however late it is called. So if this process stalls for seconds, only one step counts against the
+# node. The first steps make up the *head start*, the time before the client also tries the next node.
 HEAD_START_CHECKS: Final = 4  # the number of steps in the head start
 OPENING_CHECK_S: Final = 0.25  # the length of each later step
 PING_AFTER_S: Final = 0.75
@@ -83,26 +83,35 @@ class Connection:
     ) -> None:
         self.address = address
         self.state = ConnectionState.OPENING
+
+        # What the node's Hello has said
         self.node_id = ""
         self.software = ""  # of the node, such as "bankd 0.1.0"
         self.features = NO_FEATURES  # that the node announces
         self.has_no_accounts = False  # as the node's last Hello says
         # The node's cluster id if the client has yet to pin it, and otherwise 0 (known_cluster.py).
         self.unpinned_cluster_id = ClusterId(0)
+
         self.calls: dict[int, Request] = {}  # the unanswered requests, by call id
+
+        # Opening
         self.is_resolving = False  # set by the driver while it looks up the host's name
         self.has_more_addresses = False  # set by the driver while it tries one of several addresses of the host
         self.resumes_lookup = False  # the driver must try the host's next address, and not look it up again
         self.silences_before = 0  # how often the client had found this node silent when it opened the connection
         self._sent_hello = False
-        self.is_late = False  # its Hello has not come within CONNECT_S_MAX, and is still awaited
+        self.is_late = False  # set by the core if it keeps waiting for the Hello after CONNECT_S_MAX
         self._head_start_s = head_start_s
+
+        # Sending and receiving
         self._sends_traces = traced
         self._tls = tls
         self._decoder = FrameDecoder(FRAME_BYTES_MAX)
         self._output: list[bytes] = []
         self._unsent: dict[int, Request] = {}  # those of `calls` that `take_output` has not taken yet
-        self._quiet_since = opened_at  # when the node's silence began
+
+        # Detecting a dead node
+        self._quiet_since = opened_at  # when the node's silence began; while opening, when the current step began
         self._opening_checks = 0  # how many steps have passed without a sign of life while it is opening
         self._opening_waited_s = 0.0  # the sum of these steps
         self._pinged_at: float | None = None  # None unless a ping is outstanding
@@ -222,8 +231,9 @@ class Connection:
             return b""
         for call_id, request in self._unsent.items():
             if request.refusal is not None or request.tries:
-                # This is a retry, and a request may combine the writes of several callers. One that gave up meanwhile
-                # may have been told that nothing was written. So leave its write out, at the last possible moment.
+                # This is a retry. The request may combine the writes of several callers, and one of them may have given
+                # up since the last try, and been told that nothing was written. That caller's write must not be sent.
+                # It is removed only here, right before encoding, so that no caller can give up in between.
                 request.drop_finished_callers()
             request.begin_try()
             request.sent_at = now
@@ -281,7 +291,11 @@ class Connection:
         self._output.append(encode_frame(FrameKind.PONG, Method.NONE, frame.call_id, frame.body))
 
     def silent(self, now: float) -> bool:
-        """Return whether the node has been silent for so long that it must be given up. Queue a ping if one is due."""
+        """Return whether the node has been silent for so long that it must be given up.
+
+        Nothing happens before `next_check`. Then a connection that is opening counts one more step of its wait. Any
+        other connection queues a ping, or gives the node up if a ping is already outstanding.
+        """
         check = self.next_check
         if check is None or now < check:
             return False

@@ -8,7 +8,7 @@ One transaction may pay a thousand people, and none of them may see another's me
 A *row* is one record of the ledger's history: a transfer, a leg of any kind, or the header of a transaction with
 several legs. `Transfer` represents all of these. A *line* is a `Payment`: a transaction as `list_payments` shows it,
 with one amount and one state. A `Party` is the accounts for which a line is made. The *original* of a refund is the
-payment that it pays back.
+payment that it pays back. A transaction's *purchase* is its captures and their holds, if they all belong to one order.
 """
 
 from collections import defaultdict
@@ -39,7 +39,8 @@ class LinkedTransaction:
 
     transaction: Transaction
     rows: Sequence[Transfer]  # its header, if it has several legs, and then its legs
-    earlier_rows: Mapping[str, Transfer]  # by id; they include the captured holds, and in a search their headers
+    # Other rows, by id. They include the refunded legs and the captured holds, and in a search those holds' headers.
+    earlier_rows: Mapping[str, Transfer]
     originals: Mapping[str, "LinkedTransaction"]  # the transaction of each refunded leg, by the id of that leg
 
     # What a payment shows
@@ -57,8 +58,7 @@ class LinkedTransaction:
     def reference_of(self, leg: Transfer) -> str:
         """Return a leg's reference, or else that of the hold which it captures.
 
-        A leg that is not a capture inherits from the transaction's first captured hold, if all captures are of one
-        purchase (see `_captures_of_purchase`).
+        A leg that is not a capture, such as a fee, falls back to the first hold of the transaction's purchase.
         """
         holds = self._captured_holds([leg] if leg.kind is LegKind.CAPTURE else self._captures_of_purchase)
         return leg.reference or (holds[0].reference if holds else "")
@@ -83,8 +83,12 @@ class LinkedTransaction:
     def _texts_by_rank(self, field: TextField, legs: Sequence[Transfer], party: Party) -> Iterator[Any]:
         """Yield the texts that these legs could show, the best first. Many are empty.
 
-        First come the texts of the captures and their holds, then those of all the legs, then those of refunded
-        payments, and last those of the purchase that the legs are a part of.
+        The texts come from these rows, in this order:
+
+        1. The captures among the legs, and their holds.
+        2. The legs themselves.
+        3. The payments that the legs refund.
+        4. If no leg is a capture: the purchase that the legs are a part of.
         """
         # The memo of a fee must not hide the merchant's name, which is on the capture or on its hold.
         if captures := [leg for leg in legs if leg.kind is LegKind.CAPTURE]:
@@ -92,12 +96,13 @@ class LinkedTransaction:
                 yield getattr(row, field)
         for leg in legs:
             # Skip a text that a refund has only copied from the refunded leg. Suppose that a payment's legs have the
-            # references A and B, so the payment shows A. `undo` refunds the legs in reverse order, so the refund would
-            # show B. With both copies skipped, it inherits A below.
+            # references A and B, so the payment shows A. `undo` refunds the legs in reverse order, so the refund's legs
+            # have B and A, and it would show B. With both copies skipped, the refund inherits A in the next loop.
             original = self.earlier_rows[leg.reverses] if leg.reverses in self.originals else None
             if original is None or _text_of(leg, field) != getattr(original, field):
                 yield _text_of(leg, field)
-        # A refund inherits from the legs that it pays back, and then from all the party's legs in their transaction.
+        # A refund inherits from the legs that it pays back. It then inherits from all legs of the party in the original
+        # payment, unless that payment is a batch of separate orders.
         for linked, refunded in self._refunded_legs(legs):
             yield linked._shown(field, refunded, party)
             if not linked._are_separate_orders(refunded):
@@ -122,9 +127,9 @@ class LinkedTransaction:
     def _rows_inherited_by_refund(self, legs: Sequence[Transfer]) -> list[Transfer]:
         """Return the rows whose texts a refund of these legs inherits in a search.
 
-        Here `self` is the original payment, and `legs` are its refunded legs. Usually the refund inherits from all its
-        rows. But if it is a batch of separate orders, the orders that were not refunded are left out. Otherwise a
-        search for such an order would find the refund, and the order would seem to have been refunded.
+        Here `self` is the original payment, and `legs` are its refunded legs. Usually the refund inherits from all rows
+        of the original. But suppose that the original pays the separate orders A and B, and only A is refunded. Then
+        B's rows are left out. Otherwise a search for B would find the refund, and B would seem to have been refunded.
         """
         if not self._are_separate_orders(legs):
             return self.rows_with_holds
@@ -165,9 +170,9 @@ class LinkedTransaction:
 
     @cached_property
     def _captures_of_purchase(self) -> list[Transfer]:
-        """The transaction's captures if they belong to a single purchase, and otherwise an empty list.
+        """The transaction's captures if they belong to one order, and otherwise an empty list.
 
-        They do if all captures have the same memo and reference, and all their holds do, too.
+        They belong to one order if all captures share one memo and reference, and all their holds also share one.
         """
         captures = [leg for leg in self.transaction.legs if leg.kind is LegKind.CAPTURE]
         for rows in captures, self._captured_holds(captures):
@@ -176,7 +181,7 @@ class LinkedTransaction:
         return captures
 
     def _purchase_settled_by(self, legs: Sequence[Transfer]) -> list[Transfer]:
-        """Return the captures and holds of the transaction's single purchase, if one of `legs` is part of it.
+        """Return the captures and holds of the transaction's purchase if one of `legs` is part of it, or else [].
 
         A leg is part of the purchase if it helps to pay for it, or passes its money on, as a fee does.
         """
@@ -189,7 +194,8 @@ class LinkedTransaction:
         if any(leg.reference and (leg.target, leg.reference) in orders for leg in legs):
             return purchase
         numbers = {leg.leg for leg in legs}
-        # Trace the money through the transfers in order, starting from the accounts of the captures.
+        # A transfer passes the money on if its source is an account of a capture, or the target of an earlier transfer
+        # that has passed it on. `involved` collects these accounts.
         involved = {account for capture in captures for account in (capture.source, capture.target)}
         for leg in self.transaction.legs:
             # A leg in another currency counts, too, because the two sides of an exchange have no account in common.

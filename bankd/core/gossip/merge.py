@@ -9,18 +9,24 @@ claim; without an ack it is dead after the usual timeout.
 
 A node that is not in the table is pinged first, and added when it answers (`unconfirmed`).
 
-    claim of another member              the member is live here               the member is dead here
-    it is dead                           suspect, and pinged                   merged
-    it is alive, same incarnation        merged                                stays dead; pinged if the claim
-                                                                                   has newer data
-    it is alive, higher incarnation      merged                                merged: it is back
-    another node has its name, with a    suspect, and pinged; the other        the other node is pinged, and gets
-        higher incarnation                   node is pinged when it is dead        the name when it answers
+A claim is *second-hand* if its sender is not the node that it is about. Suppose that such a claim is about n2.
 
-A second-hand claim that would raise a member's incarnation above INCARNATION_FROM_OTHERS_MAX is not believed. If it
-calls the member live, this node pings the member instead. Without that limit, one false message could call a member
-dead with an incarnation that the member cannot exceed. Above the limit, even the member's own claim must be close to
-the known incarnation.
+If n2 is live here, and the claim says that
+- n2 is alive: the claim is merged.
+- n2 is dead: n2 becomes suspect, and is pinged.
+- a new node has n2's name, with a higher incarnation: n2 becomes suspect, and is pinged. If n2 then dies, the new node
+  is pinged.
+
+If n2 is dead here, and the claim says that
+- n2 is alive, with a higher incarnation: the claim is merged, and n2 is back.
+- n2 is alive, with the same incarnation: n2 stays dead, but is pinged if the claim has newer data.
+- n2 is dead: the claim is merged.
+- a new node has n2's name, with a higher incarnation: the new node is pinged, and gets the name when it answers.
+
+One false message could call a member dead with an incarnation that the member cannot exceed. So a second-hand claim
+that would raise a member's incarnation above INCARNATION_FROM_OTHERS_MAX is not believed. If it calls the member live,
+this node pings the member instead. Above that limit, even the member's own claim must be close to the known
+incarnation.
 
 When the halves of a network partition meet again, these rules bring back the live members of both within a few
 messages, and no member dies because the other half believed so.
@@ -70,7 +76,10 @@ class ClaimMerger:
             self._merge_known(record, claim, from_itself)
 
     def merge_sender(self, claim: Claim) -> Record | None:
-        """Merge what the sender of a message says about itself. Return its record, or None if it has not joined."""
+        """Merge what the sender of a message says about itself, and return its record.
+
+        Return None if the sender has not joined, or if the table has another node under the sender's name.
+        """
         self.merge(claim, from_itself=True)
         record = self._state.members.get(claim.node_id)
         if record is None:
@@ -123,20 +132,22 @@ class ClaimMerger:
         if claim.incarnation > believed_max + (REFUTATIONS_MISSED_MAX if from_itself else 0):
             if from_itself or claim.state not in LIVE_STATES:
                 self._state.report_ignored("incarnation_made_up")
-            else:
+            else:  # Ping the member, whose answer has its real incarnation.
                 self._unconfirmed.add(claim)
         elif claim.directory_id != known.directory_id and record.is_live:
             self._merge_successor(record, claim)
         elif claim.directory_id != known.directory_id and claim.state in LIVE_STATES and not from_itself:
-            self._unconfirmed.add(claim)
+            self._unconfirmed.add(claim)  # A new node is said to have taken over the name, so ping that node first.
         elif claim.state is _DEAD and record.is_live and self._state.options.lifeguard:
             self._merge_death(record, claim)
         elif claim.state is _SUSPECT and _is_same_suspicion(claim, known):
+            # A suspicion times out sooner with each member that confirms it, so pass a new confirmation on.
             if self._suspicions.confirm(claim.node_id, claim.suspected_by):
                 self._state.broadcasts.add(claim)
         elif (after := merge_claims(known, claim)) is not known:
             self._table.update(record, after)
-            if after.state is _DEAD and claim.state in LIVE_STATES:  # It may be running, so let it refute its death.
+            # The member stays dead here, although the claim calls it live. If it runs, a ping lets it refute its death.
+            if after.state is _DEAD and claim.state in LIVE_STATES:
                 self._state.ping(after)
 
     def _merge_death(self, record: Record, claim: Claim) -> None:
@@ -155,8 +166,9 @@ class ClaimMerger:
     def _merge_successor(self, record: Record, claim: Claim) -> None:
         """Handle a claim about another node that has the name of a live member.
 
-        A node takes over the name of a dead member with a higher incarnation. So such a claim implies that the member
-        is dead, and is treated like a claim of its death. It is kept in `successor`, and merged if the member does die.
+        A new node takes over a name only from a dead member, and then uses a higher incarnation than that member's. So
+        a claim with a higher incarnation implies that the member is dead, and is treated like a claim of its death. The
+        claim is kept in `successor`, and merged if the member does die.
         """
         if claim.state in LIVE_STATES and claim.incarnation > record.claim.incarnation:
             record.successor = claim

@@ -286,8 +286,9 @@ class Raft(RaftStatus):
     def set_takes_commands(self, takes_commands: bool, *, catches_up: bool = True) -> None:
         """Say whether this node has room for entries with client commands.
 
-        A follower without room ignores such entries. With `catches_up` it makes an exception, so that a new leader can
-        begin to serve: it stores everything until it has an entry of that leader's term (see `follower`).
+        A follower without room ignores such entries. But a new leader cannot serve until it has committed an entry of
+        its own term. So with `catches_up`, the follower still stores all entries until it has one of the leader's term
+        (see `follower`).
         """
         self._state.takes_commands, self._state.catches_up = takes_commands, catches_up
 
@@ -296,7 +297,7 @@ class Raft(RaftStatus):
         return not has_room(self._state, self._state.term) and index > self._state.log.last_index
 
     def set_applies_backlog(self, applies_backlog: bool) -> None:
-        """Set whether this node has too many committed entries to apply to serve as leader for now."""
+        """Say whether many committed entries still wait to be applied here. If so, another node should lead."""
         self._state.applies_backlog = applies_backlog
 
     def report_unreachable(self, peer: NodeId) -> None:
@@ -309,7 +310,7 @@ class Raft(RaftStatus):
         self._replication.report_receiving(peer)
 
     def report_ended(self, peer: NodeId) -> None:
-        """Note that the process of `peer` has ended. If `peer` was the leader, it no longer is, even once restarted."""
+        """Note that the process of `peer` has ended. A node restarts as a follower, so `peer` no longer leads."""
         self._election.peer_ended(peer)
 
     def snapshot_taken(self, snapshot: SnapshotRef) -> None:
@@ -344,8 +345,7 @@ class Raft(RaftStatus):
         """Restart the log after a snapshot that was received, verified and made durable. Return whether it was needed.
 
         If it was, the driver must replace its state with the snapshot's: the next committed entry follows
-        `snapshot.index`.
-        `configuration`: the body of the CONFIG entry in effect at the snapshot.
+        `snapshot.index`. `configuration` is the body of the CONFIG entry in effect at the snapshot.
         """
         return install_snapshot(self._state, snapshot, configuration)
 

@@ -60,10 +60,10 @@ class DiskWrites:
     Numbers increase by one. A completion with number n says that every write up to n is durable, so late and repeated
     completions change nothing. Each write records up to which index it makes the log durable.
 
-    The ABA race. Entry (5, term 1) is being written. A leader of term 2 replaces it. Then the leader of term 1 is
-    elected again, and the same entry comes back in a third write. The completion of the first write must not count for
-    the third. So a truncation lowers the index of every pending write to what it still proves: nothing from the
-    truncated index on.
+    The ABA race. Entry (5, term 1) is being written. A leader of term 2 replaces it, in a second write. Then the leader
+    of term 1 is elected again, and the same entry comes back in a third write. When the first write completes, the
+    entry must not count as durable, because the second write is about to overwrite it. So when the log is truncated,
+    `clamp` lowers the index of every pending write to the last entry that is kept.
 
     Stalled disks. If a completion does not arrive, the disk hangs. Such a node must not lead or campaign, because it
     could not do a leader's work. The time that a write waits behind earlier ones does not count. Under load a write
@@ -143,22 +143,28 @@ class State:
     # The id of the data directory with which this node joined; None for a founding member.
     joined_with: DirectoryId | None = None
     refill: Refill | None = None  # set while this node recovers entries that its disk lost, and counts in no quorum
-    # These two say how short disk or memory is (follower.py). While `takes_commands` is false, a follower stores little
-    # more than the entries that a new leader needs. If there is no room even for those, `catches_up` is false too.
+
+    # Load. `takes_commands` is false while disk or memory is short. A follower then ignores entries with commands,
+    # except those that a new leader needs (follower.py). If there is no room even for those, `catches_up` is false too.
     takes_commands: bool = True
     catches_up: bool = True
     applies_backlog: bool = False  # this node has so much to apply that another one should lead
+
+    # The role and the election timer
     role: Role = Role.FOLLOWER
     leads: bool = False
     leader_id: NodeId | None = None
     now_tick: int = 0
     election_elapsed_ticks: int = 0  # since a leader was heard, a vote given or a campaign begun
     election_timeout_ticks: int = 0  # drawn again with every change of role
-    read_round: int = 0  # the newest ReadIndex round that a leader's heartbeat has carried
+
+    # A follower's recent ReadIndex traffic, from which status.py tells whether reads come in a steady stream
+    read_round: int = 0  # the newest round that a leader's heartbeat has carried
     # When a new round last arrived, or this node last forwarded a read. The default stands for "never".
     read_round_tick: int = -(2**62)
-    read_rounds_in_row: int = 0  # consecutive rounds up to `read_round`, each within a heartbeat of the last
-    quick_until_tick: int = 0  # while there is no leader, election timeouts are short until then
+    read_rounds_in_row: int = 0  # how many of those events came in a row, each within a heartbeat of the last
+
+    quick_until_tick: int = 0  # Until this tick, election timeouts are short if there is no leader (`hurry_election`).
     writes: DiskWrites = attrs.field(factory=DiskWrites)
     outbox: Outbox = attrs.field(factory=Outbox)
     # These two are cached from `configurations.newest`, because every quorum check reads the configuration.
@@ -192,9 +198,10 @@ class State:
         if recorded is not None:
             return recorded != self.joined_with
         # The configuration records no id for a founding member, nor for the survivor of `force-new-cluster`, which
-        # makes one node the only member. This node may be that survivor, or a later node of the same name. A sole
-        # member starts every new term itself. So if the term is newer than the log's last entry, and this node did not
-        # vote for itself in it, then the sole member is another node.
+        # makes one node the only member. If that only member has this node's name, this node may be the survivor, or a
+        # later node of the same name. The term tells them apart, because the survivor starts every new term itself, and
+        # votes for itself. So in a term that is newer than the log's last entry, a node without that vote is not the
+        # survivor.
         is_term_of_another = self.term > self.log.last_term and self.voted_for != self.node_id
         return is_term_of_another and self.configuration.members == {self.node_id}
 

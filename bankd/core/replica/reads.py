@@ -18,7 +18,7 @@ says how fresh the state must be. The *driver* is the I/O code around the replic
 
 Invariant: a linearizable read is answered only after a round that started after the read arrived.
 Invariant: at most FAR_IN_FLIGHT_MAX (core/distance.py) rounds are in progress.
-Invariant: of the rounds that have no calls and only update the age, at most one waits for its index (`refresh`).
+Invariant: at most one round without calls, which only updates the age, waits for its index to be applied (`refresh`).
 Invariant: `count` is the number of calls that have no answer yet.
 
 Source: Ongaro's thesis (2014), 6.4.
@@ -53,7 +53,7 @@ ROUND_TRIPS_KEPT: Final = 16
 
 @value_class
 class SpilledRead:
-    """A read that needs transfers from history files, and the state from which it began to be answered."""
+    """A read that needs transfers from history files. `index` and `age_ms` describe the state when it first ran."""
 
     call: ReadCall
     wanted: Wanted
@@ -108,14 +108,15 @@ class Reads:
         self._queued: list[ReadCall] = []  # reads that wait for the next round to start
         self._rounds: dict[int, Round] = {}  # in progress, by their ids
         self.distance = Distance(NEAR_FOR_S, ROUND_TRIPS_KEPT)
-        self.needs_new_round = False  # `start_round` would start one
-        self.waiting: list[IndexWait] = []  # a heap by index; each has at least one call
-        self.refresh: IndexWait | None = None  # a round without calls, which only updates the age
+        self.needs_new_round = False  # whether `start_round` would start a round now
+        self.waiting: list[IndexWait] = []  # a heap of the calls that wait for an index; no item is without calls
+        self.refresh: IndexWait | None = None  # a confirmed round without calls, which waits for its index
         self.answerable: deque[Waiter] = deque()  # `take_answerable` returns them
-        self.in_files: dict[Wanted, list[SpilledRead]] = {}  # reads that wait for the driver; at least one for each
-        self._order = 0
+        # The reads that wait for history files, by what the driver is reading for them. No list is empty.
+        self.in_files: dict[Wanted, list[SpilledRead]] = {}
+        self._order = 0  # the last `IndexWait.order`
         self._last_read_id = 0
-        self._refresh_wanted = False
+        self._refresh_wanted = False  # whether to start a round even without calls, to update the age
         # The start time of the newest round whose index is applied, or None if there is no such round yet.
         self._fresh_as_of_ns: int | None = None
         self.count = 0
@@ -166,8 +167,7 @@ class Reads:
 
     def refresh_age(self, now_ns: int) -> None:
         """Ask for a round without calls, unless the state is known to be fresh."""
-        # If such a round still waits for its index to be applied, another would not help: it would wait as long or
-        # longer.
+        # While `refresh` waits for its index to be applied, a new round cannot help. It would wait at least as long.
         if self.refresh is None:
             self._refresh_wanted |= self.age_ms(now_ns) * NS_PER_MS > REFRESH_AFTER_NS
             self._update_needs_new_round()
@@ -250,7 +250,8 @@ class Reads:
         """Answer a read for which the driver has read history files.
 
         If the driver has read a page, the answer is built from that page. If it has read rows or balances, the ledger
-        gets them, and the query is run again. Return None if the ledger needs more calls of `prepare` before that.
+        gets them, and the query is run again. The ledger prepares a long query in several steps (`Ledger.prepare`), and
+        the result is None if steps are left.
         """
         if isinstance(read.wanted, PageWanted | BlocksWanted):
             assert isinstance(read.result, PageRead), f"{read.result} is no page"
@@ -339,7 +340,10 @@ class Reads:
 
 
 def with_part(call: ReadCall, done: ReadDone, now_ns: int) -> ReadDone | RestOfPage:
-    """Join the part `done` to the earlier parts. Return the finished answer, or the call for the rest of the page."""
+    """Join the part `done` to the earlier parts. Return the finished answer, or the call for the rest of the page.
+
+    Once half of the call's time is used up, a page that may stop early is returned short, so that it arrives in time.
+    """
     if isinstance(done.answer, BalanceFound):  # the most frequent answer
         return done
     rest = rest_of(call.query, done.answer, done.index)

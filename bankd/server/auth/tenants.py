@@ -3,8 +3,8 @@
 A tenant is a caller that shares the bank with others, such as a shop that may see only the accounts that begin with
 "shop1:". Its rights have read, id or target prefixes. The rules here come on top of those of its role.
 
-With id prefixes, each id of its writes must begin with one of them. With target prefixes, so must each account that it
-pays or holds for.
+If it has id prefixes, each id of its writes must begin with one of them. If it has target prefixes, the target of each
+of its payments and holds must begin with one of those.
 
 With read prefixes, it sees the accounts whose ids begin with one of them, and the holds and rows (recorded transfers
 and legs) that name such an account. The parameter `within` is always the tuple of these prefixes. It may write only
@@ -12,8 +12,9 @@ rows that it sees. The call table and the constants below are allowlists. A call
 kind of answer that they do not list is denied, and so is every monitoring page with data. So new features are denied by
 default.
 
-A refusal by these rules follows from the request and the rights alone (K17). Only a read by id needs the row, and
-another tenant's row is then "not found", exactly like a row that does not exist.
+A refusal by these rules depends only on the request and the rights, and never on the bank's data (K17). A read by id
+cannot be judged without its row, so it is not refused. If the row is another tenant's, the answer is "not found",
+exactly as for a row that does not exist.
 
 Two features could leak data indirectly. A leg with `up_to` moves only what its source has, and one with `to_ceiling`
 only what its target can take, so the amount reveals a balance. And an *id conflict*, where a write reuses an id with
@@ -140,7 +141,11 @@ def check_write(within: Within, command: Command | None) -> Refusal | None:
 
 
 def narrow(within: Within, query: Query) -> Query | Refusal:
-    """Restrict a query to the read prefixes `within`, or return why it is denied."""
+    """Restrict a query to the read prefixes `within`, or return why it is denied.
+
+    The query may set only the fields that are allowed for its type. If it has a field `account`, it must name one of
+    the tenant's accounts, or give a `prefix` instead. A `prefix` must be able to match one of the tenant's accounts.
+    """
     allowed_fields = TENANT_FIELDS.get(type(query))
     if allowed_fields is None:
         return WHOLE_BANK_DENIED
@@ -171,7 +176,11 @@ def _leak_in_transaction(within: Within, transaction: Transaction) -> str:
 
 
 def _leak_in_leg(within: Within, leg: Leg) -> str:
-    """Say why a leg would reveal something outside the read prefixes, or return ""."""
+    """Say why a leg would reveal something outside the read prefixes, or return "".
+
+    The tenant must see at least one account of the leg. With `to_ceiling` it must see the target, and with `up_to` the
+    source.
+    """
     if leg.kind not in TENANT_LEG_KINDS or not SHOWN_COLUMNS.issuperset(leg.values):
         return "the leg's kind or one of its fields concerns the whole bank"
     if "to_ceiling" in leg.values and not leg.target.startswith(within):
@@ -299,13 +308,16 @@ def _transaction_as_seen(within: Within, sent: Transaction, done: TransactionDon
 
 
 def _is_own_conflict(within: Within, differs: tuple[str, ...], source: str, kind: LegKind) -> bool:
-    """Whether the caller certainly sees all fields of the recorded row. Otherwise `differs` would confirm guesses.
+    """Whether an id conflict may list its `differs`, because the caller certainly sees all fields of the recorded row.
 
-    `source` and `kind` are those of the new write. The recorded row has the same ones, unless `differs` names them.
-    Even a row that the caller sees may have hidden fields:
-    - A transfer or a hold from another tenant's account may have `up_to`.
-    - One from the caller's own account may have `to_ceiling`.
-    - One of several legs may pay the remainder that a leg from another tenant's account left unpaid.
+    Otherwise the list would confirm guesses about hidden fields. The recorded row is not at hand here. But it has the
+    `source` and `kind` of the new write, unless `differs` names them. The three tests follow from that:
+
+    1. The row may have hidden fields if it is one of several legs, or has `to_ceiling`. Such a leg may pay what a leg
+       from another tenant's account left unpaid, and `to_ceiling` may have filled another tenant's account.
+    2. Any other row from the caller's own account is fully visible.
+    3. A row from another tenant's account is fully visible only if it is a capture or a release, and has the accounts
+       of the new write. A transfer or a hold from that account may have `up_to`.
     """
     if "legs" in differs or "to_ceiling" in differs:
         return False

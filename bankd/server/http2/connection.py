@@ -11,12 +11,12 @@ stream.
   streams have arrived, and these are still served.
 
 As in the RFC, *fields* are headers, and numbers such as (6.1) are its sections. `number` is always a stream id. The ids
-of a client's streams are odd, which `number & 1` tests. A stream's send window is the initial window size plus the
-stream's `credit`.
+of a client's streams are odd, which `number & 1` tests. A stream's `credit` is what the client's WINDOW_UPDATEs have
+granted it, minus the data sent on it. Its send window is that credit plus the client's initial window size.
 
 Limits: STREAMS_MAX concurrent calls, FIELDS_BYTES_MAX bytes of headers for each, and HELD_BYTES_MAX bytes of buffered
-responses. A client that exceeds the last limit, or violates the protocol, is disconnected. Raising the initial window
-size makes the server retry every blocked stream, so these retries are limited to TRIES_MAX a second.
+responses. A client that exceeds the last limit, or violates the protocol, is disconnected. Each time a client raises
+its initial window size, the server retries every blocked stream. So these retries are limited to TRIES_MAX a second.
 """
 
 from collections import OrderedDict
@@ -81,9 +81,9 @@ _NO_TABLE: Final = b"\x20"  # before the first header block: its sender keeps no
 _GOAWAY_PING: Final = b"farewell"  # the payload of the PING that follows the first GOAWAY
 _KEEPALIVE_PING: Final = b"alive?  "
 
-# grpc-go sends this PING to estimate the bandwidth-delay product (bdp_estimator.go), and sends another with the first
-# response after each ACK. Small responses tell it nothing, and each PING wakes the server. So the ACK is delayed until
-# PONG_AFTER_BYTES have been sent, or until the next `check`.
+# A grpc-go client sends this PING to estimate the bandwidth-delay product (bdp_estimator.go). Once it has the ACK, it
+# pings again on the next response. With small responses it learns nothing from that, and each PING wakes the server. So
+# the server delays the ACK until it has sent PONG_AFTER_BYTES, or until the next `check`.
 BANDWIDTH_PING: Final = bytes((2, 4, 16, 16, 9, 14, 7, 7))
 PONG_AFTER_BYTES: Final = WINDOW_BYTES_DEFAULT // 4
 
@@ -116,6 +116,8 @@ class Http2Connection:
         self._bytes_until_pong = 0
         self._last_stream = 0  # the highest stream id that the client has opened
         self._last_reset = 0  # the highest stream that this side has reset
+
+        # Flow control. `_receive_window` and `_send_window` are those of the whole connection.
         self._credit_max = 0  # an upper bound for the credit of every stream
         self._receive_window = CONNECTION_WINDOW_BYTES
         self._send_window = WINDOW_BYTES_DEFAULT
@@ -125,7 +127,10 @@ class Http2Connection:
         self._awaiting_connection_window: OrderedDict[int, Stream] = OrderedDict()  # the longest wait first
         self._window_grew = False  # whether the initial window has grown since `_blocked` was last retried
         self._tries = 0  # retries of blocked streams in this second
-        self._has_sent_fields = False
+
+        self._has_sent_fields = False  # whether `_NO_TABLE` has gone out with the first header block
+
+        # Shutdown
         self._going_away = False  # whether any GOAWAY has been sent
         self._accepts_streams = True  # until the final GOAWAY
         self._refuses_since_s = 0  # `age_s` at the final GOAWAY
@@ -404,7 +409,11 @@ class Http2Connection:
             self._take_data(END_STREAM, number, b"")
 
     def _take_later_fields(self, flags: int, number: int, fields: Fields | None) -> None:
-        """Handle a header block that opens no stream, such as the trailers of a request."""
+        """Handle a header block that opens no stream.
+
+        On an open stream, it must be the trailers that end the request, or else the stream is reset. Without an open
+        stream, it either breaks the protocol, or is a late frame (`_take_late_frame`).
+        """
         stream = self.streams.get(number)
         if stream is not None and stream.client_ended:
             self.reset(stream, ErrorCode.STREAM_CLOSED)
@@ -423,8 +432,9 @@ class Http2Connection:
     def _take_late_frame(self, number: int) -> None:
         """Answer data or fields for a closed stream with a reset (6.1).
 
-        If this side has reset the stream, the client may have sent the frame before it saw that reset, so the frame is
-        ignored. Only the highest reset stream is remembered, so this applies to all streams up to `_last_reset`.
+        If this side has already reset the stream, the frame is ignored instead, because the client may have sent it
+        before it saw that reset. The server remembers only the highest stream that it has reset, so it ignores late
+        frames for all streams up to `_last_reset`.
         """
         self._check_was_open(number)
         if self._last_reset < number <= self._last_stream:

@@ -35,7 +35,8 @@ from bankd.simulator.history.real_time import NEVER
 class State:
     """A bank, and the calls in progress that it has run already.
 
-    `ordered` has the numbers of these calls. `guessed` has the bank's answer to each such call of unknown outcome.
+    `ordered` has the numbers of these calls. Some have no recorded answer, because their outcome is unknown. For each
+    of those, `guessed` has its number and the answer that the bank gave.
     """
 
     bank: Bank | FullBank
@@ -70,8 +71,9 @@ class AllOrders:
         if self._passes_all():
             return True
         bank = self.last.bank
-        # If the bank had to guess the timestamp of a write, say near a hold's expiry, the failed search proves nothing.
-        # `doubt.from_ns` is the log time from which a correct ledger may differ from this bank, or else NEVER.
+        # The bank may have had to guess the timestamp of a write, say near a hold's expiry. From the log time
+        # `doubt.from_ns` on, a correct ledger may then answer differently. If the search failed after that time, it
+        # proves nothing. If there is no such time, `doubt.from_ns` is NEVER, and `NEVER - 1` keeps this test false.
         if isinstance(bank, FullBank) and bank.doubt.from_ns <= min(self._latest_ns(), NEVER - 1):
             raise WorkExhausted
         return False
@@ -81,6 +83,7 @@ class AllOrders:
         return self.part.times.latest_at_return(self.part.returns[self.farthest].return_ns or 0)
 
     def _passes_all(self) -> bool:
+        """Search depth-first for a way to pass all returns, and return whether there is one."""
         returns = self.part.returns
         if not returns:
             return True

@@ -17,8 +17,8 @@ from sqlalchemy.sql import visitors
 
 from bankd.sql.core.routing import Routing, never_had_a_row
 
-# How often `_is_routed_by_sql_text` repeats each call to the router. A router that picks a replica at random is
-# mistaken for one that routes by SQL text with a probability of at most 4 ** -16.
+# How often `_is_routed_by_sql_text` repeats each call to the router. A router may pick one of its replicas at random.
+# With this many samples, the probability that it seems to route by SQL text is at most 4 ** -16.
 ROUTER_SAMPLES: Final = 16
 
 
@@ -53,8 +53,9 @@ class _ReplicaGuard:
     def get_bind(self, mapper: Any = None, clause: Any = None, **options: Any) -> Any:
         """Return the router's choice, or the primary if the router has chosen a replica.
 
-        A write and a call that names its bind keep their route. For other calls, the application's list of replicas
-        decides. If there is no list, or the list leaves a doubt, `_seems_replica` guesses.
+        A call without arguments gets the primary. A write, and a call that names its bind, keep their route. For other
+        calls, the application's list of replicas decides. If there is no list, or the list leaves a doubt,
+        `_seems_replica` guesses.
         """
         if mapper is None and clause is None and not options:
             return self._primary
@@ -80,7 +81,8 @@ class _ReplicaGuard:
         chose it from the SQL text, or the statement is a plain SELECT of tables that never had a row in the primary.
         """
         tables = _tables_of(mapper, clause)
-        if not (self._writes_go_to_primary(mapper, clause, tables, options) and all(map(self._has_table, tables))):
+        is_written_on_primary = self._writes_go_to_primary(mapper, clause, tables, options)
+        if not is_written_on_primary or not all(map(self._has_table, tables)):
             return False
         if clause is None:  # A bulk INSERT or UPDATE calls `get_bind` with only its model.
             return True
@@ -104,14 +106,17 @@ class _ReplicaGuard:
             return False
 
     def _as_write(self, clause: Any, tables: Sequence[sa.TableClause]) -> Any:
-        """Return a statement that `get_bind` routes as a write, with the read's first table and execution options."""
+        """Return a statement with which to ask the router where it would send the writes that belong to this read.
+
+        That is usually an UPDATE of the read's first table, or of a dummy table, with the read's execution options.
+        """
         plain_read = sa.text("SELECT 1") if isinstance(clause, sa.TextClause) else sa.select(1)
         if (
             not tables
             and bind_of_a_write(self._session, self._get_usual_bind, None, clause=plain_read) is self._primary
         ):
-            # This router picks the primary whenever `_flushing` is set, so no UPDATE is needed. Keep the original
-            # statement, because the router may choose a second database from its SQL text.
+            # The read names no table, and this router treats even a SELECT as a write while `_flushing` is set. So no
+            # UPDATE is needed. Ask with the read itself, because its SQL text may lead the router to a second database.
             return clause
         table = tables[0] if tables else sa.Table("any", sa.MetaData())
         return table.update().execution_options(**_options_of(clause))

@@ -9,15 +9,15 @@ The client makes the final decision, and reads a whole payment if any of its row
 harmless, but a matching payment must keep a row. A query can have two *hints*:
 
 `totals` has the amounts that are searched for. Only the client knows which figures count as the amount of a payment
-(its `amounts_in`), but each of them results from adding some legs and subtracting others. So a transaction is dropped
-if no such sum is in `totals`. Integer overflow can only cause a false positive. A transaction is kept if the test
-cannot decide: if it has too many legs, if some legs are outside this batch of rows, or if a leg places a hold, whose
-figures later rows can change.
+(its `amounts_in`), but each of them results from adding some legs and subtracting others. For example, legs of 10 and 3
+can count as 10, 3, 13 or 7. So a transaction is dropped if no such sum is in `totals`. Integer overflow can only cause
+a false positive. A transaction is kept if the test cannot decide: if it has too many legs, if some legs are outside
+this batch of rows, or if a leg places a hold, whose figures later rows can change.
 
 `only_refunded` keeps the rows that may have been reversed. It also keeps holds, whose captures may have been refunded.
 
-So both hints keep a row just because it places a hold. They stop doing that for a hold whose final capture the sieve
-has seen, because a list of payments shows the captures instead of that hold.
+Both hints thus keep the rows that place holds. The exception is a hold whose final capture the sieve has seen, because
+a list of payments shows the captures instead of that hold.
 
 A *tenant* is a caller that may read only the account prefixes in `query.within`. For a tenant, legs between other
 accounts count as 0, so that the result reveals nothing about their amounts (K49).
@@ -77,14 +77,15 @@ class Sieve:
     def keep(self, source: Rows, in_page_order: range) -> list[int]:
         """Return the numbers of the rows whose payment may fit the hints of the query, in the order of the page.
 
-        It first finds the rows that reserve money, and then narrows the mask `is_kept` with each hint in turn.
+        It first finds the rows that reserve money, which both hints keep. The mask `is_kept` starts with all rows that
+        the caller may see. `totals` and then `only_refunded` narrow it.
         """
         direction = in_page_order.step  # -1 if the newest row comes first, and otherwise 1
         rows = in_page_order[::direction]  # ascending; each array below has one element per row
         query = self._query
         moved, statuses = source.amounts_and_statuses(rows)
         is_visible = self._visible_mask(source, rows)
-        amounts = np.asarray(moved) * is_visible
+        amounts = np.asarray(moved) * is_visible  # 0 for the rows that a tenant may not see
         held = _whole_column(source, "held", rows)  # what the row's hold still reserves afterwards; -1 without a hold
         moves_nothing = is_visible & (amounts == 0)
         is_final_capture = (held == 0) & (amounts > 0)
@@ -97,15 +98,18 @@ class Sieve:
         if query.totals:
             is_refused = np.frombuffer(statuses, np.uint8) != int(Reason.OK)
             releases = _whole_column(source, "released", rows) > 0
-            # These rows move nothing, but a list shows what they reserved, asked for or released.
+            # For these rows, a list shows what they reserved, asked for or released. That figure is not in `amounts`,
+            # so the sums cannot rule their transactions out.
             is_undecidable = reserves | (moves_nothing & (is_refused | releases))
             # A tenant also sees refused legs that name a nonexistent account with its prefix. Such an account has no
             # number, so `is_visible` misses those legs, and the sums of a refused transaction may be incomplete.
             if query.within:
                 is_undecidable |= is_visible & is_refused
+            # Of a transaction that may match, keep the legs that have an amount to show.
             is_kept = self._may_have_total(source, rows, amounts, is_undecidable) & ((amounts > 0) | is_undecidable)
-            # The client may find a payment through a leg that moves nothing, and show the total of the other legs. So
-            # keep the holds that reserve nothing. If the query asks for other kinds, too, keep all legs without money.
+            # The client may also find a payment through a leg without an amount, and then show the total of its other
+            # legs. In a list of payments and holds, such a leg is a hold that reserves nothing. If the query lists
+            # other kinds of rows too, it can be any leg that moves nothing. Keep these legs as well.
             lists_other_kinds = {*query.kinds} - {*PAYMENT_KINDS, LegKind.HOLD}
             is_empty_hold = moves_nothing & (held == 0)
             is_kept |= moves_nothing if lists_other_kinds else is_empty_hold

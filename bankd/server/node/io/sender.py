@@ -1,8 +1,8 @@
 """Send the frames of one connection. `FrameSender` is the only writer of its stream, as trio requires.
 
-Any task may `push`, which never waits. Frames gather until a flush, and leave in one send. A flush writes straight to
-the socket when the kernel has room, which is nearly always. Only what does not fit is left to the sender's task, `run`,
-and so has to wait for trio's scheduler.
+Any task may `push`, which never waits. Frames gather until a flush joins them into one *chunk*. The flush writes it
+straight to the socket when the kernel has room, which is nearly always. Only what does not fit is left to the sender's
+task, `run`, and so has to wait for trio's scheduler. That task sends a chunk in *pieces* of PIECE_BYTES.
 
 Data that the other side does not read piles up here. Four limits bound it (tests/FAULTS.md, N07):
 - The connection's reader takes no more requests while the sender is `congested`. That counts what waits to be sent, and
@@ -28,7 +28,7 @@ from bankd.server.node.io.transport import Transport
 from bankd.wire.frames import FLAG_HOPPED, RESPONSE, Frame, FrameKind, encode_frame
 from bankd.wire.refusal_codec import encode_refusal
 
-# The size of one send by the task. A connection that reads that much between two checks is not stalled.
+# A connection counts as stalled if the other side reads less than one piece between two `count_stalled_checks`.
 PIECE_BYTES: Final = 64 * 1024
 UNCOUNTED_BYTES: Final = 16 * 1024  # smaller buffers are not counted, which keeps most pushes cheap
 _ABORT_SUCCEEDED: Final = trio.lowlevel.Abort.SUCCEEDED
@@ -95,9 +95,9 @@ class FrameSender(Replies):
         self.on_growth: Callable[[], None] = no_limit  # called when a buffer has grown beyond UNCOUNTED_BYTES
         self._bytes_max = bytes_max
         self._uncounted_bytes = min(bytes_max, UNCOUNTED_BYTES)
-        self._sent_bytes = 0  # the sent part of the chunk that the task still holds
+        self._sent_bytes = 0  # how much of its current chunk the task has sent
         self._frames: list[bytes] = []
-        self._left_over = b""  # what a flush could not write, ready for the stream; it leaves before the frames
+        self._left_over = b""  # the rest of a chunk that a flush could not write; it is sent before `_frames`
         self._wake = AutoResetEvent()
         self._sending = False  # the task is in the middle of a chunk
         self._finishing = False  # close the connection once everything is sent

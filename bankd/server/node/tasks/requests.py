@@ -4,13 +4,16 @@ Raft messages are handled immediately. Requests wait in the fair queue (io/fair_
 connection's `Session`. The answers leave through its `FrameSender`. If a client has just one write in flight, the
 leader may batch it with those of other connections (bundles.py).
 
-While that sender is *congested*, which means that too many bytes of answers are unsent or still expected, the
-connection accepts no more requests, so a caller that does not read its answers cannot ask for more. The node stops
-reading from a client. It keeps reading from a peer and refuses its requests, because the Raft messages that complete
-the peer's calls arrive on the same connection.
+The sender is *congested* while too many bytes of answers are unsent or still expected. The connection then accepts no
+more requests, so that a caller that does not read its answers cannot ask for more:
 
-If only writes congest a client's connection, and none is answered within STALL_S, they are waiting for a quorum. Then
-the node reads on: it refuses further writes, and answers reads (docs/reference/rules.md, K13).
+- If the caller is a client, the node stops reading from the socket.
+- If the caller is a peer, the node keeps reading, and refuses its requests. The Raft messages that complete the peer's
+  calls arrive on the same connection.
+
+There is one exception for a client. If only writes congest its connection, and none is answered within STALL_S, they
+are waiting for a quorum. The node then reads from the socket again, so that it can still answer balance queries and
+other reads. It refuses further writes (docs/reference/rules.md, K13).
 
 Suppose that a client or a peer sends much data over a slow link. Its pings queue behind that data, so it gets no pongs,
 and would close the connection. So the node sends pings of its own while the data arrives. Peers and clients of every
@@ -88,7 +91,8 @@ class Connection:
         self._requests: deque[Frame] = deque()  # requests that wait in the fair queue, and their traces
         self.request_bytes = 0  # the size of their bodies
         self._nursery: trio.Nursery | None = None
-        # How long data may arrive unanswered before this node pings. After 1.5 intervals, a peer's own ping is overdue.
+        # How long data may keep arriving without a response before this node sends a ping as a sign of life. A peer
+        # pings once per interval and gets a pong, so after 1.5 intervals its ping is probably stuck behind the data.
         self._ping_after_s = STALL_S if hello is None else 1.5 * node.ping_interval_s
         self._unanswered_since_s: float | None = None  # since when data has arrived that this node does not respond to
 
@@ -118,8 +122,8 @@ class Connection:
     def _take_frames(self, frames: list[Frame]) -> None:
         """Handle the frames of one read: pass Raft messages on, answer pings, and queue requests.
 
-        If too many bytes of requests are queued already, further ones are refused as overloaded. At the end, the queued
-        requests are handled, or get a turn in the fair queue.
+        If too many bytes of requests are queued already, further ones are refused as overloaded. At the end, a client's
+        queued requests are handled at once. A peer's requests are handled when the fair queue gives them a turn.
         """
         self.heard = True
         if frames and self.peer is None:  # A client's complete frames get responses, which are signs of life.
@@ -211,9 +215,10 @@ class Connection:
 
     @property
     def _may_bundle(self) -> bool:
-        """Whether this write may be batched. It must be the connection's only request, so that none can overtake it.
+        """Whether the current write may be batched with the writes of other connections.
 
-        A follower forwards each write alone, so that the leader counts it.
+        It must be a client's only request, so that no other request of that client can overtake it. And only the leader
+        batches. A follower forwards each write alone, so that the leader counts each one.
         """
         return self.peer is None and not self._requests and not self.sender.busy and self._node.replica.leads
 
@@ -233,7 +238,8 @@ class Connection:
     def _has_no_room(self) -> bool:
         """Whether a client's requests must wait because of congestion.
 
-        They do not wait if the only cause is writes that are waiting for a quorum, so that reads are still answered.
+        Congestion does not count if it comes only from writes that are waiting for a quorum (`writes_stall`). Otherwise
+        the client's reads would get no answer either.
         """
         sender = self.sender
         return sender.congested and not (sender.writes_stall and sender.congested_by_writes)

@@ -3,9 +3,10 @@
 It also finds a period that is closed before it is over (K45), a value date in a closed period (K46), and credit that
 is spent after its end (K54).
 
-The answers say what each log entry moved and set, but not in which order. So each setting of an account has a set of
-possible values: its values before the entry, the values that the entry sets, and the values from writes of unknown
-outcome. A violation is reported only if it occurs with every possible value, and so in every order.
+The clients' answers say which payments and changes of settings each log entry had, but not in which order. So a setting
+of an account, such as its floor, has a set of possible values: its values before the entry, the values that the entry
+sets, and the values from writes of unknown outcome. A violation is reported only if it occurs with every possible
+value, and so in every order.
 
 `log_order.py` runs this check before its search. The input is a `Placed`: related client calls, sorted by their
 positions in the log. Its `claims` are the writes whose log index is known. Any other write is *doubtful*: it may take
@@ -55,7 +56,7 @@ def broken_bounds(placed: Placed) -> list[Finding]:
     accounts = _Accounts(Holds(placed.part.times))
     sizes = _sizes_of_holds(placed.part.calls)
     periods = _Periods(placed.part.times)
-    # In a placed part, `call_ns` and `return_ns` hold log positions, of which each log index has two.
+    # In a placed part, `call_ns` and `return_ns` hold log positions: 2i for the writes of index i, 2i+1 for its reads.
     for position, group in groupby(placed.part.calls, key=lambda call: call.call_ns):
         index = position // 2
         calls = list(group)
@@ -83,7 +84,10 @@ def broken_bounds(placed: Placed) -> list[Finding]:
 
 
 def _legs(call: HistoryCall) -> Iterator[tuple[str, Leg]]:
-    """Yield the legs that took effect, with their ids and the amounts that they took. Without an answer, yield all."""
+    """Yield the id and the leg for each leg of a call that took effect, or for all legs if the call has no answer.
+
+    If the ledger has chosen a leg's amount, the yielded leg has the amount from the answer.
+    """
     match call.operation, call.result:
         case Open(account, balance), None | Opened(success=True):
             # An opening counts as a forced transfer. The NUL keeps its made-up id apart from all real ones.
@@ -116,7 +120,8 @@ def _found_no_hold(call: HistoryCall) -> Leg | None:
         case Transact(legs=legs), Transacted(reason=Reason.HOLD_NOT_OPEN, leg=number) if 0 <= number <= len(legs):
             # `number` counts from 1. It is 0 if the answer names no leg, and then only a single leg is unambiguous.
             *earlier, refused = legs[: number or len(legs)]
-            if (number or not earlier) and all(leg.hold != refused.hold for leg in earlier):
+            is_unambiguous = number or not earlier
+            if is_unambiguous and all(leg.hold != refused.hold for leg in earlier):
                 return refused
     return None
 
@@ -203,10 +208,14 @@ class _Accounts:
     def _move(self, index: int, steps: Sequence[Step]) -> None:
         """Apply one entry's payments, and check account states, floors and ceilings.
 
-        The order within the entry is unknown, so the bounds are checked at its end. Right after an account's last
-        unforced debit or hold, its balance minus its held amount is at least its floor. Only forced legs can lower that
-        difference afterwards: a capture takes what was held, or is tested like a debit. So the floor must hold at the
-        end of the entry once the forced debits are added back. Ceilings are checked likewise, without forced credits.
+        The order within the entry is unknown, so floors and ceilings are checked at its end. This is why that is sound:
+
+        1. Right after an account's last unforced debit or hold, its balance minus `held` is at least its floor.
+        2. Afterwards, only forced legs can lower that difference. A capture either takes money that was already held,
+           or is tested against the floor like any debit.
+        3. So at the end of the entry, the floor must hold once the entry's forced debits are added back.
+
+        Likewise, a ceiling must hold once the forced credits are subtracted.
         """
         forced_out, forced_in = Counter[AccountId](), Counter[AccountId]()
         for _, leg, _ in steps:
@@ -236,6 +245,7 @@ class _Accounts:
                 )
 
     def _check_states(self, index: int, leg: Leg, record: int) -> None:
+        """Report the source or the target if every state that it can have had forbids this leg."""
         verbs = ("paid", "was paid") if leg.kind in PAYMENT_KINDS else ("reserved", "was promised")
         for account, verb, barring in zip((leg.source, leg.target), verbs, (NO_DEBITS, NO_CREDITS), strict=True):
             states = self._possible(account, "state")
@@ -245,6 +255,7 @@ class _Accounts:
                 self._report("M7", account, text, record)
 
     def _check_spend_until(self, index: int, leg: Leg, record: int) -> None:
+        """Report a leg that spent its source's credit after the latest possible `spend_until`. A reversal is exempt."""
         latest_end = Account(spend_until=max(self._possible(leg.source, "spend_until")))
         if leg.reverses:
             return

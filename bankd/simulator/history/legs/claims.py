@@ -54,9 +54,10 @@ class Sender(NamedTuple):
 
 @attrs.frozen
 class Placed:
-    """The calls of a part, with places as their times. `origins` has the real call of each, by its number.
+    """The calls of a part, renumbered, and with places as their times.
 
-    `claims` has the numbers of the calls that decide ids at a known place.
+    `origins[n]` is the call of the history from which call n was made. `claims` has the numbers of the calls that
+    decide ids at a known place.
     """
 
     part: Part
@@ -81,7 +82,7 @@ class Claims:
     _claimed: dict[Name, list[HistoryCall]] = attrs.field(factory=dict)
     # Each item has a place, the call that the search runs there, and the call of the history that it comes from.
     _exact: list[tuple[int, HistoryCall, HistoryCall]] = attrs.field(factory=list)
-    # calls without a known place, each with its call in the history
+    # Like `_exact`, for the calls without a known place.
     _unplaced: list[tuple[HistoryCall, HistoryCall]] = attrs.field(factory=list)
     _claims: set[HistoryCall] = attrs.field(factory=set)  # the calls in `_exact` that are claims
 
@@ -134,7 +135,8 @@ class Claims:
     def _write(self, call: HistoryCall) -> None:
         """Add an answered write. Each of its ids becomes a claim, unless an equal claim is known from a retry.
 
-        An id is added without a claim if the answer does not say where it was decided, or if `_differ_in_codes` holds.
+        An id is added without a claim in two cases: the answer does not say where it was decided, or another call has
+        sent the same id with other currency codes, so that either call may have decided it (`_differ_in_codes`).
         """
         if call.index is not None:
             self.real_time.add(2 * call.index, call.call_ns, call.return_ns, call.number)
@@ -155,7 +157,11 @@ class Claims:
         self._claim(call, new)
 
     def _claim(self, call: HistoryCall, new: Sequence[tuple[int, int, HistoryCall]]) -> None:
-        """Add a call's new claims. The rows of a batch stay together, unless another call may have decided some."""
+        """Add a call's new claims. Each item of `new` has a row's number, its log index, and the row as a call.
+
+        Several rows become one claim if they were decided at the same index, and each of their ids has only one sender.
+        They then ran together, as one batch. Otherwise each row becomes a claim of its own.
+        """
         senders = [self._senders[key] for _, _, row_call in new for key in _keys(row_call)]
         if (
             len(new) > 1
@@ -201,6 +207,7 @@ class Claims:
     # Reads
 
     def _read(self, call: HistoryCall, operation: Balance | OutcomeOf) -> None:
+        """Add an answered read. A read without a log index that may be stale has no place, and is only counted."""
         mode, index = operation.mode, call.index
         if index is not None:
             if isinstance(mode, AtLeast) and index < mode.index:
@@ -209,7 +216,8 @@ class Claims:
             self.real_time.add(2 * index + 1, since, call.return_ns, call.number)
         if isinstance(operation, OutcomeOf) and isinstance(call.result, OutcomeFound):
             # A recorded outcome never changes, so two reads can replace this one: a read just before the decision
-            # must not find the id, and a read just after it must find this outcome.
+            # must not find the id, and a read just after it must find this outcome. The id may have been sent at any
+            # time before, hence LONG_AGO.
             decided = call.result.decided
             self._decide(("transfer", operation.tx_id), decided, call, LONG_AGO)
             self._exact.append((2 * decided - 1, attrs.evolve(call, result=NotFound()), call))
@@ -260,7 +268,7 @@ def _first_sender_of(claim: HistoryCall, senders: Sequence[Sender]) -> HistoryCa
 
 
 def _differ_in_codes(answered: HistoryCall, senders: Sequence[Sender]) -> bool:
-    """Whether the id of this call was also sent with fields that differ only in currency codes.
+    """Whether another sender of this call's id has sent the same legs, except for their currency codes.
 
     For example, one call names no currency, and the other names EUR. Once the default currency has the code EUR, each
     is a retry of the other (K25). Until then, they are decided differently, and no answer says which came first.

@@ -5,10 +5,10 @@ account's `held` or `incoming` differs from its open holds (M8), a hold gives mo
 velocity limit is exceeded (M10), or a hold expires early or late (K40). A hold is *due* from its expiry time on. The
 timestamp of an entry may be known only as a range, and then so is the expiry time.
 
-As in `bounds`, a finding must be true for every order within an entry, and whichever writes of unknown outcome took
+As in `bounds`, a finding must be true for every order within an entry, no matter which writes of unknown outcome took
 effect. So each hold has a lower and an upper bound (`least`, `most`) for the amount that it still reserves. The lower
-bound is 0 once the hold may be due, or a write of unknown outcome names it. The upper bound is 0 once a known entry is
-later than the hold's expiry.
+bound is 0 once the hold may be due, or is *doubtful*, which means that a write of unknown outcome names it. The upper
+bound is 0 once a known entry is later than the hold's expiry.
 
 A capture with `beyond_hold` succeeds whether its hold is open or not. Unless it has certainly ended the hold, it counts
 here as a write of unknown outcome.
@@ -43,7 +43,10 @@ class Step(NamedTuple):
 
 @attrs.define(eq=False)
 class _LimitUsage:
-    """The least that a velocity limit has counted in the period that ends at `end_ns`."""
+    """Lower bounds for the amount and the number of payments that a velocity limit has counted in one period.
+
+    The period ends at `end_ns`.
+    """
 
     limit: Limit
     end_ns: int = 0
@@ -51,17 +54,17 @@ class _LimitUsage:
     count: int = 0
 
     def replace(self, before: int, after: int) -> None:
-        """Change the amount with which a payment counts. With the amount 0 it does not count as a payment."""
+        """Change the amount of one counted payment from `before` to `after`. 0 means that it is not counted at all."""
         self.amount += after - before
         self.count += bool(after) - bool(before)
 
 
 class _Contribution(NamedTuple):
-    """What one hold has added to the sums."""
+    """What one hold currently adds to `Holds.least`, to `Holds.most`, and to the usage of its velocity limits."""
 
     least: int = 0
     most: int = 0
-    counted: int = 0  # the least that velocity limits count of it
+    counted: int = 0  # for the velocity limits: `least` plus what has been captured
 
 
 @attrs.define(eq=False)
@@ -82,7 +85,8 @@ class _TrackedHold:
 class Holds:
     """Follows each hold through a history.
 
-    `least` and `most` are the sums for each account. There is at most one finding for each hold and each account.
+    `least` and `most` are the bounds for each account's `held` and `incoming`, summed over its holds. There is at most
+    one finding for each hold and each account.
     """
 
     times: Times
@@ -90,7 +94,7 @@ class Holds:
     least: Counter[Side] = attrs.field(factory=Counter)
     most: Counter[Side] = attrs.field(factory=Counter)
     _holds: dict[str, _TrackedHold] = attrs.field(factory=dict)
-    # holds that a write with an unknown log index may have placed or changed
+    # The ids of the holds that writes with an unknown log index may have placed or changed.
     _doubtful: set[str] = attrs.field(factory=set)
     _maybe_added: Counter[str] = attrs.field(factory=Counter)  # what these writes may have added to each hold
     _maybe_prolonged: set[str] = attrs.field(factory=set)  # holds whose expiry these writes may have postponed
@@ -153,7 +157,8 @@ class Holds:
             self._check_limits(index, step, limits)
         # New limits are certain only if exactly one leg set them. An `open` with `exist_ok` may have changed nothing.
         for account, [leg, *others] in limit_changes.items():
-            if not (others or leg.exist_ok or account in self._doubtful_limits):
+            is_uncertain = others or leg.exist_ok or account in self._doubtful_limits
+            if not is_uncertain:
                 self._limits[account] = [_LimitUsage(limit) for limit in leg.velocity or ()]
 
     def read(self, index: int, account: AccountId, answer: BalanceFound, record: int) -> None:
@@ -174,7 +179,7 @@ class Holds:
         if (
             hold is not None
             and hold.index < index
-            and hold.contribution.least
+            and hold.contribution.least  # It certainly still reserves something.
             and _account_sides(leg) == _account_sides(hold.step.leg)
         ):
             text = f"was not open at index {index}, before its expiry time and with {hold.left} left"
@@ -205,7 +210,11 @@ class Holds:
             self.doubt(step.id, step.leg)
 
     def _settle(self, id_: str, index: int, earliest_ns: int, steps: Sequence[Step]) -> None:
-        """Apply what one entry does to one hold. Extensions come first, as that leaves the most to capture."""
+        """Apply the extensions, captures and releases that one entry has for one hold, and report impossible ones.
+
+        The hold must have been placed, must not be due, and must have enough left. Extensions are applied first,
+        because that order leaves the most to capture.
+        """
         hold = self._holds.get(id_)
         records = [step.record for step in steps]
         extensions = [step for step in steps if step.leg.kind is LegKind.EXTEND]
@@ -233,13 +242,18 @@ class Holds:
         self._update_sums(hold)
 
     def _expire(self, earliest_ns: int, latest_ns: int) -> None:
-        """Mark the holds that may be due, or must be. An extended hold leaves stale items in the heaps."""
+        """Mark the holds that may be due at an entry with this range of times, and then those that must have expired.
+
+        An extension pushes a hold's new expiry onto the heaps, and leaves the old one there. So both loops check the
+        hold's current expiry again.
+        """
         while self._maybe_due and self._maybe_due[0][0] <= latest_ns:
             _, id_ = heappop(self._maybe_due)
             hold = self._holds[id_]
             hold.is_surely_open = latest_ns < hold.due_min_ns
             self._update_sums(hold)
-        # From `overload_ns` on, the ledger may have a backlog of expiries, so a due hold may still be reserved.
+        # From `overload_ns` on, the ledger may have a backlog of expiries, so a due hold may still be reserved. The two
+        # `- 1` exclude the holds that are due exactly then, or NEVER.
         while self._surely_due and self._surely_due[0][0] <= min(earliest_ns, self.times.overload_ns - 1, NEVER - 1):
             due_ns, id_ = heappop(self._surely_due)
             hold = self._holds[id_]

@@ -12,8 +12,9 @@ codes of the rules, such as S5 and K14, are in docs/reference/guarantees.md and 
 - A node does not connect to a peer whose release cannot read the version that the node knows to be committed.
 - A snapshot has the version of its index. A snapshot written by an old release has at most that release's version.
 
-A node stops at an entry if and only if its release cannot read that entry's version (K14). This must never happen to a
-node that has always run the old release, because such a member prevents raising the version.
+A node stops at an entry if and only if its release cannot read that entry's version (K14). That may happen only after a
+downgrade. A member that has always run the old release keeps the version from being raised, so it never meets such an
+entry.
 """
 
 from collections.abc import Collection, Sequence
@@ -61,6 +62,7 @@ class Versions:
             self._ran_new_release.add(node.name)
 
     def process_ended(self, node: NodeRecord, why: str) -> None:
+        """If a node has stopped at an unreadable entry, check that it has been downgraded below a written version."""
         if why != UnknownEntryVersion.reason:
             return
         if node.version_max >= self._highest_written:
@@ -70,7 +72,7 @@ class Versions:
                 "S5", f"is to apply an entry of cluster version {self._highest_written}, and never read it"
             )
 
-    # Turns
+    # The steps of a running node
 
     def stepped(self, node: NodeRecord, events: Sequence[Event]) -> None:
         """Check the connections among the events that a node has handled, and note which version each peer reads."""
@@ -136,9 +138,10 @@ class Versions:
     # The end
 
     def finish(self, healthy: Collection[NodeId]) -> None:
-        """Check that the version was raised if possible. An operator has requested that after the faults ended.
+        """Check that the version is the newest, if the plan has an operator raise it after the faults have ended.
 
-        `healthy` are the nodes that run and have lost nothing.
+        That can be expected only if no membership change is in progress, and all members are `healthy`: they run and
+        have lost nothing.
         """
         newest = self._cluster.chain.newest.members
         is_possible = self._raises_version and newest.members <= set(healthy) and not newest.voters_outgoing

@@ -5,11 +5,16 @@ Suppose that the bank is restored to 09:00, and the outbox has payments that wer
 that works. This module adds expired holds (expiries.py), tenants, and the *plan* that `repair(dry_run=True)` returns.
 
 A payment *differs* if the bank would now refuse it, or move other amounts, and otherwise it *fits*. An entry is
-*adapted* if its legs were rewritten because their hold has expired. A `Question` stops the repair, and tells the
-operator what to decide. "Order" always means a sequence here.
+*adapted* if its legs were rewritten because their hold has expired. A *pending* entry has no recorded outcome, but the
+old bank may have paid it, and a lost payment may need its money. An *erased* entry no longer has its request, for
+example after a prune. A `Question` stops the repair, and tells the operator what to decide. "Order" always means a
+sequence here.
 
-The work is a queue of *groups*. A group has either the payments of one log entry, or the releases of the holds that
-expired after them. Each round takes some groups from the front, checks them with a dry run, and sends them at once.
+A resent hold gets a new lifetime. So if the original hold had expired, a `Release` is sent in place of that expiry.
+
+The work is a queue of *groups*. A group has either the payments that shared one entry of the Raft log, or the releases
+that follow those payments. Each round takes some groups from the front, checks them with a dry run, and sends them at
+once.
 """
 
 import secrets
@@ -93,7 +98,8 @@ class _Replayer:
     """Resends the lost payments of one repair, round by round."""
 
     def __init__(self, run: Run, senders: Sequence[Sender[Any]], lost: resending.Senders, expiries: Expiries) -> None:
-        self.left = {entry.tx_id: entry for entry in lost}  # not resent yet; with their stored legs, not adapted
+        # The lost entries that are not resent yet, as the outbox stores them. `_groups` has their adapted forms.
+        self.left = {entry.tx_id: entry for entry in lost}
         self._run = run
         self._senders = senders
         self._lost = lost  # maps each lost entry to the sender of its outbox
@@ -133,7 +139,7 @@ class _Replayer:
         self._groups.extend(filter(None, groups))
 
     def _window(self) -> list[list[Entry]]:
-        """Return the groups that one round may take. They end before an entry whose request is not stored."""
+        """Return the leading groups that one round may take. They end before the first group with an erased entry."""
         window = []
         size = 0
         for group in takewhile(lambda group: all(entry.has_request for entry in group), self._groups):
@@ -150,23 +156,24 @@ class _Replayer:
         window = self._window()
         self._next_id = self._groups[0][0].tx_id
         differences = await resending.differences_in(self._dry_run, [*chain(*window)])
-        # Take the leading groups in which no lost payment differs. If the first group has one, search for an order.
+        # Take the leading groups in which all lost payments fit. If the first group does not fit, rehearse it alone.
         differing = resending.only_lost(differences).keys()
         fitting_groups = list(takewhile(differing.isdisjoint, window))
         if fitting_groups:
             taken: list[Entry] = []
             for _ in fitting_groups:
                 taken += self._groups.popleft()
-            return [entry for entry in taken if entry not in differences]  # A hold that has ended needs no release.
+            # Only a release can still differ here. Its hold has already ended, so the release is left out.
+            return [entry for entry in taken if entry not in differences]
         return await self._rehearse([self.left[entry.tx_id] for entry in self._groups.popleft()])
 
     async def _rehearse(self, stored: list[Entry]) -> list[Entry]:
-        """Search for a working order of a group in which a payment differs or lacks its request.
+        """Return a working order for a group in which a payment differs or is erased. Raises Question if none is found.
 
-        An entry without a request cannot be resent, so it is only recorded, provided that the bank has its payment. For
-        the other entries, two searches follow. The first reorders the group, and may add pending entries that the old
-        bank could have paid. If the group does not work on its own, the second moves releases from the next group in
-        between its payments. Raises Question if neither finds an order.
+        1. An erased entry cannot be resent. It is only recorded, provided that the bank has its payment.
+        2. The first search reorders the other entries. If that is not enough, it adds pending entries.
+        3. If reordering was not enough, a second search adds releases from the next group instead (`_with_releases`).
+        4. One of the two results is chosen. If both searches have failed, a payment that differs becomes the question.
         """
         for erased in [entry for entry in stored if not entry.has_request]:
             if (payment := await resending.erased_payment(self._bank, erased)) is None:
@@ -180,8 +187,8 @@ class _Replayer:
         order, differences = await resending.rehearse(self._senders, self._dry_run, group, later, self._adapted_pending)
         fails_alone = differences or any(entry.state == State.PENDING for entry in order)
         order_with_releases = await self._with_releases(group) if fails_alone else []
-        # A pending entry may never have been paid. So prefer the order with releases, unless it makes a later payment
-        # differ.
+        # If both searches have worked, the first has added a pending entry, which may never have been paid. So prefer
+        # the order with releases, unless it makes a later payment differ.
         if order_with_releases and (differences or await self._all_fit_after(order_with_releases)):
             unused_releases = [one for one in self._groups.popleft() if one not in order_with_releases]
             if unused_releases:
@@ -203,8 +210,9 @@ class _Replayer:
     async def _with_releases(self, group: list[Entry]) -> list[Entry]:
         """Try to make a group work by moving the next releases in between its payments. Return the order, or [].
 
-        An earlier repair may have resent payments from before and after an expiry in one log entry. If the bank then
-        loses the hold, too, its release belongs in the middle of that group.
+        Suppose that payment A came before a hold expired, and payment B after it. An earlier repair has resent both in
+        one log entry, so they now form one group. If another restore loses them and the hold, too, the hold's release
+        belongs between A and B. The search starts with the releases right before the first payment that differs.
         """
         following = self._groups[0] if self._groups else []
         releases = [one for one in following if isinstance(one, Release) and self._expiries.was_bypassed(one.hold)]
@@ -225,8 +233,8 @@ class _Replayer:
     async def _adapted_pending(self, entry: Entry) -> Entry:
         """Remember a pending entry that the search tries, and adapt it to expired holds if a lost payment refunds it.
 
-        Only such a refund proves that the old bank paid the entry. An adapted capture is paid even without its hold
-        (`beyond_hold`). So without that proof, it could charge for a capture that really came too late.
+        An adapted capture is paid even without its hold (`beyond_hold`). That is wrong if the capture came too late,
+        and the old bank never paid it. Only a refund of the entry proves that the old bank did pay it.
         """
         self._pending[entry.tx_id] = entry
         return await self._expiries.adapted(entry) if self._refunded_ids & _leg_ids(entry) else entry
@@ -271,7 +279,8 @@ class _Replayer:
     async def _send(self, order: list[Entry]) -> None:
         """Send the entries in batches, and record what was paid, even if a question or a denial stops a batch.
 
-        Entries with hidden limits are sent one by one, each after a trial. A dry repair only adds them all to its plan.
+        A dry repair only adds the entries to its plan. In a real repair, an entry that a tenant's dry run cannot fully
+        test (`_has_hidden_limits`) is sent alone, after a trial (`_send_trial`).
         """
         if self._run.is_dry:
             self._plan.planned += map(requests.decode, order)
@@ -300,7 +309,8 @@ class _Replayer:
         A refused release is ignored.
         """
         for entry in entries:
-            if entry.state == State.PENDING and entry != self._pending[entry.tx_id]:
+            is_adapted_pending = entry.state == State.PENDING and entry != self._pending[entry.tx_id]
+            if is_adapted_pending:
                 await self._prepare_adapted(self._pending[entry.tx_id])
         sent = await self._bank.submit_many([requests.decode(entry) for entry in entries])
         results = dict(zip(entries, sent, strict=True))
@@ -310,10 +320,11 @@ class _Replayer:
                 raise await self._question(entry, result, is_recorded=True)  # Another client has written meanwhile.
 
     async def _prepare_adapted(self, pending: Entry) -> None:
-        """Store a pending entry's changes to its holds, and mark it, before it is sent with adapted legs.
+        """Store what a pending entry takes from its expired holds, and mark it as decided. Then it may be sent adapted.
 
         Suppose that the repair sent the entry first, and then crashed. The bank has the entry, so no later repair would
-        send it or store its changes. And without the mark, a worker would send the stored legs, and get an id conflict.
+        send it or store those amounts. And without the mark, a worker would send the entry's original legs, and get an
+        id conflict.
         """
         sender = next(one for one in self._senders if one.name == requests.outbox_of(pending))
         await self._expiries.record_changes({pending: sender})
@@ -347,6 +358,7 @@ class _Replayer:
             raise await self._question(entry, result)
 
     async def _record(self, paid: dict[Entry, Transaction]) -> None:
+        """Record the lost entries among `paid` as resent, together with their changes to expired holds."""
         if not self._run.is_dry:
             stored = {self.left[entry.tx_id]: payment for entry, payment in paid.items() if entry.state == State.LOST}
             # Store the changes first. After a crash in between, the entries are still lost, and the next run does both.
